@@ -62,7 +62,7 @@ endfunction()
 # Generates <name>/scripts.hpp from src/<name>/*.lua in the build folder.
 function(redislock_embed_lua target name)
   set(folder "${PROJECT_SOURCE_DIR}/src/${name}")
-  file(GLOB scripts CONFIGURE_DEPENDS "${folder}/*.lua")
+  file(GLOB_RECURSE scripts CONFIGURE_DEPENDS "${folder}/*.lua")
   if(NOT scripts)
     return()
   endif()

@@ -1,14 +1,16 @@
 // The types of this layer: settings, requests and results.
 #pragma once
 
-#include <array>
+#include <atomic>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "engine/connection_check.hpp"
 #include "types/amount.hpp"
 #include "types/clock.hpp"
 #include "types/defaults.hpp"
@@ -17,15 +19,38 @@
 
 namespace redislock::accounts {
 
-/// Settings of a client.
+/// What all calls of a client share.
+struct client_state {
+    key_scheme scheme;
+    std::string stream;        ///< the key of the change stream; empty if it is not used
+    std::string recovery_key;  ///< the hash of this stream; empty without `recovery`, and on memory://
+    /// The hash of the default stream. If it exists and is not the client's own, the ledger refuses the client.
+    std::string default_recovery_key;
+    std::shared_ptr<const engine::connection_check> check;  ///< compares the guard with the server
+    std::string unchecked;  ///< the last argument of a call, if its connection has no result of `check`
+    bool has_recovery_option = false;  ///< also on memory://
+
+    /// The server has refused keys in different slots, so calls omit `default_recovery_key`.
+    mutable std::atomic<bool> has_shards = false;
+    /// A call without a script has been refused too late, so the next one must use the script.
+    mutable std::atomic<bool> was_refused = false;
+};
+
+/// `stream` is the key of the change stream, or empty. `recovery`: whether calls must check the guard.
+result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream = {},
+                                                        bool recovery = false);
+
+/// Settings of a call.
 struct settings {
+    std::shared_ptr<const client_state> client = std::make_shared<client_state>();
     std::uint32_t history_limit = defaults::history_limit;  ///< 0: no history
     nanos idempotency_ttl = defaults::idempotency_ttl;
     std::uint32_t max_retries = defaults::max_retries;
     nanos lock_wait = defaults::lock_wait;
     nanos lock_lease = defaults::lock_lease;
     amount floor = 0;           ///< lowest balance that withdrawals may leave; at most 0
-    std::uint64_t backlog = 0;  ///< maximum length of the change stream; 0: unlimited
+    std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
+    bool waits_for_database = false;           ///< acks="database"
 };
 
 /// A request to change a balance.
@@ -33,7 +58,13 @@ struct change {
     account_keys keys;
     redislock::amount amount = 0;  ///< positive for a deposit or withdrawal; signed for `move` and rules
     std::string idempotency_key;   ///< empty: without a key
-    std::string user;              ///< for the change stream
+};
+
+/// An entry of the change stream, for which a caller with acks="database" waits.
+struct stream_entry {
+    std::string id;     ///< empty: there is none
+    std::string guard;  ///< under which it was appended
+    bool is_repeatable = false;  ///< whether the request may be sent again if the entry is lost
 };
 
 /// The result of a change.
@@ -46,6 +77,7 @@ struct receipt {
     bool created = false;   ///< the request has created the account
     /// The change of the balance, if a stored result or a custom rule has determined it.
     std::optional<redislock::amount> amount = std::nullopt;
+    stream_entry entry = {};
 };
 
 struct open_reservation {

@@ -1,111 +1,87 @@
--- Changes a balance, appends to the history and records the result: all or nothing. This script withdraws and deposits.
+-- Changes one or more budgets: all or none. This script withdraws, deposits and moves. Amounts are negative for payments.
+--
 -- With the token of a lock, it is the commit of the lock strategy: it checks that the token still holds the lock, and
--- releases the lock. With an expected balance, it is the commit of a custom rule: it only checks the lock.
---
--- KEYS  1 balance, 2 history, 3 reservations, then those that ARGV requires: request record, lock, change stream
--- ARGV  1 change, negative for a withdrawal, 2 the lowest balance that allows this withdrawal, or the highest for a
---       deposit, 3 history limit, 4 strategy; the others are optional:
---       5 idempotency key or '', 6 ttl of the record in ms, 7 token of the lock or '', 8 expected balance or '',
---       9 maximum length of the change stream or 0, 10 user
--- reply 'ok BALANCE' | 'insufficient BALANCE' | 'overflow BALANCE' | 'retry_later BALANCE' | 'missing' | 'lock_lost' |
---       'conflict': not the expected balance | '=' and the recorded result of an earlier request,
---       'more': call the script again, see expired.lua,
---       or 'corrupt' | 'wrongtype NAME' | 'mismatch' or an error: nothing was changed
---
--- This script runs for every withdrawal. For speed, it creates no functions that are rarely needed, and does not use
--- `write`. It checks first what often fails, because every change of the balance, even if it is undone, causes a
--- conflict for the watch strategy.
-local function change_balance(record_key, expected, lock_lost)
-  local change, limit = ARGV[1], tonumber(ARGV[3])
-  local withdraws = string.byte(change) == 45  -- '-'
-  local request = expected and 'rule' or change  -- in the record
-  if record_key then
-    local record = redis.pcall('GET', record_key)
-    if type(record) == 'table' then
-      return string.sub(record.err, 1, 9) == 'WRONGTYPE' and 'wrongtype record' or record
-    end
-    if record then
-      if string.sub(record, 1, #request + 1) ~= request .. ' ' then return 'mismatch' end
-      return '=' .. string.sub(record, #request + 2)
-    end
-  end
-  if lock_lost then return 'lock_lost' end
+-- releases the lock. With the option `expected`, it is the commit of a custom rule: the balance must still be this one, and
+-- the lock stays held.
 
-  local balance = redis.pcall('GET', KEYS[1])
-  local number = type(balance) == 'string' and string.find(balance, '^[1-9]%d*$') and tonumber(balance)
-  -- Usually there are no reservations, and the balance is far from the bound. Otherwise, check it exactly.
-  local bound, checked_at = tonumber(ARGV[2]), nil
-  local clear = number and number < 9e15 and (withdraws and number > bound or not withdraws and number < bound)
-  if expected or not clear or redis.pcall('EXISTS', KEYS[3]) ~= 0 then
-    -- include now
-    -- include balance
-    -- include expired
-    checked_at = now_text
-    local failure, refusal
-    balance, failure = read_balance(KEYS[1])
-    local length = limit > 0 and redis.pcall('LLEN', KEYS[2])
-    if type(length) == 'table' then failure = failure or read_error('wrongtype history', length) end
-    if not failure then balance, failure = return_expired(KEYS[1], KEYS[3], balance) end
-    if failure then return failure end
-    if expected and balance ~= expected then return 'conflict' end
-    if withdraws and less(balance, ARGV[2]) then refusal = 'insufficient ' .. balance end
-    if not withdraws and less(ARGV[2], balance) then refusal = 'overflow ' .. balance end
-    if refusal then
-      local stored = record_key and redis.pcall('SET', record_key, request .. ' ' .. refusal, 'PX', ARGV[6])
-      return stored and stored.err and stored or refusal
-    end
-  end
-  local stream_key = ARGV[9] and KEYS[#KEYS]
-  if stream_key and ARGV[9] ~= '0' then
-    local queued = redis.pcall('XLEN', stream_key)
-    if type(queued) == 'table' then
-      return string.sub(queued.err, 1, 9) == 'WRONGTYPE' and 'wrongtype stream' or queued
-    end
-    if queued >= tonumber(ARGV[9]) then return 'retry_later ' .. balance end
+-- The fast path, for the usual withdrawal or deposit: one account with a positive balance, no reservations, no change
+-- stream, and a new idempotency key, if any. It replies with the new balance, or with nil if the general code must decide.
+-- It stands first, because Lua needs time to create each function that it passes.
+local function change_quickly()
+  local action, name, amount, floor, history_limit, id, ttl, lock_token, options = unpack(ARGV)
+  local balance_key, history_key, _, record_key = unpack(KEYS)
+  local lock_key, has_id = lock_token and KEYS[#KEYS], id and id ~= ''
+  if options or action == 'move' or lock_key and redis.pcall('GET', lock_key) ~= lock_token then return nil end
+  -- reservations, the record, and the hashes of recovery
+  if redis.pcall('EXISTS', unpack(KEYS, 3, lock_key and #KEYS - 1 or #KEYS)) ~= 0 then return nil end
+  local stored = redis.pcall('GET', balance_key)
+  if type(stored) ~= 'string' or #stored > 15 or not string.find(stored, '^[1-9]%d*$') then return nil end
+  local balance = stored + amount
+  if balance < 0 and balance < tonumber(floor) then
+    return not has_id and not lock_key and 'status=insufficient balances=' .. stored or nil
   end
 
-  local time = not checked_at and (limit > 0 or stream_key) and redis.call('TIME')
-  local now = checked_at or time and time[1] .. string.sub('00000' .. time[2], -6, -4)
-  redis.call('INCRBY', KEYS[1], change)
-  local new_balance = redis.call('GET', KEYS[1])  -- this is exact, and faster than converting the result of INCRBY
-  local result = record_key and request .. ' ok ' .. new_balance .. (expected and ' ' .. change or '')
-  local refused, logged, streamed
-  if limit > 0 then
-    local entry = change .. ' ' .. new_balance .. ' ' .. now .. ' ' .. ARGV[4]
-    if record_key then entry = entry .. ' ' .. ARGV[5] end
-    logged = redis.pcall('LPUSH', KEYS[2], entry)
-    refused = type(logged) == 'table' and (string.sub(logged.err, 1, 9) == 'WRONGTYPE' and 'wrongtype history' or logged)
-    local trimmed = not refused and logged > 1.1 * limit and redis.pcall('LTRIM', KEYS[2], 0, limit - 1)
-    refused = refused or trimmed and trimmed.err and trimmed
+  local limit, text = tonumber(history_limit), string.format(balance < 2^31 and balance >= 0 and '%d' or '%.0f', balance)
+  local time = limit > 0 and redis.call('TIME')
+  if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
+  local length = 0
+  if time then
+    local entry = amount .. ' ' .. text .. ' ' .. time[1] .. string.sub('00000' .. time[2], -6, -4) .. ' ' .. action
+    length = redis.pcall('LPUSH', history_key, has_id and entry .. ' ' .. id or entry)
   end
-  if stream_key and not refused then
-    if guard then  -- as `append_changes` does
-      streamed = redis.pcall('XADD', stream_key, '*', 'strategy', ARGV[4], 'id', ARGV[5], 'at', now, 'user', ARGV[10],
-          'amount', change, 'balance', new_balance, 'record', result or '', 'ttl', ARGV[6])
-    else
-      streamed = redis.pcall('XADD', stream_key, '*', 'strategy', ARGV[4], 'id', ARGV[5], 'at', now, 'user', ARGV[10],
-          'amount', change, 'balance', new_balance)
-    end
-    refused = type(streamed) == 'table' and streamed
+  local is_refused = type(length) == 'table' or length > 1.1 * limit and redis.pcall('LTRIM', history_key, 0, limit - 1).err
+  if has_id and not is_refused then
+    local record = 'status=ok operation=change budgets=' .. name .. ' requested=' .. amount .. ' balances=' .. text
+    is_refused = redis.pcall('SET', record_key, record .. ' amounts=' .. amount, 'PX', ttl).err
   end
-  if record_key and not refused then
-    local stored = redis.pcall('SET', record_key, result, 'PX', ARGV[6])
-    refused = stored.err and stored
+  if is_refused then  -- undo the writes; the general code reports the error
+    if time and type(length) == 'number' and redis.pcall('LTRIM', history_key, 1, -1).err then redis.pcall('LPOP', history_key) end
+    redis.pcall('INCRBY', balance_key, -amount)
+    return nil
   end
-  if not refused then return 'ok ' .. new_balance end
-  -- An ACL forbids one of the commands, or the history has another type: undo the earlier ones.
-  if type(streamed) == 'string' then redis.pcall('XDEL', stream_key, streamed) end
-  if type(logged) == 'number' and redis.pcall('LTRIM', KEYS[2], 1, -1).err then redis.pcall('LPOP', KEYS[2]) end
-  redis.pcall('INCRBY', KEYS[1], withdraws and string.sub(change, 2) or '-' .. change)
-  return refused
+  if lock_key then redis.pcall('DEL', lock_key) end
+  return balance
 end
 
-local record_key = ARGV[5] and ARGV[5] ~= '' and KEYS[4]
-local expected = ARGV[8] and ARGV[8] ~= '' and ARGV[8]
-if not ARGV[7] or ARGV[7] == '' then return change_balance(record_key, expected) end
-local lock_key = KEYS[record_key and 5 or 4]
-local lock_held = redis.pcall('GET', lock_key) == ARGV[7]
-local result = change_balance(record_key, expected, not lock_held)
--- The next call needs the lock after the reply 'more'. If an ACL forbids DEL, the lock ends with its lease.
-if lock_held and not expected and result.ok ~= 'more' then redis.pcall('DEL', lock_key) end
-return result
+local quick_reply = change_quickly()
+if quick_reply then return quick_reply end
+
+-- include ledger/run
+
+local function operation_of(request)
+  return request.options.expected and 'rule' or request.action == 'move' and 'move' or 'change'
+end
+
+-- A rule can return another amount each time.
+local function answer_repetition(request)
+  local record, operation = request.record, operation_of(request)
+  if not record then return request.lock_key and not request.holds_lock and {status = 'lock_lost'} end
+  local is_same = record.operation == operation and has_same_budgets(request) and
+      (operation == 'rule' or record.requested == request.amounts)
+  request.is_replayed = is_same
+  return is_same and record or {status = 'mismatch'}
+end
+
+local function apply(request)
+  for _, budget in ipairs(request.budgets) do
+    if budget.amount < 0 then take(budget.accounts, -budget.amount) else add(budget.last, budget.amount) end
+  end
+  return {status = 'ok', balances = list_balances(request), amounts = join(request.accounts, 'added')}
+end
+
+local function change(request)
+  local expected, balance = request.options.expected, request.accounts[1].balance
+  if expected and balance and balance ~= tonumber(expected) then return {status = 'conflict'} end
+  local result = find_refusal(request, 1) or apply(request)
+  if request.id and (result.status == 'ok' or result.status == 'insufficient' or result.status == 'overflow') then
+    result.operation, result.budgets, result.requested = operation_of(request), request.names, request.amounts
+    request.new_record = result
+  end
+  return result
+end
+
+local reply, request = run({from_record = answer_repetition, from_balances = change})
+-- After `more` or `recovering`, the same request comes again, and needs the lock. If an ACL forbids DEL, the lock ends
+-- with its lease.
+if request.holds_lock and not request.options.expected and not reply.ok then redis.pcall('DEL', request.lock_key) end
+return reply

@@ -1,128 +1,138 @@
 #include "accounts/codec.hpp"
 
-#include <array>
-#include <span>
+#include <utility>
 
-#include "accounts/scripts.hpp"
+#include "accounts/fields.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {
 namespace {
 
-error corrupt(const account_keys& keys) {
-    return {errc::corrupt_balance,
-            "key '" + keys.balance +
-                "' does not hold a balance, which must be an integer from -(2^63-1) to "
-                "2^63-1 without leading zeros; nothing was changed"};
+error corrupt(std::string_view key) {
+    return {errc::corrupt_balance, "key '" + std::string(key) +
+                                       "' does not hold a balance, which must be an integer from -(2^53-1) to "
+                                       "2^53-1 without leading zeros; nothing was changed"};
 }
 
-error mismatch(std::string_view id) {
-    return {errc::idempotency_mismatch, "'" + std::string(id) +
-                                            "' was used for another request; nothing was changed; use a new "
-                                            "idempotency key or reservation id"};
+// Parses "4,-,7". False if an item is no number, or if the list is neither empty nor has `size` items.
+template <class Number>
+bool parse_list(std::string_view text, std::size_t size, std::vector<Number>& numbers) {
+    while (!text.empty()) {
+        const auto item = take_until(',', text);
+        const auto number = parse_balance(item);
+        if (number) numbers.emplace_back(*number);
+        else if (item == "-" && !std::is_same_v<Number, amount>) numbers.emplace_back();
+        else return false;
+    }
+    return numbers.empty() || numbers.size() == size;
 }
 
-error wrong_type(std::string_view role, const account_keys& keys, std::string_view id) {
-    std::string key = keys.record(id);
-    if (role == "history") key = keys.history();
-    if (role == "reservations") key = keys.reservations();
-    if (role == "reservation") key = keys.reservation(id);
-    if (role == "stream") key = keys.changes;
-    return {errc::wrong_type, "key '" + key + "' should hold the account's " + std::string(role) +
-                                  " and holds another type; nothing was changed"};
+// The fields that all results have. False if there is no status.
+bool read_common_fields(std::string_view text, std::string_view id, receipt& receipt) {
+    const auto status = parse_status(field(text, "status"));
+    receipt.status = status.value_or(status::ok);
+    receipt.replayed = !field(text, "replayed").empty();
+    receipt.entry = {std::string(field(text, "entry")), std::string(field(text, "guard")), !id.empty()};
+    return status.has_value();
+}
+
+bool read_lists(std::string_view text, const std::vector<budget>& budgets, budget_receipt& receipt) {
+    std::size_t sources = 0;
+    for (const auto& each : budgets) sources += each.sources.size();
+    if (const auto number = parse_canonical(field(text, "refused_by")))
+        receipt.refused_by = static_cast<std::size_t>(*number) - 1;
+    return receipt.refused_by.value_or(0) < budgets.size() &&
+           parse_list(field(text, "balances"), budgets.size(), receipt.balances) &&
+           parse_list(field(text, "shortfalls"), budgets.size(), receipt.shortfalls) &&
+           parse_list(field(text, "amounts"), sources, receipt.amounts);
 }
 
 }  // namespace
 
-void call_change(engine::batch& batch, const settings& settings, const change& request, amount amount,
-                 std::string_view strategy, std::string_view token, std::string_view expected) {
-    const auto& names = request.keys;
-    const bool keyed = !request.idempotency_key.empty();
-    const bool streamed = !names.changes.empty() && amount != 0;
-    const std::string history = names.history();
-    const std::string reservations = names.reservations();
-    const std::string record = keyed ? names.record(request.idempotency_key) : std::string{};
-    const std::string lock = token.empty() ? std::string{} : names.lock();
-    std::array<std::string_view, 6> keys{names.balance, history, reservations};
-    std::size_t key_count = 3;
-    if (keyed) keys[key_count++] = record;
-    if (!token.empty()) keys[key_count++] = lock;
-    if (streamed) keys[key_count++] = names.changes;
-
-    const digits ttl(settings.idempotency_ttl / millisecond);
-    const digits backlog(static_cast<std::int64_t>(settings.backlog));
-    const std::array<std::string_view, 6> optional{request.idempotency_key, ttl.view(),  token, expected,
-                                                   backlog.view(),          request.user};
-    std::size_t count = keyed ? 2 : 0;
-    if (!token.empty()) count = 3;
-    if (!expected.empty()) count = 4;
-    if (streamed) count = optional.size();
-    batch.policy = policy_of(request);
-    batch.evalsha(scripts::change, names.guard, std::span(keys.data(), key_count), amount,
-                  bound_of(settings, amount), amount == 0 ? 0 : settings.history_limit, strategy,
-                  std::span(optional.data(), count));
+error wrong_type_error(std::string_view key) {
+    return {errc::wrong_type,
+            "key '" + std::string(key) + "' holds another type or format than it should; nothing was changed"};
 }
 
-error script_error(std::string_view text, const account_keys& keys, std::string_view id) {
-    if (text == "corrupt") return corrupt(keys);
-    if (text == "mismatch") return mismatch(id);
-    std::string_view rest = text;
-    if (take_until(' ', rest) == "wrongtype") return wrong_type(rest, keys, id);
-    return wire::unexpected_reply(text);
+error needs_recovery_error() {
+    return {errc::configuration,
+            "recovery is switched on for these accounts, so this client needs recovery=True and the same "
+            "change_stream as the others; nothing was changed"};
 }
 
-result<receipt> decode_outcome(const wire::reply& reply, const account_keys& keys, std::string_view id) {
+error script_error(const wire::reply& reply, std::string_view id) {
     if (reply.is_failure()) return wire::to_error(reply);
-    if (!reply.is_text()) return wire::unexpected_reply(reply);
-    std::string_view text = reply.text;
-    const bool replayed = text.starts_with('=');
-    if (replayed) text.remove_prefix(1);
-    auto decoded = decode_receipt(text);
-    if (!decoded) return script_error(reply.text, keys, id);
-    decoded->replayed = replayed;
-    return *decoded;
+    const auto status = field(reply.text, "status");
+    const std::string key = decode_name(field(reply.text, "key")).value_or("");
+    if (status == "corrupt") return corrupt(key);
+    if (status == "wrong_type") return wrong_type_error(key);
+    if (status == "needs_recovery") return needs_recovery_error();
+    if (status == "mismatch") {
+        return {errc::idempotency_mismatch, "'" + std::string(id) +
+                                                "' was used for another request; nothing was changed; use a "
+                                                "new idempotency key or reservation id"};
+    }
+    if (status == "different_amounts") {
+        return {errc::invalid_argument,
+                "the reserved amounts differ, so amount must be a dict with the charge of each budget, e.g. "
+                "{tokens: 900}; nothing was changed"};
+    }
+    if (status == "no_info") {
+        return {errc::configuration,
+                "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; allow "
+                "it, or use only change_stream=True; nothing was changed"};
+    }
+    if (status == "other_layout") {
+        return {errc::configuration,
+                "recovery was switched on with another balance_key, so this client's keys would not be "
+                "restored; use the same balance_key as `redislock reconcile`; nothing was changed"};
+    }
+    return wire::unexpected_reply(reply);
 }
 
-std::optional<receipt> decode_receipt(std::string_view text) {
-    const auto status = parse_status(take_until(' ', text));
-    if (!status) return std::nullopt;
-    receipt receipt;
-    receipt.status = *status;
-    if (text.empty()) return receipt;
-    const auto balance = take_until(' ', text);
-    receipt.balance = parse_balance(balance);
-    if (!receipt.balance && balance != "-") return std::nullopt;
-    if (text.empty()) return receipt;
-    const auto word = take_until(' ', text);
-    receipt.created = word == "created";
-    if (!receipt.created) receipt.amount = parse_balance(word);
-    if (!text.empty() || (!receipt.created && !receipt.amount)) return std::nullopt;
+result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& settings, const request& request) {
+    if (!reply.is_text()) return script_error(reply);
+    const std::string_view text = reply.text;
+    budget_receipt receipt;
+    receipt.has_other_period = field(text, "status") == "other_period";
+    receipt.server_ms = parse_canonical(field(text, "now")).value_or(0);
+    if (!read_common_fields(text, request.id, receipt) && !(receipt.has_other_period && receipt.server_ms > 0))
+        return script_error(reply, request.id);
+    const auto stored = field(text, "budgets");
+    if (receipt.replayed && !stored.empty() && stored != names_of(request.budgets)) {
+        auto budgets = parse_budgets(settings.client->scheme, stored);
+        if (!budgets) return wire::unexpected_reply(reply);
+        receipt.budgets = std::move(*budgets);
+    }
+    const auto state = parse_enum<reservation_state>(reservation_state_names, field(text, "state"));
+    const auto expires_in = parse_canonical(field(text, "expires_in")).value_or(0);
+    if (!state || expires_in > never / millisecond ||
+        !read_lists(text, receipt.budgets.empty() ? request.budgets : receipt.budgets, receipt))
+        return wire::unexpected_reply(reply);
+    receipt.state = *state;
+    receipt.expires_in = expires_in * millisecond;
     return receipt;
 }
 
-result<receipt> decode_record(std::string_view record, std::string_view request,
-                              std::string_view idempotency_key) {
-    std::string_view rest = record;
-    if (take_until(' ', rest) != request) return mismatch(idempotency_key);
-    auto decoded = decode_receipt(rest);
-    if (!decoded) return wire::unexpected_reply(record);
-    decoded->replayed = true;
-    return *decoded;
+result<receipt> decode_outcome(const wire::reply& reply, std::string_view id) {
+    if (reply.type == wire::reply::kind::integer) return receipt{status::ok, reply.integer};  // the fast path
+    receipt receipt;
+    if (!reply.is_text() || !read_common_fields(reply.text, id, receipt)) return script_error(reply, id);
+    const auto balance = field(reply.text, "balances");
+    receipt.balance = parse_balance(balance);
+    if (!receipt.balance && !balance.empty() && balance != "-") return wire::unexpected_reply(reply);
+    receipt.created = !field(reply.text, "created").empty();
+    return receipt;
 }
 
-std::optional<receipt> decode_any_record(std::string_view record) {
-    const auto amount = parse_balance(take_until(' ', record));
-    auto decoded = decode_receipt(record);
-    if (!decoded) return decoded;
-    decoded->replayed = true;
-    if (amount && decoded->status == status::ok) decoded->amount = amount;
-    return decoded;
-}
-
-std::string encode_record(amount change, const receipt& receipt) {
-    std::string text(digits(change).view());
-    text.append(" ").append(to_string(receipt.status));
-    if (receipt.balance) text.append(" ").append(digits(*receipt.balance).view());
+std::string encode_record(const account_keys& keys, amount change, amount balance) {
+    std::string text;
+    add_field(text, "status", "ok");
+    add_field(text, "operation", "change");
+    add_field(text, "budgets", names_of(request_of(keys).budgets));
+    add_field(text, "requested", digits(change).view());
+    add_field(text, "balances", digits(balance).view());
+    add_field(text, "amounts", digits(change).view());
     return text;
 }
 
@@ -147,10 +157,10 @@ std::optional<history_entry> decode_entry(std::string_view text) {
 
 result<std::optional<amount>> decode_balance(const wire::reply& reply, const account_keys& keys) {
     if (reply.is_nil()) return std::optional<amount>{};
-    if (reply.failed_with("WRONGTYPE")) return corrupt(keys);
+    if (reply.failed_with("WRONGTYPE")) return corrupt(keys.balance);
     if (reply.is_failure()) return wire::to_error(reply);
     const auto value = parse_balance(reply.text);
-    if (!value) return corrupt(keys);
+    if (!value) return corrupt(keys.balance);
     return value;
 }
 

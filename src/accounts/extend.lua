@@ -1,20 +1,13 @@
--- Lets the reservation of a request last longer. Never shortens it.
---
--- KEYS  see budgets.lua
--- ARGV  see budgets.lua; 2 duration from now in ms, 3 ttl of the record in ms; the second argument of each
---       account is as in reserve.lua
--- reply see budgets.cpp
--- include now
--- include budgets
--- include stored
-if stored ~= names then return 'other ' .. record end
-if state ~= 'reserved' then return 'missing - ' .. state end
--- include find_open
-if last_end <= now then return 'missing - expired' end
--- include write
--- include reserved
--- include entries
--- include records
--- include prolong
-prolong('extend', now + ARGV[2], tonumber(ARGV[3]))
-return refused or 'ok - reserved ' .. parts
+-- Lets a reservation last for at least `hold` ms from now, which is an option. Never shortens it.
+-- include ledger/run
+-- include ledger/reservations
+
+local function extend(request)
+  local record, refusal = request.record, require_record(request)
+  if refusal then return refusal end
+  if not is_open(request) then return {status = 'missing', state = record.state == 'reserved' and 'expired' or record.state} end
+  prolong(request, request.now + request.options.hold)
+  return {status = 'ok', state = 'reserved', amounts = record.reserved}
+end
+
+return (run({load = load_reservation, from_record = extend}))

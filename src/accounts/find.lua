@@ -1,17 +1,16 @@
--- Returns the state of a request that has reserved something. Changes nothing.
---
--- KEYS  see budgets.lua
--- ARGV  see budgets.lua; the second argument of each account is as in reserve.lua
--- reply 'ok - STATE AMOUNTS MS': what each account has reserved or, after a confirmation, paid; and the time until the
---       reservation expires, or 0; otherwise see budgets.cpp
--- include now
--- include budgets
--- include stored
-if stored ~= names then return 'other ' .. record end
-if state == 'confirmed' then return 'ok - confirmed ' .. string.match(result, '^%S+ %S+ %S+ (%S+)') .. ' 0' end
-if state == 'reserved' then
-  -- include find_open
-  if last_end > now then return 'ok - reserved ' .. parts .. ' ' .. string.format('%.0f', last_end - now) end
+-- Returns the state of a reservation, and what each account has reserved or, after a confirmation, paid. Changes nothing.
+-- include ledger/run
+-- include ledger/reservations
+
+local function find(request)
+  local record, refusal = request.record, require_record(request)
+  if refusal then return refusal end
+  if record.state == 'confirmed' then return {status = 'ok', state = 'confirmed', amounts = record.amounts} end
+  if is_open(request) then
+    return {status = 'ok', state = 'reserved', amounts = record.reserved, expires_in = digits(request.reserved_until - request.now)}
+  end
+  local was_cancelled = record.state == 'cancelled' and record.status == 'ok'
+  return {status = 'ok', state = was_cancelled and 'cancelled' or 'expired', amounts = record.reserved}
 end
-local has_expired = state == 'reserved' or result == 'missing - expired'
-return 'ok - ' .. (has_expired and 'expired' or state) .. ' ' .. parts .. ' 0'
+
+return (run({load = load_reservation, from_record = find}))

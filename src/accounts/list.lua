@@ -1,12 +1,19 @@
--- Lists the reservations that have not expired, the first to expire first.
---
--- KEYS  1 reservations
--- reply a list: 'AMOUNT ID', ms until it expires, and so on, or 'wrongtype reservations' or an error
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
-local found = redis.pcall('ZRANGEBYSCORE', KEYS[1], string.format('%.0f', now + 1), '+inf', 'WITHSCORES')
-if found.err then
-  return string.sub(found.err, 1, 9) == 'WRONGTYPE' and 'wrongtype reservations' or found
+-- Lists the history of one account, or its open reservations: for each the member and the ms until it expires. The action
+-- says which.
+-- include ledger/run
+
+local function load_items(request)
+  local account = request.accounts[1]
+  if request.action == 'history' then
+    request.items = call('LRANGE', account.history_key, 0, request.history_limit - 1)
+    return
+  end
+  request.items = call('ZRANGEBYSCORE', account.reservations_key, '(' .. request.now_text, '+inf', 'WITHSCORES')
+  for i = 2, #request.items, 2 do request.items[i] = digits(request.items[i] - request.now) end
 end
-for i = 2, #found, 2 do found[i] = string.format('%.0f', found[i] - now) end
-return found
+
+local function report(request)
+  return {items = request.items}
+end
+
+return (run({load = load_items, from_record = report, only_reads = true}))

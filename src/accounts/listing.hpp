@@ -11,14 +11,12 @@
 namespace redislock::accounts {
 
 struct key_page {
-    std::vector<found_key> keys;
+    std::vector<std::string> users;
     std::string cursor;  ///< for the next page; empty after the last one
 };
 
-/// Reads the next keys that match `pattern`, on all masters of a cluster one after the other. `cursor` is
+/// Reads the next accounts whose name may begin with `start`, on all masters of a cluster one after the other. `cursor` is
 /// empty for the first page. As with SCAN, a key can appear twice.
-/// `with_quotas`: false: omit keys of quotas, which a general `balance_key` matches, too.
-engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, bool with_quotas,
-                                    const std::string& pattern, const std::string& cursor);
+engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start, const std::string& cursor);
 
 }  // namespace redislock::accounts

@@ -1,5 +1,6 @@
 #include "accounts/naive.hpp"
 
+#include "accounts/call.hpp"
 #include "accounts/codec.hpp"
 #include "accounts/ledger.hpp"
 #include "wire/numbers.hpp"
@@ -13,20 +14,20 @@ struct snapshot {
     std::int64_t time_ms = 0;
 };
 
-engine::task<result<snapshot>> read(engine::context& ctx, const change& change) {
+engine::task<result<snapshot>> read(engine::context& ctx, const settings& settings, const change& change) {
     auto request = ctx.make_request(engine::resend::read, "GET", change.keys.balance);
     request->batch.commands.add("TIME");
-    request->batch.commands.add("EXISTS", change.keys.reservations());
+    request->batch.commands.add("EXISTS", change.keys.reservations(), foreign_keys(ctx, settings, change.keys));
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
     auto balance = decode_balance((*replies)[0], change.keys);
     if (!balance) co_return std::move(balance.error());
     auto time_ms = wire::to_time_ms((*replies)[1]);
     if (!time_ms) co_return std::move(time_ms.error());
-    const auto reserved = wire::to_count((*replies)[2]);
-    if (!reserved) co_return reserved.error();
-    if (*reserved > 0) {  // some may have expired
-        balance = co_await accounts::balance(ctx, change.keys);
+    const auto other_keys = wire::to_count((*replies)[2]);
+    if (!other_keys) co_return other_keys.error();
+    if (*other_keys > 0) {  // reservations may have expired, or the account needs recovery
+        balance = co_await accounts::balance(ctx, settings, change.keys);
         if (!balance) co_return std::move(balance.error());
     }
     co_return snapshot{*balance, *time_ms};
@@ -49,7 +50,7 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
 }  // namespace
 
 outcome withdraw_naive(engine::context& ctx, const settings& settings, const change& change) {
-    auto snapshot = co_await read(ctx, change);
+    auto snapshot = co_await read(ctx, settings, change);
     if (!snapshot) co_return std::move(snapshot.error());
     if (!snapshot->balance) co_return receipt{status::missing, {}};
     const amount balance = *snapshot->balance;
@@ -59,11 +60,11 @@ outcome withdraw_naive(engine::context& ctx, const settings& settings, const cha
 }
 
 outcome deposit_naive(engine::context& ctx, const settings& settings, const change& change) {
-    auto snapshot = co_await read(ctx, change);
+    auto snapshot = co_await read(ctx, settings, change);
     if (!snapshot) co_return std::move(snapshot.error());
     if (!snapshot->balance) co_return receipt{status::missing, {}};
     const amount balance = *snapshot->balance;
-    if (balance > max_amount - change.amount) co_return receipt{status::overflow, balance};
+    if (balance > max_balance - change.amount) co_return receipt{status::overflow, balance};
     history_entry entry{change.amount, balance + change.amount, snapshot->time_ms, "deposit_naive", {}};
     co_return co_await write(ctx, settings, change, std::move(entry));
 }

@@ -1,45 +1,34 @@
--- Uses a quota, or corrects its usage. See budgets.lua: a quota is an account for each period.
+-- Uses one quota, or corrects its usage. The amount is negative for a use. Each reply contains the server's time.
 --
--- KEYS  1 balance in this period, 2 its reservations, 3 record of this call, then the change stream if ARGV[8] is given
--- ARGV  1 begin and 2 end of the period (ms), 3 limit, 4 change of the balance, negative for a use, 5 'use', 'adjust' even
---       if the limit is exceeded, or 'peek' to change nothing, 6 ttl of the record in ms, 7 idempotency key, 8 name of the
---       quota in the change stream
--- reply 'ok BALANCE NOW' | 'insufficient BALANCE NOW' | 'period - NOW': the current period is another one |
---       '=ok BALANCE NOW': the call was repeated | 'more': call the script again, see expired.lua,
---       or 'corrupt' | 'wrongtype NAME' | 'mismatch' or an error: nothing was changed
--- include now
-local ending, change, action = ARGV[2], ARGV[4], ARGV[5]
-local balance = redis.pcall('GET', KEYS[1]) or '0'
-local number, reserved = type(balance) == 'string' and string.find(balance, '^%-?%d+$') and tonumber(balance), 0
-if not number or redis.pcall('EXISTS', KEYS[2], KEYS[3]) ~= 0 then
-  -- include balance
-  -- include expired
-  local record, failure = redis.pcall('GET', KEYS[3]), nil
-  if type(record) == 'table' then return read_error('wrongtype record', record) end
-  if record then return record == change and '=ok ' .. balance .. ' ' .. now_text or 'mismatch' end
-  balance, failure = read_balance(KEYS[1])
-  if failure == 'missing' then balance, failure = '0', nil end
-  if not failure then balance, failure = return_expired(KEYS[1], KEYS[2], balance) end
-  if failure then return failure end
-  number = tonumber(balance)
-  if string.byte(change) ~= 45 then
-    for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do reserved = reserved + string.match(member, '^%d+') end
+-- The option `mode` is `use`; `peek`, which changes nothing; or `adjust`, which may exceed the limit.
+-- include ledger/run
+
+-- Load: the sum of all open reservations.
+local function load_reserved(request)
+  local quota = request.accounts[1]
+  if request.budgets[1].amount <= 0 then return end
+  for _, member in ipairs(call('ZRANGEBYSCORE', quota.reservations_key, '(' .. request.now_text, '+inf')) do
+    quota.reserved = quota.reserved + string.match(member, '^%d+')
   end
 end
-if now < tonumber(ARGV[1]) or now >= tonumber(ending) then return 'period - ' .. now_text end
-local after = number + change
-if action ~= 'adjust' and after < -ARGV[3] then return 'insufficient ' .. balance .. ' ' .. now_text end
-if action == 'peek' then return 'ok ' .. balance .. ' ' .. now_text end
 
--- include write
-if after + reserved > 0 then change = digits(0 - number - reserved) end  -- the usage is never negative
-if balance == '0' then undo[1] = {'DEL', KEYS[1]} end
-balance = add(KEYS[1], change)
-if number == 0 then write(nil, 'PEXPIREAT', KEYS[1], ending) end
-if ARGV[8] then
-  -- include changes
-  append_changes(KEYS[4], 'quota', ARGV[7], {{user = ARGV[8], amount = change, balance = balance, expires_at = ending,
-      record = ARGV[4], ttl = ARGV[6]}})
+local function decide(request)
+  local record, quota, amount, mode = request.record, request.accounts[1], request.budgets[1].amount, request.options.mode
+  if record then
+    request.is_replayed = record.operation == 'quota' and record.requested == request.amounts
+    return request.is_replayed and 'ok' or 'mismatch'
+  end
+  if request.has_other_period then return 'other_period' end
+  if mode ~= 'adjust' and available(quota) < -amount then return 'insufficient' end
+  if mode == 'peek' then return 'ok' end
+  add(quota, math.min(amount, -quota.balance - quota.reserved))  -- the usage never falls below what is reserved
+  request.new_record = {status = 'ok', operation = 'quota', requested = request.amounts}
+  return 'ok'
 end
-write(nil, 'SET', KEYS[3], ARGV[4], 'PX', ARGV[6])
-return refused or 'ok ' .. balance .. ' ' .. now_text
+
+local function change_quota(request)
+  local status = decide(request)
+  return {status = status, balances = list_balances(request), now = request.now_text}
+end
+
+return (run({load = load_reserved, from_balances = change_quota}))

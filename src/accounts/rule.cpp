@@ -1,40 +1,33 @@
 #include "accounts/rule.hpp"
 
+#include "accounts/call.hpp"
 #include "accounts/codec.hpp"
+#include "accounts/fields.hpp"
 #include "accounts/ledger.hpp"
-#include "wire/server_error.hpp"
 
 namespace redislock::accounts {
 
-engine::task<result<rule_input>> read_for_rule(engine::context& ctx, const change& request) {
-    rule_input found;
-    if (!request.idempotency_key.empty()) {
-        auto reply = co_await read_record(ctx, request.keys, request.keys.record(request.idempotency_key));
-        if (!reply) co_return std::move(reply.error());
-        if (!reply->is_nil()) {
-            auto recorded = decode_record(reply->text, "rule", request.idempotency_key);
-            if (!recorded) co_return std::move(recorded.error());
-            found.ended = *recorded;
-            co_return found;
-        }
+engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, const settings& settings,
+                                                          const change& change) {
+    if (!change.idempotency_key.empty()) {
+        const auto earlier = co_await recorded(ctx, settings, change);
+        if (!earlier) co_return earlier.error();
+        if (earlier->replayed) co_return std::optional<amount>{};
     }
-    auto read = co_await balance(ctx, request.keys);
-    if (!read) co_return std::move(read.error());
-    found.balance = *read;
-    if (!found.balance) found.ended = receipt{status::missing, {}};
-    co_return found;
+    co_return co_await balance(ctx, settings, change.keys);
 }
 
-outcome commit_rule(engine::context& ctx, const settings& settings, const change& request,
+outcome commit_rule(engine::context& ctx, const settings& settings, const change& change,
                     const rule_commit& commit) {
-    auto call = ctx.make_request();
-    const digits expected(commit.expected);
-    call_change(call->batch, settings, request, request.amount, to_string(commit.chosen), commit.token,
-                expected.view());
-    auto reply = co_await ctx.execute(std::move(call));
-    if (!reply) co_return std::move(reply.error());
-    auto receipt = decode_outcome(*reply, request.keys, request.idempotency_key);
-    if (receipt && receipt->status == status::ok && !receipt->replayed) receipt->amount = request.amount;
+    const request account = request_of(change.keys, change.amount, change.idempotency_key, settings.floor);
+    call committing = change_call(settings, to_string(commit.chosen), account.id);
+    add_field(committing.options, "expected", commit.expected ? digits(*commit.expected).view() : "-");
+    committing.lock_token = commit.token;
+    committing.obeys_backlog = change.amount != 0;
+    const auto reply = co_await run_call(ctx, settings, account, committing);
+    if (!reply) co_return reply.error();
+    auto receipt = decode_outcome(*reply, account.id);
+    if (receipt) receipt->amount = parse_balance(field(reply->text, "amounts"));
     co_return receipt;
 }
 

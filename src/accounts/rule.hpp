@@ -15,25 +15,21 @@
 
 namespace redislock::accounts {
 
-struct rule_input {
-    std::optional<amount> balance;
-    /// The result if the rule must not run: that of an earlier request with the same idempotency key, or
-    /// `missing`.
-    std::optional<receipt> ended;
-};
-
-engine::task<result<rule_input>> read_for_rule(engine::context& ctx, const change& request);
+/// The balance for the rule. Empty if the rule must not run, because the idempotency key was used or the
+/// account is missing. Then the commit returns the result.
+engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, const settings& settings,
+                                                          const change& change);
 
 /// A change that is based on a balance.
 struct rule_commit {
-    amount expected = 0;  ///< the balance on which the change is based
+    std::optional<amount> expected;  ///< what `read_for_rule` has returned
     strategy chosen = strategy::watch;
     std::string token;  ///< for the lock strategy: it must still hold the account's lock
 };
 
-/// Adds `request.amount`, which is negative for a withdrawal. Status: ok, insufficient, overflow, missing,
+/// Adds `change.amount`, which is negative for a withdrawal. Status: ok, insufficient, overflow, missing,
 /// lock_lost, retry_later, or conflict: the balance is not the expected one.
-outcome commit_rule(engine::context& ctx, const settings& settings, const change& request,
+outcome commit_rule(engine::context& ctx, const settings& settings, const change& change,
                     const rule_commit& commit);
 
 }  // namespace redislock::accounts

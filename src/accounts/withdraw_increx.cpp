@@ -1,6 +1,7 @@
 // The increx strategy for withdrawals: INCREX, a command of Redis 8.8, withdraws without a script.
 // https://redis.io/docs/latest/commands/increx/
-#include "accounts/codec.hpp"
+#include "accounts/call.hpp"
+#include "accounts/complete.hpp"
 #include "accounts/ledger.hpp"
 #include "accounts/withdraw.hpp"
 #include "wire/server_error.hpp"
@@ -20,10 +21,15 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     // Waiting for replicas takes much longer than a script, and they need not acknowledge an attempt that has
     // withdrawn nothing.
     if (ctx.acks() > 0) co_return co_await withdraw_lua(ctx, settings, change);
+    if (settings.client->was_refused) {
+        auto decided = co_await withdraw_lua(ctx, settings, change);
+        if (decided) settings.client->was_refused = false;
+        co_return decided;
+    }
     // The bound is always 0: a missing key counts as 0, and a lower bound would create it.
     auto request = ctx.make_request(engine::resend::never, "INCREX", change.keys.balance, "BYINT",
                                     -change.amount, "LBOUND", 0);
-    request->batch.commands.add("EXISTS", change.keys.reservations());
+    request->batch.commands.add("EXISTS", change.keys.reservations(), foreign_keys(ctx, settings, change.keys));
     const auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return replies.error();
     const wire::reply& reply = (*replies)[0];
@@ -38,9 +44,11 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     const bool withdrew = reply.items.size() == 2 && reply.items[1].integer != 0;
     if (!withdrew) co_return co_await withdraw_lua(ctx, settings, change);
     receipt receipt{status::ok, reply.items[0].integer};
-    const wire::reply& reservations = (*replies)[1];
-    if (reservations.is_failure() || reservations.integer != 0) {
-        const auto balance = co_await accounts::balance(ctx, change.keys);  // returns expired reservations
+    const wire::reply& other_keys = (*replies)[1];
+    if (other_keys.is_failure() || other_keys.integer != 0) {  // expired reservations may have to return
+        const auto read = [&] { return accounts::balance(ctx, settings, change.keys); };
+        const auto balance = co_await in_one_slot<std::optional<amount>>(settings, read);
+        if (!balance && balance.error().code == errc::configuration) settings.client->was_refused = true;
         receipt.balance = balance ? *balance : std::nullopt;  // an error would say that nothing was withdrawn
     }
     co_return receipt;

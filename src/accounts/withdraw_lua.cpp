@@ -1,4 +1,5 @@
 // The lua strategy for withdrawals: one script checks the balance, withdraws, and writes history and record.
+#include "accounts/call.hpp"
 #include "accounts/codec.hpp"
 #include "accounts/withdraw.hpp"
 
@@ -6,11 +7,11 @@ namespace redislock::accounts {
 
 outcome withdraw_by_script(engine::context& ctx, const settings& settings, const change& change,
                            strategy strategy) {
-    auto request = ctx.make_request();
-    call_change(request->batch, settings, change, -change.amount, to_string(strategy));
-    auto replies = co_await ctx.send(std::move(request));
-    if (!replies) co_return std::move(replies.error());
-    co_return decode_outcome((*replies)[0], change.keys, change.idempotency_key);
+    const request account = request_of(change.keys, -change.amount, change.idempotency_key, settings.floor);
+    const call withdrawing = change_call(settings, to_string(strategy), account.id);
+    const auto reply = co_await run_call(ctx, settings, account, withdrawing);
+    if (!reply) co_return reply.error();
+    co_return decode_outcome(*reply, account.id);
 }
 
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change) {

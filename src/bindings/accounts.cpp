@@ -54,22 +54,16 @@ py::object budgets_as_lists(const std::vector<accounts::budget>& budgets) {
     for (const auto& budget : budgets) {
         py::list sources;
         for (const auto& each : budget.sources) {
-            if (each.period) sources.append(py::make_tuple(decode(each.name), each.period->per));
-            else sources.append(decode(each.name));
+            if (each.period) sources.append(py::make_tuple(decode(each.keys.name), each.period->per));
+            else sources.append(decode(each.keys.name));
         }
         lists.append(sources);
     }
     return lists;
 }
 
-// The fields of a BudgetResult, for `redislock._client.budgets`.
-py::object budgets_as_tuple(const accounts::budget_receipt& receipt) {
-    const auto state = accounts::reservation_state_names[static_cast<std::size_t>(receipt.state)];
-    return py::make_tuple(receipt.status, receipt.balances, receipt.amounts, receipt.shortfalls,
-                          receipt.refused_by,
-                          state.empty() ? py::object(py::none()) : py::str(state.data(), state.size()),
-                          seconds(receipt.elapsed), receipt.replayed, receipt.server_ms,
-                          budgets_as_lists(receipt.budgets), seconds(receipt.expires_in));
+py::object receipt_if_stored(const accounts::receipt& receipt) {
+    return receipt.replayed ? py::cast(receipt) : py::none();
 }
 
 py::object period_as_tuple(const std::optional<accounts::quota_period>& period) {
@@ -77,23 +71,11 @@ py::object period_as_tuple(const std::optional<accounts::quota_period>& period) 
     return py::make_tuple(period->begin, period->end);
 }
 
-// Whether the call was allowed, or None if the quota has another period now; the balance; the server's time.
-py::object quota_as_tuple(const accounts::quota_receipt& receipt) {
-    const py::object allowed =
-        receipt.is_current ? py::object(py::bool_(receipt.status == status::ok)) : py::none();
-    return py::make_tuple(allowed, receipt.balance, receipt.server_ms / 1000);
-}
-
-// A tuple of (user, suffix) for each key, and the cursor of the next page.
+// The names of the accounts, and the cursor of the next page.
 py::object page_as_tuple(const accounts::key_page& page) {
-    py::list keys(page.keys.size());
-    for (std::size_t i = 0; i < page.keys.size(); ++i)
-        keys[i] = py::make_tuple(decode(page.keys[i].user), decode(page.keys[i].suffix));
-    return py::make_tuple(keys, page.cursor);
-}
-
-py::object rule_input_as_tuple(const accounts::rule_input& found) {
-    return py::make_tuple(found.balance, found.ended);
+    py::list users;
+    for (const auto& each : page.users) users.append(decode(each));
+    return py::make_tuple(users, page.cursor);
 }
 
 py::object valid_health(accounts::health_report report) {
@@ -113,30 +95,24 @@ public:
                      const py::object& lock_wait, const py::object& lock_lease, const py::object& floor,
                      const py::object& change_stream, const py::object& backlog, bool recovery,
                      bool until_copied)
-        : operation_factory(options),
-          scheme_(std::make_shared<const key_scheme>(
-              unwrap(key_scheme::make(to_text(prefix, "prefix"), to_text(balance_key, "balance_key"),
-                                      to_text(stock_key, "stock_key"))))) {
+        : operation_factory(options) {
+        auto scheme = unwrap(key_scheme::make(to_text(prefix, "prefix"), to_text(balance_key, "balance_key"),
+                                              to_text(stock_key, "stock_key")));
+        std::string stream = to_stream(scheme, change_stream, recovery);
+        const bool has_guard = recovery && options.server.scheme != wire::scheme::memory;
+        auto client = unwrap(accounts::make_client_state(std::move(scheme), std::move(stream), has_guard));
+        client->has_recovery_option = recovery;
+        settings_.client = std::move(client);
         settings_.history_limit = to_count(history_limit, "history_limit", 0, largest_history_limit);
         settings_.idempotency_ttl = to_ttl(idempotency_ttl);
         settings_ = override_settings(py::none(), py::none(), max_retries, lock_wait, lock_lease, "lock_wait",
                                       "lock_lease");
         settings_.floor = to_floor(floor);
-        if (py::isinstance<py::str>(change_stream))
-            changes_ = scheme_->changes(to_user(change_stream, "change_stream"));
-        else if (change_stream.cast<bool>()) changes_ = scheme_->changes();
-        if (recovery) {
-            if (changes_.empty()) changes_ = scheme_->changes();
-            if (options.server.scheme != wire::scheme::memory) guard_ = changes_ + ":guard";
-            copied_stream_ = std::make_shared<const std::string>(guard_.empty() ? "" : changes_);
-        } else if (until_copied) {
-            throw py::value_error("acks='database' needs recovery=True");
-        }
-        until_copied_ = until_copied;
-        if (!backlog.is_none()) {
-            if (changes_.empty()) throw py::value_error("backlog needs change_stream=True");
-            settings_.backlog = static_cast<std::uint64_t>(to_amount(backlog, "backlog", 1, "an int"));
-        }
+        if (until_copied && !recovery) throw py::value_error("acks='database' needs recovery=True");
+        settings_.waits_for_database = until_copied;
+        if (backlog.is_none()) return;
+        if (changes().empty()) throw py::value_error("backlog needs change_stream=True");
+        settings_.backlog = to_amount(backlog, "backlog", 1, "an int");
     }
 
     operation_ptr withdraw(const py::object& strategy, const py::object& user, const py::object& amount,
@@ -171,15 +147,13 @@ public:
 
     operation_ptr init(const py::object& user, const py::object& balance, bool if_missing,
                        std::int64_t expires_at_ms, const py::object& timeout) const {
-        return add_copying(
-            make(timeout, accounts::init,
-                 change{keys_of(user), to_amount(balance, "balance", -max_amount), {}, name_of(user)},
-                 if_missing, expires_at_ms),
-            if_missing);  // otherwise, it would undo later changes
+        return make(timeout, accounts::init, settings_,
+                    change{keys_of(user), to_money(balance, "balance", -max_balance, max_balance), {}}, if_missing,
+                    expires_at_ms);
     }
 
     operation_ptr remove(const py::object& user, const py::object& timeout) const {
-        return add_copying(make(timeout, accounts::remove, keys_of(user), name_of(user)), false);
+        return make(timeout, accounts::remove, settings_, accounts::request_of(keys_of(user)));
     }
 
     // The results have the budgets in another order. So these methods also return the budgets in that order.
@@ -199,27 +173,22 @@ public:
     py::tuple confirm(const py::object& budgets, const py::object& id, const py::object& amount,
                       const py::object& ttl, const py::object& timeout) const {
         accounts::charges charges;
-        const auto to_charge = [](const py::object& value) {
-            return to_exact_amount(value, "amount", 0, amount_of_money);
-        };
         if (is_mapping(amount)) {
             for (const auto& [budget, value] : py::dict(amount)) {
                 const auto named = to_budget(py::reinterpret_borrow<py::object>(budget), 0);
                 charges.by_budget.emplace_back(accounts::identity_of(named),
-                                               to_charge(py::reinterpret_borrow<py::object>(value)));
+                                               to_money(py::reinterpret_borrow<py::object>(value), "amount", 0));
             }
         } else if (!amount.is_none()) {
-            charges.all = to_charge(amount);
+            charges.all = to_money(amount, "amount", 0);
         }
         auto [request, order] = to_request(budgets, py::none(), 0);
-        if (is_mapping(budgets)) unwrap(accounts::check_charges(request.budgets, charges));
+        if (is_mapping(budgets)) unwrap(accounts::set_charges(request.budgets, charges));
         request.id = to_name(id, "reservation_id");
         const auto settings = override_settings(py::none(), ttl);
-        return py::make_tuple(
-            add_copying(make_operation<budgets_as_tuple>(limit_timeout(timeout, settings), accounts::confirm,
-                                                         settings, std::move(request), std::move(charges)),
-                        true),
-            order);
+        return py::make_tuple(make_operation(limit_timeout(timeout, settings), accounts::confirm, settings,
+                                             std::move(request), std::move(charges)),
+                              order);
     }
 
     py::tuple cancel(const py::object& budgets, const py::object& id, std::string token,
@@ -237,148 +206,138 @@ public:
     }
 
     operation_ptr reservations(const py::object& user, const py::object& timeout) const {
-        return make<reservations_as_tuples>(timeout, accounts::open_reservations, keys_of(user));
+        return make<reservations_as_tuples>(timeout, accounts::open_reservations, without_acks(), keys_of(user));
     }
 
     py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& floor,
                    const py::object& ttl, const py::object& timeout) const {
         const auto settings = override_settings(floor, ttl);
-        auto [request, order] = to_request(changes, py::none(), settings.floor, -max_amount);
+        auto [request, order] = to_request(changes, py::none(), settings.floor, -max_exact_amount);
         request.id = to_idempotency_key(idempotency_key);
-        const bool is_recorded = !request.id.empty();
-        const nanos total = is_recorded ? limit_timeout(timeout, settings) : timeout_of(timeout);
-        auto operation =
-            make_operation<budgets_as_tuple>(total, accounts::move, settings, std::move(request));
-        return py::make_tuple(add_copying(std::move(operation), is_recorded), order);
+        const nanos total = request.id.empty() ? timeout_of(timeout) : limit_timeout(timeout, settings);
+        return py::make_tuple(make_operation(total, accounts::move, settings, std::move(request)), order);
     }
 
     // ---- quotas
 
-    operation_ptr quota(const py::object& quota, const py::object& amount, const std::string& action,
+    operation_ptr quota(const py::object& quota, const py::object& amount, const std::string& mode,
                         const py::object& id, const py::object& ttl, const py::object& timeout) const {
-        auto source = to_source(quota, 0);
-        accounts::quota_change change;
-        change.results = quota_keys(source);
-        if (!guard_.empty()) change.user = recorded_name(source);
-        change.keys = std::move(source.keys);
-        change.period = std::move(*source.period);
-        change.limit = -source.floor;
-        using kind = accounts::quota_change::kind;
-        if (action == "adjust") {
-            change.action = kind::adjust;
-            change.amount = -to_exact_amount(amount, "change", -max_exact_amount);
-        } else {
-            change.action = action == "use" ? kind::use : kind::peek;
-            change.amount = -to_exact_amount(amount, "cost", 1);
+        auto request = to_quota_request(quota, to_idempotency_key(id));
+        request.budgets.front().amount =
+            mode == "adjust" ? -to_money(amount, "change", -max_exact_amount) : -to_money(amount, "cost", 1);
+        auto settings = override_settings(py::none(), ttl);
+        if (request.id.empty()) {  // its record must outlive a repeated request that is in flight
+            request.id = random_token();
+            settings.idempotency_ttl = std::max(10 * second, 2 * timeout_of(timeout));
         }
-        change.id = to_idempotency_key(id);
-        // Without a key, for longer than a repeated request can be in flight. There is a mark for each call.
-        change.remembered = change.id.empty() ? std::max(10 * second, 2 * timeout_of(timeout))
-                                              : override_settings(py::none(), ttl).idempotency_ttl;
-        if (change.id.empty()) change.id = random_token();
-        return add_copying(make<quota_as_tuple>(timeout, accounts::change_quota, std::move(change)), true);
+        return make(timeout, accounts::change_quota, std::move(settings), std::move(request), mode);
     }
 
     operation_ptr charged_period(const py::object& quota, const py::object& id,
                                  const py::object& timeout) const {
-        const auto source = to_source(quota, 0);
-        return make<period_as_tuple>(timeout, accounts::charged_period, quota_keys(source), source,
-                                     to_name(id, "the id of the call"));
+        return make<period_as_tuple>(timeout, accounts::charged_period, without_acks(),
+                                     to_quota_request(quota, to_name(id, "the id of the call")));
     }
 
     operation_ptr reset_quota(const py::object& quota, const py::object& timeout) const {
-        auto source = to_source(quota, 0);
-        if (guard_.empty()) source.keys.changes.clear();
-        auto user = recorded_name(source);
-        return add_copying(make(timeout, accounts::remove, std::move(source.keys), std::move(user)), false);
+        return make(timeout, accounts::remove, settings_, to_quota_request(quota, {}));
     }
+
+    // ---- rules
 
     operation_ptr read_for_rule(const py::object& user, const py::object& idempotency_key,
                                 const py::object& timeout) const {
-        return add_copying(
-            make<rule_input_as_tuple>(timeout, accounts::read_for_rule,
-                                      change{keys_of(user), 0, to_idempotency_key(idempotency_key), {}}),
-            true);
+        return make(timeout, accounts::read_for_rule, without_acks(),
+                    change{keys_of(user), 0, to_idempotency_key(idempotency_key)});
     }
 
     operation_ptr commit_rule(const py::object& strategy, const py::object& user, const py::object& amount,
-                              redislock::amount expected, const py::bytes& token,
+                              std::optional<redislock::amount> expected, const py::bytes& token,
                               const py::object& idempotency_key, const py::object& floor,
                               const py::object& ttl, const py::object& timeout) const {
         accounts::rule_commit commit{expected, to_strategy(strategy), std::string(token)};
-        change change{keys_of(user), to_amount(amount, "the result of the rule", -max_amount),
-                      to_idempotency_key(idempotency_key), name_of(user)};
+        change change{keys_of(user), to_money(amount, "the result of the rule", -max_exact_amount),
+                      to_idempotency_key(idempotency_key)};
         const auto settings = override_settings(floor, ttl);
         const nanos total =
             change.idempotency_key.empty() ? timeout_of(timeout) : limit_timeout(timeout, settings);
-        return add_copying(
-            make_operation(total, accounts::commit_rule, settings, std::move(change), std::move(commit)),
-            false);  // the rule must run again
+        return make_operation(total, accounts::commit_rule, settings, std::move(change), std::move(commit));
     }
 
+    // ---- reads
+
     operation_ptr balance(const py::object& user, const py::object& timeout) const {
-        return make(timeout, accounts::balance, keys_of(user));
+        return make(timeout, accounts::balance, without_acks(), keys_of(user));
     }
 
     operation_ptr history(const py::object& user, const py::object& limit, const py::object& timeout) const {
-        const auto count =
-            limit.is_none() ? settings_.history_limit : to_count(limit, "limit", 0, largest_history_limit);
-        return make<history_as_list>(timeout, accounts::history, keys_of(user), count);
+        auto settings = without_acks();
+        if (!limit.is_none()) settings.history_limit = to_count(limit, "limit", 0, largest_history_limit);
+        return make<history_as_list>(timeout, accounts::history, std::move(settings), keys_of(user));
     }
 
     operation_ptr outcome(const py::object& user, const py::object& idempotency_key,
                           const py::object& timeout) const {
         if (idempotency_key.is_none()) throw py::type_error("idempotency_key must be a str, not NoneType");
-        return add_copying(make(timeout, accounts::recorded, keys_of(user),
-                                to_idempotency_key(idempotency_key), to_user(user)),
-                           true);
+        return make<receipt_if_stored>(timeout, accounts::recorded, settings_,
+                                       change{keys_of(user), 0, to_idempotency_key(idempotency_key)});
     }
 
     operation_ptr health(const py::object& timeout) const {
         return make<valid_health>(timeout, accounts::health);
     }
 
-    operation_ptr scan(const py::object& start, const std::string& cursor, bool only_balances,
-                       const py::object& timeout) const {
-        const std::string text = to_text(start, "start");
-        return make<page_as_tuple>(timeout, accounts::scan, *scheme_, !only_balances,
-                                   only_balances ? scheme_->balance_pattern(text) : scheme_->pattern(),
-                                   cursor);
+    operation_ptr scan(const py::object& start, const std::string& cursor, const py::object& timeout) const {
+        return make<page_as_tuple>(timeout, accounts::scan, scheme(), to_text(start, "start"), cursor);
     }
 
-    // `recorded`: the name is that in the change stream, perhaps that of a quota.
-    py::dict keys(const py::object& user, bool recorded) const {
-        const auto name = to_user(user);
-        const auto keys = unwrap(recorded ? scheme_->recorded(name) : scheme_->keys_of(name));
+    py::dict keys(const py::object& user) const {
+        const auto keys = unwrap(scheme().keys_of(to_user(user)));
         return py::dict("balance"_a = keys.balance, "history"_a = keys.history(), "lock"_a = keys.lock(),
                         "once"_a = keys.record(""), "reservations"_a = keys.reservations(),
                         "reservation"_a = keys.reservation(""), "period"_a = keys.period(""));
     }
 
-    const std::string& changes() const noexcept { return changes_; }
+    const std::string& changes() const noexcept { return settings_.client->stream; }
+    std::string recovery_key() const { return recovery_key_of(changes().empty() ? scheme().changes() : changes()); }
+    std::string layout() const { return unwrap(scheme().layout(changes())); }
+    py::object owner_of(const py::bytes& key) const {
+        const auto found = scheme().identify(std::string(key));
+        return found ? py::object(py::str(decode(found->user))) : py::none();
+    }
     std::uint32_t max_retries() const noexcept { return settings_.max_retries; }
     double lock_wait() const noexcept { return seconds(settings_.lock_wait); }
     double lock_lease() const noexcept { return seconds(settings_.lock_lease); }
 
 private:
-    // Lets a call wait until a relay has copied the change, if the call or the client demands that.
-    operation_ptr add_copying(operation_ptr operation, bool repeatable) const {
-        if (copied_stream_) operation->copying = {copied_stream_, repeatable, until_copied_};
-        return operation;
+    const key_scheme& scheme() const noexcept { return settings_.client->scheme; }
+
+    // For reads on which no payment depends.
+    settings without_acks() const {
+        settings settings = settings_;
+        settings.waits_for_database = false;
+        return settings;
+    }
+
+    // The key of the change stream, or "". With recovery, the ledger must find it by the hash tag of an account.
+    static std::string to_stream(const key_scheme& scheme, const py::object& option, bool recovery) {
+        if (!py::isinstance<py::str>(option)) return recovery || option.cast<bool>() ? scheme.changes() : "";
+        const std::string name = to_user(option, "change_stream");
+        if (recovery && name != "{" + std::string(hash_tag(name)) + "}")
+            throw py::value_error("with recovery, change_stream must be True or a hash tag, e.g. '{eu}'");
+        return scheme.changes(name);
     }
 
     operation_ptr make_change_operation(accounts::withdraw_function function, const settings& settings,
                                         change change, const py::object& timeout) const {
-        const bool is_recorded = !change.idempotency_key.empty();
-        const nanos total = is_recorded ? limit_timeout(timeout, settings) : timeout_of(timeout);
-        return add_copying(make_operation(total, function, settings, std::move(change)), is_recorded);
+        const nanos total =
+            change.idempotency_key.empty() ? timeout_of(timeout) : limit_timeout(timeout, settings);
+        return make_operation(total, function, settings, std::move(change));
     }
 
     operation_ptr make_budget_operation(decltype(&accounts::reserve) function, const settings& settings,
                                         accounts::request request, const py::object& timeout) const {
-        return add_copying(make_operation<budgets_as_tuple>(limit_timeout(timeout, settings), function,
-                                                            settings, std::move(request)),
-                           true);
+        return make_operation(limit_timeout(timeout, settings), function, settings, std::move(request));
     }
 
     py::tuple settle(decltype(&accounts::reserve) function, const py::object& budgets, const py::object& id,
@@ -395,48 +354,22 @@ private:
         return std::min(timeout_of(timeout), settings.idempotency_ttl / 2);
     }
 
-    account_keys with_stream(result<account_keys> found, bool has_entries = true) const {
-        auto keys = unwrap(std::move(found));
-        keys.changes = changes_;
-        keys.guard = guard_;
-        const auto tag = hash_tag(changes_);
-        if (has_entries && !tag.empty() && hash_tag(keys.balance) != tag) {
-            const std::string name = "{" + std::string(tag) + "}";
-            throw py::value_error("with change_stream='" + name +
-                                  "', all names need this common hash tag, e.g. '" + name + ":ann'");
-        }
+    // An entry of the change stream is written together with the account, so both must be in one slot.
+    void check_stream(const account_keys& keys) const {
+        if (changes().empty()) return;
+        if (keys.name.size() > 1024) throw py::value_error("user must be at most 1024 bytes long with change_stream");
+        const auto tag = hash_tag(changes());
+        const auto& own = settings_.client->recovery_key;
+        if (tag.empty() || (hash_tag(keys.balance) == tag && (own.empty() || keys.recovery == own))) return;
+        const std::string name = "{" + std::string(tag) + "}";
+        throw py::value_error("with change_stream='" + name + "', all names need this common hash tag, e.g. '" +
+                              name + ":ann'");
+    }
+
+    account_keys keys_of(const py::object& user, const char* label = "user") const {
+        auto keys = unwrap(scheme().keys_of(to_user(user, label)));
+        check_stream(keys);
         return keys;
-    }
-
-    // Quotas have entries in the change stream only with `recovery`.
-    account_keys quota_keys(const accounts::source& quota, std::string_view period = {}) const {
-        return with_stream(scheme_->quota_of(quota.name, quota.period->per, period), !guard_.empty());
-    }
-
-    account_keys keys_of(const py::object& user) const { return keys_of(to_user(user)); }
-
-    account_keys keys_of(const std::string& name) const {
-        if (!changes_.empty() && name.starts_with(quota_prefix))
-            throw py::value_error(
-                "user must not begin with 'quota:', because the change stream uses such names for quotas");
-        return with_stream(scheme_->keys_of(name));
-    }
-
-    // The user as it appears in the change stream. PostgreSQL cannot index much longer names.
-    std::string name_of(const py::object& user) const {
-        if (changes_.empty()) return "";
-        auto name = to_user(user);
-        check_length(name);
-        return name;
-    }
-
-    void check_length(const std::string& name) const {
-        if (!changes_.empty() && name.size() > 1024)
-            throw py::value_error("user must be at most 1024 bytes long with change_stream");
-    }
-
-    static std::string recorded_name(const accounts::source& quota) {
-        return quota_user(quota.name, quota.period->per, accounts::period_name(*quota.period));
     }
 
     // ---- budgets
@@ -450,20 +383,21 @@ private:
     // An account or a quota. `floor` applies to accounts.
     accounts::source to_source(const py::object& object, redislock::amount floor) const {
         if (PyUnicode_Check(object.ptr()) != 0 || PyLong_Check(object.ptr()) != 0 ||
-            !py::hasattr(object, "_source")) {
-            auto name = to_user(object, "budget");
-            check_length(name);
-            auto keys = keys_of(name);
-            return {std::move(name), {}, floor, std::move(keys)};
-        }
-        const py::tuple fields = object.attr("_source");
-        accounts::source source{
-            to_name(fields[0], "the name of a quota"),
-            accounts::quota_period{to_text(fields[1], "per"), fields[2].cast<std::int64_t>(),
-                                   fields[3].cast<std::int64_t>()},
-            -fields[4].cast<amount>()};
-        source.keys = quota_keys(source, accounts::period_name(*source.period));
+            !py::hasattr(object, "_source"))
+            return {keys_of(object, "budget"), {}, floor};
+        const py::object quota = object.attr("_source");  // a `QuotaSource`
+        accounts::quota_period period{to_text(quota.attr("per"), "per"), quota.attr("begin").cast<std::int64_t>(),
+                                      quota.attr("end").cast<std::int64_t>()};
+        auto source = unwrap(accounts::make_source(scheme(), to_name(quota.attr("name"), "the name of a quota"),
+                                                   std::move(period), -quota.attr("limit").cast<amount>()));
+        if (settings_.client->check) check_stream(source.keys);  // otherwise, quotas have no entries
         return source;
+    }
+
+    accounts::request to_quota_request(const py::object& quota, std::string id) const {
+        accounts::request request{{}, std::move(id)};
+        request.budgets.push_back(to_budget(quota, 0));
+        return request;
     }
 
     accounts::budget to_budget(const py::object& object, redislock::amount floor) const {
@@ -485,23 +419,17 @@ private:
                                                       redislock::amount floor,
                                                       redislock::amount min = 1) const {
         accounts::request request;
-        request.scheme = scheme_;
-        request.changes = changes_;
-        request.guard = guard_;
         const auto add = [&](const py::object& object, const py::object& value) {
             request.budgets.push_back(to_budget(object, floor));
             if (value.is_none()) return;
             const std::string label =
                 is_mapping(budgets) ? "the amount of " + std::string(py::repr(object)) : "amount";
-            const auto number = to_amount(value, label.c_str(), min);
+            const auto number = to_money(value, label.c_str(), min);
             const bool is_account =
                 !py::isinstance<py::tuple>(object) && !request.budgets.back().sources[0].period;
             if (number == 0) throw py::value_error(label + " must not be 0; leave this account out");
             if (!is_account && min < 0 && number > 0)
                 throw py::value_error(label + " must be negative, because quotas and tuples can only pay");
-            if ((number > max_exact_amount && (min > 0 || !is_account)) ||
-                (number < -max_exact_amount && !is_account))
-                throw py::value_error(label + " must be at most 10^15-1");
             request.budgets.back().amount = number;
         };
         py::list objects;
@@ -524,7 +452,7 @@ private:
     }
 
     change to_change(const py::object& user, const py::object& value, const py::object& key) const {
-        return {keys_of(user), to_amount(value, "amount", 1), to_idempotency_key(key), name_of(user)};
+        return {keys_of(user), to_money(value, "amount", 1), to_idempotency_key(key)};
     }
 
     static nanos to_ttl(const py::object& object) {
@@ -542,7 +470,7 @@ private:
     void check_increx(const change& change) const {
         if (settings_.history_limit > 0)
             throw py::value_error("the strategy increx writes no history; use Client(history_limit=0)");
-        if (!changes_.empty())
+        if (!changes().empty())
             throw py::value_error(
                 "the strategy increx writes no change stream; use lua, or a client without change_stream and "
                 "recovery");
@@ -551,7 +479,7 @@ private:
     }
 
     void reject_change_stream() const {
-        if (!changes_.empty())
+        if (!changes().empty())
             throw py::value_error("the naive strategy does not support the client's option change_stream");
     }
 
@@ -569,13 +497,26 @@ private:
         return settings;
     }
 
-    std::shared_ptr<const key_scheme> scheme_;
     settings settings_;
-    std::string changes_;  // the key of the change stream; empty if it is not used
-    std::string guard_;    // see src/accounts/guard.lua; empty if it is not used
-    std::shared_ptr<const std::string> copied_stream_;  // see `python_operation::copying`
-    bool until_copied_ = false;                         // by default
 };
+
+void define_reply(py::module_& m) {
+    using reply = accounts::budget_receipt;
+    define_class<reply>(m, "BudgetReply", "A result, with lists in the order of the request.")
+        .def_property_readonly("status", [](const reply& self) { return self.status; })
+        .def_property_readonly("replayed", [](const reply& self) { return self.replayed; })
+        .def_property_readonly("elapsed", [](const reply& self) { return seconds(self.elapsed); })
+        .def_property_readonly("expires_in", [](const reply& self) { return seconds(self.expires_in); })
+        .def_property_readonly("state", [](const reply& self) {
+            return accounts::reservation_state_names[static_cast<std::size_t>(self.state)]; })
+        .def_property_readonly("stored_budgets", [](const reply& self) { return budgets_as_lists(self.budgets); })
+        .def_readonly("balances", &reply::balances)
+        .def_readonly("amounts", &reply::amounts)
+        .def_readonly("shortfalls", &reply::shortfalls)
+        .def_readonly("refused_by", &reply::refused_by)
+        .def_readonly("server_ms", &reply::server_ms)
+        .def_readonly("has_other_period", &reply::has_other_period);
+}
 
 void define_changes(factory_class<accounts_factory, 0>& type) {
     const auto none = py::none();
@@ -602,7 +543,7 @@ void define_reservations(factory_class<accounts_factory, 0>& type) {
              "dict with an\n"
              "amount for each. `token` is random and hexadecimal. Returns the operation and the budgets in "
              "the order\n"
-             "of its result, as the following methods do. `redislock._client.budgets` reads the results.")
+             "of its result, as the following methods do. The result is a BudgetReply.")
         .def("confirm", &accounts_factory::confirm, "budgets"_a, "reservation_id"_a, "amount"_a = none,
              "idempotency_ttl"_a = none, "timeout"_a = none,
              "Charge `amount`, by default the reserved amounts, and return the rest.")
@@ -617,13 +558,10 @@ void define_reservations(factory_class<accounts_factory, 0>& type) {
              "idempotency_ttl"_a = none, "timeout"_a = none, "Change several budgets: all or none.")
         .def("reservations", &accounts_factory::reservations, "user"_a, "timeout"_a = none,
              "List the open reservations as tuples: id, amount, seconds until it expires.")
-        .def("quota", &accounts_factory::quota, "quota"_a, "amount"_a = 1, "action"_a = "use",
+        .def("quota", &accounts_factory::quota, "quota"_a, "amount"_a = 1, "mode"_a = "use",
              "idempotency_key"_a = none, "idempotency_ttl"_a = none, "timeout"_a = none,
-             "Add to the usage of a quota. `action` is 'use', 'adjust' to exceed the limit or subtract, or "
-             "'peek' to\n"
-             "change nothing. The result is (allowed, balance, server_time): the balance is the negative "
-             "usage. If\n"
-             "`allowed` is None, the quota has another period at this time, and nothing was changed.")
+             "Add to the usage of a quota. `mode` is 'use', 'adjust' to exceed the limit or subtract, or 'peek'\n"
+             "to change nothing. The result is a BudgetReply.")
         .def("charged_period", &accounts_factory::charged_period, "quota"_a, "id"_a, "timeout"_a = none,
              "Find the period, (begin, end), in which a request has charged the quota. The result is None if "
              "it is\n"
@@ -633,8 +571,7 @@ void define_reservations(factory_class<accounts_factory, 0>& type) {
         .def(
             "read_for_rule", &accounts_factory::read_for_rule, "user"_a, "idempotency_key"_a = none,
             "timeout"_a = none,
-            "Read the balance for a custom rule. The result is a tuple of the balance and, if the rule must\n"
-            "not run, the Result of the request.")
+            "Read the balance for a custom rule. The result is None if the rule must not run.")
         .def<1>(
             "commit_rule", &accounts_factory::commit_rule, "strategy"_a, "user"_a, "amount"_a, "expected"_a,
             "token"_a, "idempotency_key"_a = none, "floor"_a = none, "idempotency_ttl"_a = none,
@@ -646,6 +583,7 @@ void define_reservations(factory_class<accounts_factory, 0>& type) {
 
 void register_accounts(py::module_& m) {
     m.attr("Operation") = operation_type();
+    define_reply(m);
     const auto none = py::none();
     const accounts::settings settings;
     auto type =
@@ -676,14 +614,16 @@ void register_accounts(py::module_& m) {
              "Read the stored Result of a request. The result is None if the idempotency key is unknown.")
         .def("health", &accounts_factory::health, "timeout"_a = none,
              "Check the server and its settings. The result is a Health.")
-        .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "only_balances"_a, "timeout"_a = none,
-             "Read the next keys of accounts: a list of (user, suffix), and the cursor of the next page, or "
-             "''.")
+        .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "timeout"_a = none,
+             "Read the names of the next accounts, and the cursor of the next page, or ''.")
         .def_property_readonly("changes", &accounts_factory::changes, "The key of the change stream, or ''.")
+        .def_property_readonly("recovery_key", &accounts_factory::recovery_key, "The hash of this stream.")
+        .def_property_readonly("layout", &accounts_factory::layout, "The patterns of the keys to restore.")
+        .def("owner_of", &accounts_factory::owner_of, "key"_a, "Return the account or quota of a key, or None.")
         .def_property_readonly("max_retries", &accounts_factory::max_retries)
         .def_property_readonly("lock_wait", &accounts_factory::lock_wait)
         .def_property_readonly("lock_lease", &accounts_factory::lock_lease)
-        .def("keys", &accounts_factory::keys, "user"_a, "recorded"_a = false,
+        .def("keys", &accounts_factory::keys, "user"_a,
              "Return the names of the account's keys on the server, by purpose.");
 }
 

@@ -75,6 +75,15 @@ amount to_amount(const py::object& object, const char* name, amount min, const c
     return value;
 }
 
+amount to_money(const py::object& object, const char* name, amount min, amount max) {
+    if (is_integer(object) && to_integer(object) > py::int_(max)) {
+        const char* limit = max == max_balance ? " must be at most 2^53-1" : " must be at most 10^15-1";
+        PyErr_SetString(PyExc_OverflowError, (std::string(name) + limit).c_str());
+        throw py::error_already_set();
+    }
+    return to_amount(object, name, min);
+}
+
 amount to_exact_amount(const py::object& object, const char* name, amount min, const char* expected) {
     const amount value = to_amount(object, name, min, expected);
     if (value > max_exact_amount) throw py::value_error(std::string(name) + " must be at most 10^15-1");

@@ -79,12 +79,7 @@ protected:
     }
 
 public:
-    /// For changes of accounts with the option `recovery`: how to wait until a relay has copied them.
-    struct {
-        std::shared_ptr<const std::string> stream;  ///< null: not possible; empty: not necessary
-        bool repeatable = false;
-        bool wanted = false;
-    } copying;
+    accounts::settings* account_settings = nullptr;  ///< null unless it is an operation on accounts
 };
 
 using operation_ptr = std::shared_ptr<python_operation>;
@@ -170,6 +165,8 @@ amount to_amount(const py::object& object, const char* name, amount min,
 /// Like `to_amount`, but at most `max_exact_amount`.
 amount to_exact_amount(const py::object& object, const char* name, amount min,
                        const char* expected = "an int");
+/// An amount or, with `max_balance`, a balance. Raises OverflowError above `max`.
+amount to_money(const py::object& object, const char* name, amount min, amount max = max_exact_amount);
 /// A number of seconds or a `datetime.timedelta`, as in `redislock._base.durations`.
 nanos to_nanos(const py::object& object, const char* name, bool zero_allowed);
 /// Like `to_nanos`, but at least 1 ms, the resolution of expiry times on the server.

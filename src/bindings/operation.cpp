@@ -112,16 +112,16 @@ void close_coroutine(const py::object& self) {
 
 // The call's argument `acks`, a number or "database". None: as in the options of the client.
 py::object require_acks(py::object self, const py::object& acks) {
-    auto& copying = fields_of(self.ptr()).operation->copying;
+    accounts::settings* settings = fields_of(self.ptr()).operation->account_settings;
     if (py::isinstance<py::str>(acks)) {
         if (acks.cast<std::string>() != "database")
             throw py::type_error("acks must be a number of replicas, or 'database'");
-        if (!copying.stream)
+        if (settings == nullptr || !settings->client->has_recovery_option)
             throw py::value_error(
                 "acks='database' is only for changes of accounts, by clients with recovery=True");
-        copying.wanted = true;
+        settings->waits_for_database = true;
     } else if (!acks.is_none()) {
-        copying.wanted = false;
+        if (settings != nullptr) settings->waits_for_database = false;
         const auto count = to_count(acks, "acks", 0, wire::max_acks);
         fields_of(self.ptr()).operation->acks = static_cast<std::uint32_t>(count);
     }

@@ -8,8 +8,7 @@
 #include <type_traits>
 #include <utility>
 
-#include "accounts/copied.hpp"
-#include "accounts/ledger.hpp"
+#include "accounts/complete.hpp"
 #include "bindings/bindings.hpp"
 #include "stock/stock.hpp"
 
@@ -28,7 +27,9 @@ public:
     function_operation(nanos timeout, function_type function, std::decay_t<Parameters>... arguments)
         : engine::operation_of<T, python_operation>(timeout),
           function_(function),
-          arguments_(std::move(arguments)...) {}
+          arguments_(std::move(arguments)...) {
+        if constexpr (is_on_accounts) this->account_settings = &std::get<accounts::settings>(arguments_);
+    }
 
     py::object take_result() override {
         this->count(this->outcome());
@@ -38,30 +39,22 @@ public:
     }
 
 private:
+    static constexpr bool is_on_accounts = (std::is_same_v<Parameters, const accounts::settings&> || ...);
+
     task<result<T>> body(context& ctx) override {
-        if constexpr (std::is_base_of_v<accounts::receipt, T> || std::is_same_v<T, stock::receipt>)
-            return run_and_settle(ctx);
+        if constexpr (is_on_accounts)
+            return accounts::complete<T>(ctx, *this->account_settings, [this, &ctx] { return run(ctx); });
+        else if constexpr (std::is_same_v<T, stock::receipt>) return run_and_settle(ctx);
         else return run(ctx);
     }
 
     task<result<T>> run(context& ctx) {
-        const auto call = [this, &ctx] {
-            return std::apply([&](const auto&... arguments) { return function_(ctx, arguments...); },
-                              arguments_);
-        };
-        if constexpr (std::is_base_of_v<accounts::receipt, T> ||
-                      std::is_same_v<T, std::optional<accounts::receipt>>) {
-            const auto& database = this->copying;
-            if (database.wanted && !database.stream->empty())
-                return accounts::until_copied<T>(ctx, *database.stream, database.repeatable, call);
-        }
-        return call();
+        return std::apply([&](const auto&... arguments) { return function_(ctx, arguments...); }, arguments_);
     }
 
-    // Completes the receipt with `accounts::settle` or `stock::settle`.
     task<result<T>> run_and_settle(context& ctx) {
         auto result = co_await run(ctx);
-        co_return settle(ctx, std::move(result));
+        co_return stock::settle(ctx, std::move(result));
     }
 
     function_type function_;

@@ -114,7 +114,8 @@ std::unique_ptr<race_stepper> make_race_stepper(const client_options& options, c
     settings.strategy = to_strategy(strategy);
     settings.account = unwrap(unwrap(key_scheme::make(prefix, {})).keys_of(to_user(account)));
     settings.buyers = to_count(buyers, "buyers", 1, max_buyers);
-    settings.amount = to_amount(amount, "amount", 1);
+    settings.amount = to_money(amount, "amount", 1);
+    settings.rules.client = unwrap(accounts::make_client_state(unwrap(key_scheme::make(prefix))));
     settings.rules.history_limit = to_count(history_limit, "history_limit", 0, largest_history_limit);
     settings.rules.max_retries = to_count(max_retries, "max_retries", 0, largest_max_retries);
     settings.rules.lock_wait = to_nanos(lock_wait, "lock_wait", true);

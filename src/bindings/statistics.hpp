@@ -51,8 +51,6 @@ public:
             return static_cast<std::size_t>(outcome->allowed ? status::ok : status::retry_later);
         } else if constexpr (requires { outcome->applied; }) {
             return static_cast<std::size_t>(outcome->applied ? status::ok : status::conflict);
-        } else if constexpr (requires { outcome->ended->status; }) {
-            return static_cast<std::size_t>(outcome->ended ? outcome->ended->status : status::ok);
         } else {
             return static_cast<std::size_t>(status::ok);
         }

@@ -15,8 +15,8 @@ constexpr nanos idle_before_probe = 10 * millisecond;
 constexpr nanos min_silence_before_check = 250 * millisecond;
 constexpr nanos max_silence_before_check = 5 * second;
 constexpr nanos liveness_check_interval = 1 * second;
-// A replica that becomes the master keeps its connections, and may lack the latest changes.
-constexpr nanos guard_check_interval = 1 * second;
+// How long the reply of a `connection_check` is used. After half of this time, the check runs again.
+constexpr nanos check_lifetime = 1 * second;
 // How long to wait for the refusals of a server that is no longer the master.
 constexpr nanos max_refusal_delay = 100 * millisecond;
 
@@ -194,11 +194,14 @@ void connection::handle_reply(wire::reply& reply) {
     request_ptr request = std::move(in_flight_.front());
     in_flight_.pop_front();
     request->delivery.in_flight = false;
-    if (!request->batch.guard.empty()) {
-        if (request->replies.back().is_failure() || request->is_recovering()) guard_checked_at_ = -never;
-        else if (request->delivery.thorough) guard_checked_at_ = request->delivery.sent_at;
+    if (request.get() == checked_.running) {
+        on_check(*request);
+    } else {
+        const auto& check = request->batch.check;
+        if (check && (request->replies.back().is_failure() || request->is_refused_by(*check)))
+            checked_.argument.clear();
+        owner_->on_replies(*this, std::move(request));
     }
-    owner_->on_replies(*this, std::move(request));
     if (state_ == state::ready && retired_ && in_flight_.empty()) {
         fail({errc::connection_failed, "retired"});
     }
@@ -213,17 +216,41 @@ void connection::append(request_ptr request, nanos now) {
     request->delivery.in_flight = true;
     request->delivery.sent_at = now;
     request->delivery.sent_on = id_;
-    if (!request->batch.guard.empty()) {
-        request->delivery.thorough = now - guard_check_interval >= guard_checked_at_;
-        request->batch.commands.bytes()[request->batch.thorough_at] = request->delivery.thorough ? '1' : '0';
-    }
-    transport_->append(request->batch.commands.bytes());
+    if (request->batch.check) append_checked(request->batch, now);
+    else transport_->append(request->batch.commands.bytes());
     const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
     const nanos check_at =
         now + (has_others && request->options.may_take == 0 ? min_silence_before_check
                                                             : silence_before_check(*request));
     if (!reply_timer_.armed() || reply_timer_.at() > check_at) loop_.timers().arm(reply_timer_, check_at);
     in_flight_.push_back(std::move(request));
+}
+
+// Starts the check if necessary, and writes the batch with the last reply of the check, if there is one.
+void connection::append_checked(const batch& batch, nanos now) {
+    const nanos age = now - checked_.sent_at;
+    const bool has_passed = checked_.check == batch.check && !checked_.argument.bytes().empty();
+    // Without an id, this may be a proxy that sends each request to another connection or server.
+    if ((!has_passed || age >= check_lifetime / 2) && checked_.running == nullptr && client_id_ != 0) {
+        if (!has_passed) checked_.argument.clear();
+        auto request = loop_.requests().take();
+        request->batch.add_check(*batch.check);
+        checked_.check = batch.check;
+        checked_.running = request.get();
+        append(std::move(request), now);
+    }
+    const std::string_view bytes = batch.commands.bytes();
+    const bool is_valid = has_passed && age < check_lifetime;
+    transport_->append(bytes.substr(0, bytes.size() - (is_valid ? batch.last_argument_size : 0)));
+    if (is_valid) transport_->append(checked_.argument.bytes());
+}
+
+void connection::on_check(const pending_request& request) {
+    const wire::reply& reply = request.replies.back();
+    checked_.running = nullptr;
+    checked_.sent_at = request.delivery.sent_at;
+    checked_.argument.clear();
+    if (reply.type == wire::reply::kind::text) checked_.argument.argument(std::string_view(reply.text));
 }
 
 void connection::flush() {
@@ -346,6 +373,7 @@ void connection::fail(const error& reason) {
         loop_.poller().remove(token_, transport_->fd());
         transport_.reset();
     }
+    std::erase_if(in_flight_, [&](const request_ptr& each) { return each.get() == checked_.running; });
     for (const auto& each : in_flight_) each->replies.clear();
     owner_->on_lost(*this, reason, std::exchange(in_flight_, {}));
 }

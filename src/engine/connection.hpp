@@ -132,6 +132,8 @@ private:
     void read_replies();
     void handle_reply(wire::reply& reply);
     void append(request_ptr request, nanos now);
+    void append_checked(const batch& batch, nanos now);
+    void on_check(const pending_request& request);
     void update_poller();
     void fail(const error& reason);
     error add_server_name(error reason) const;
@@ -176,7 +178,12 @@ private:
     std::int64_t client_id_ = 0;
     std::string client_address_;
     std::deque<request_ptr> in_flight_;
-    nanos guard_checked_at_ = -never;  // when a guard was last compared with this server
+    struct {
+        std::shared_ptr<const connection_check> check;
+        const pending_request* running = nullptr;  // the call of its script, while it is in flight
+        wire::commands argument;                   // its last reply; empty if the check has not passed
+        nanos sent_at = 0;                         // of the call that had this reply
+    } checked_;
     nanos last_reply_at_ = 0;
     nanos last_active_at_ = 0;
     nanos grace_ = 0;

@@ -15,13 +15,24 @@ constexpr std::string_view asking_command = "*1\r\n$6\r\nASKING\r\n";
 
 }  // namespace
 
+void batch::require(std::shared_ptr<const connection_check> required, std::string_view last_argument) {
+    wire::commands encoded;
+    encoded.argument(last_argument);
+    last_argument_size = encoded.bytes().size();
+    check = std::move(required);
+}
+
+void batch::add_check(const connection_check& called) {
+    policy = resend::read;
+    commands.add("EVAL", called.script->body, 1, called.key, called.argument);
+}
+
 void batch::use_eval() {
     wire::commands eval;
     eval.argument(std::string_view("EVAL"));
     eval.argument(fallback->body);
     auto& bytes = commands.bytes();
     bytes.replace(bytes.find('$', script_at), evalsha_size, eval.bytes());  // '$' begins the first argument
-    thorough_at += eval.bytes().size() - evalsha_size;
     fallback = nullptr;
 }
 
@@ -29,22 +40,20 @@ void batch::add_asking() {
     commands.bytes().insert(0, asking_command);
     commands.set_count(commands.count() + 1);
     script_at += asking_command.size();
-    thorough_at += asking_command.size();
 }
 
 void batch::remove_asking() {
     commands.bytes().erase(0, asking_command.size());
     commands.set_count(commands.count() - 1);
     script_at -= asking_command.size();
-    thorough_at -= asking_command.size();
 }
 
 void batch::clear() noexcept {
     commands.clear();
     policy = resend::never;
     fallback = nullptr;
-    script_at = thorough_at = 0;
-    guard.clear();
+    script_at = 0;
+    check.reset();
 }
 
 request_ptr::request_ptr(pending_request* raw) noexcept : raw_(raw) {

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "engine/connection_check.hpp"
 #include "engine/script.hpp"
 #include "types/clock.hpp"
 #include "types/error.hpp"
@@ -32,9 +33,8 @@ struct batch {
     resend policy = resend::never;
     const script* fallback = nullptr;     ///< the script that the batch calls by EVALSHA, if any
     std::size_t script_at = 0;            ///< where the call begins in `commands`
-    std::string guard;                    ///< the key that the script checks first, if any
-    const script* guard_check = nullptr;  ///< only does this check
-    std::size_t thorough_at = 0;          ///< where `commands` says whether the check must be thorough
+    std::shared_ptr<const connection_check> check;  ///< see `require`
+    std::size_t last_argument_size = 0;             ///< of its encoded form
 
     /// Appends EVALSHA. If the server replies NOSCRIPT, the batch is sent again, with the source of the
     /// script or behind another batch that contains it. `keys` is a list; the arguments are as in
@@ -45,21 +45,10 @@ struct batch {
         script_at = commands.bytes().size();
         commands.add("EVALSHA", script.sha1, keys.size(), keys, arguments...);
     }
-    /// The same, but the script first checks the key `guard`, unless the name of the key is empty.
-    template <wire::text_list Keys, class... Arguments>
-    void evalsha(const script& script, std::string_view checked, const Keys& keys,
-                 const Arguments&... arguments) {
-        if (checked.empty()) {
-            evalsha(script, keys, arguments...);
-            return;
-        }
-        fallback = script.guarded;
-        script_at = commands.bytes().size();
-        commands.add("EVALSHA", fallback->sha1, keys.size() + 1, keys, checked, arguments..., "0");
-        guard = checked;
-        guard_check = fallback->guarded;
-        thorough_at = commands.bytes().size() - 3;  // the last argument, before "\r\n"
-    }
+    /// Lets the connection run a check for this batch, whose last argument is `last_argument`.
+    void require(std::shared_ptr<const connection_check> required, std::string_view last_argument);
+    /// Makes this batch the call of a check.
+    void add_check(const connection_check& called);
 
     /// Replaces the EVALSHA with an EVAL that contains the script.
     void use_eval();
@@ -133,7 +122,6 @@ public:
         bool in_doubt = false;        ///< passed to a connection that was lost before the reply
         bool abandoned = false;       ///< the caller no longer waits; the replies will be discarded
         bool unknown_script = false;  ///< the server has replied NOSCRIPT
-        bool thorough = false;        ///< the guard was compared with the server
     } delivery;
 
     /// What the router of a cluster or of Sentinels did with it.
@@ -155,10 +143,10 @@ public:
         return !replies.empty() && replies.back().type == wire::reply::kind::status &&
                replies.back().text == "more";
     }
-    /// Whether a script has applied nothing, because the server may have lost data.
-    bool is_recovering() const noexcept {
+    /// Whether the server is not ready for it, see `connection_check::refusal`.
+    bool is_refused_by(const connection_check& check) const noexcept {
         return !replies.empty() && replies.back().type == wire::reply::kind::status &&
-               replies.back().text == "recovering";
+               replies.back().text == check.refusal;
     }
     /// Notifies the listener, if any.
     void finish();

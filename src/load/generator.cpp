@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "accounts/ledger.hpp"
+#include "accounts/complete.hpp"
 #include "accounts/withdraw.hpp"
 
 namespace redislock::load {
@@ -36,8 +36,8 @@ std::optional<error> find_invalid_setting(const settings& settings) {
     if (settings.accounts.size() > 0xFFFFFFFFU) return invalid("accounts must be fewer than 2^32");
     if (settings.amount < 1) return invalid("amount must be at least 1");
     if (settings.jitter < 0) return invalid("jitter must not be negative");
-    if (settings.amount > max_amount - settings.jitter)
-        return invalid("amount plus jitter must not exceed 2^63-1");
+    if (settings.amount > max_exact_amount - settings.jitter)
+        return invalid("amount plus jitter must not exceed 10^15-1");
     if (settings.warmup < 0) return invalid("warmup must not be negative");
     if (settings.count == 0 && settings.duration <= 0) return invalid("duration must be more than 0 seconds");
     if (settings.timeout <= 0) return invalid("timeout must be more than 0 seconds");
@@ -122,9 +122,11 @@ engine::task<result<done>> generator::run_user(engine::context& ctx, generator& 
         }
         if (!run.begin_withdrawal(user)) break;
         user.withdrawal_ctx.begin(run.settings_.timeout, run.reactor_->server().default_acks());
-        auto outcome = co_await accounts::function_of(run.settings_.strategy)(
-            user.withdrawal_ctx, run.settings_.rules, user.change);
-        const auto settled_outcome = accounts::settle(user.withdrawal_ctx, std::move(outcome));
+        const auto withdraw = [&] {
+            return accounts::function_of(run.settings_.strategy)(user.withdrawal_ctx, run.settings_.rules, user.change);
+        };
+        const auto settled_outcome =
+            co_await accounts::complete<accounts::receipt>(user.withdrawal_ctx, run.settings_.rules, withdraw);
         user.withdrawal_ctx.end();
         const nanos pause = run.end_withdrawal(user, settled_outcome);
         if (pause > 0) {

@@ -5,7 +5,7 @@
 #include <optional>
 #include <utility>
 
-#include "accounts/ledger.hpp"
+#include "accounts/complete.hpp"
 #include "accounts/withdraw.hpp"
 
 namespace redislock::load {
@@ -23,8 +23,9 @@ public:
 
 private:
     engine::task<result<accounts::receipt>> body(engine::context& ctx) override {
-        auto outcome = co_await accounts::function_of(settings_.strategy)(ctx, settings_.rules, change_);
-        co_return accounts::settle(ctx, std::move(outcome));
+        return accounts::complete<accounts::receipt>(ctx, settings_.rules, [this, &ctx] {
+            return accounts::function_of(settings_.strategy)(ctx, settings_.rules, change_);
+        });
     }
 
     const race_settings& settings_;

@@ -32,7 +32,7 @@ result<bool> read_exec(const engine::batch_replies& replies) {
         return partly_applied(wire::unexpected_reply(exec).message);
     const auto failed = std::find_if(exec.items.begin(), exec.items.end(),
                                      [](const auto& each) { return each.is_failure(); });
-    if (failed != exec.items.end()) return partly_applied(failed->text);
+    if (failed != exec.items.end() && commands > 1) return partly_applied(failed->text);
     return true;
 }
 

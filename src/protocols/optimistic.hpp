@@ -68,7 +68,9 @@ engine::task<result<std::optional<Receipt>>> attempt_transaction(engine::context
     auto applied = read_exec(*committed);
     if (!applied) co_return std::move(applied.error());
     if (!*applied) co_return std::optional<Receipt>{};
-    co_return std::optional<Receipt>(work.on_commit());
+    result<Receipt> receipt = work.on_commit((*committed)[committed->size() - 1].items.front());
+    if (!receipt) co_return std::move(receipt.error());
+    co_return std::optional<Receipt>(std::move(*receipt));
 }
 
 /// Runs `Work` as an optimistic transaction and returns a `Receipt`. `Work` has these members:
@@ -81,7 +83,8 @@ engine::task<result<std::optional<Receipt>>> attempt_transaction(engine::context
 ///         Sets the resend policy and appends the commands between MULTI and EXEC.
 ///     bool is_final(const Receipt& receipt);
 ///         False if the caller will send another request, so that replicas need not acknowledge this result.
-///     Receipt on_commit();
+///     result<Receipt> on_commit(const wire::reply& first);
+///         Receives the reply to the first command. It can be an error only if there is no other command.
 ///     Receipt conflict();
 ///         The receipt if every attempt conflicted with another writer.
 ///

@@ -17,10 +17,10 @@ std::optional<amount> parse_canonical(std::string_view text) noexcept {
 }
 
 std::optional<amount> parse_balance(std::string_view text) noexcept {
-    if (!text.starts_with('-')) return parse_canonical(text);
-    const auto value = parse_canonical(text.substr(1));
-    if (!value || *value == 0) return std::nullopt;
-    return -*value;
+    const bool is_negative = text.starts_with('-');
+    const auto value = parse_canonical(text.substr(is_negative ? 1 : 0));
+    if (!value || *value > max_balance || (is_negative && *value == 0)) return std::nullopt;
+    return is_negative ? -*value : *value;
 }
 
 std::string_view take_until(char separator, std::string_view& text) noexcept {

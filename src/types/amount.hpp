@@ -19,10 +19,13 @@ inline constexpr amount max_amount = std::numeric_limits<amount>::max();
 /// 10^15-1: the largest amount that scripts treat as a number. It is exact in Lua, whose numbers are doubles.
 inline constexpr amount max_exact_amount = 999'999'999'999'999;
 
+/// 2^53-1: the largest balance. Up to here, Lua's numbers are exact.
+inline constexpr amount max_balance = 9'007'199'254'740'991;
+
 /// Parses "0" or digits without a leading zero, at most 2^63-1.
 std::optional<amount> parse_canonical(std::string_view text) noexcept;
 
-/// Parses a stored balance, which can be negative: from -(2^63-1) to 2^63-1. The library never writes
+/// Parses a stored balance, which can be negative: from -(2^53-1) to 2^53-1. The library never writes
 /// anything else, so "007", "-0", "12.5", "" and " 5" are corrupt.
 std::optional<amount> parse_balance(std::string_view text) noexcept;
 

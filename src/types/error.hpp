@@ -23,7 +23,7 @@ enum class errc : std::uint8_t {
     redirected,            ///< a cluster node replied that another node holds the key
     not_replicated,        ///< applied by the master, but not acknowledged by enough replicas
     cross_slot,            ///< the keys are in different hash slots of a cluster; nothing was applied
-    corrupt_balance,       ///< the stored balance is not an integer from 0 to 2^63-1
+    corrupt_balance,       ///< the stored balance is not an integer from -(2^53-1) to 2^53-1
     wrong_type,            ///< a key holds a value of another Redis type
     idempotency_mismatch,  ///< the idempotency key was used for another request
     connection_lost,       ///< an exclusive connection was lost; the operation can start again

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <vector>
 
 #include "types/amount.hpp"
 #include "types/hash_slot.hpp"
@@ -94,11 +95,6 @@ std::string account_keys::period(std::string_view id) const { return join(stem, 
 std::string stock_keys::order(std::string_view id) const { return join(orders, id); }
 
 std::string stock_keys::delivery(std::string_view id) const { return join(deliveries, id); }
-
-std::string quota_user(std::string_view name, std::string_view per, std::string_view period) {
-    std::string user = join(quota_prefix, per, ":");
-    return user.append(period).append(":").append(name);
-}
 
 std::string side_key_prefix(std::string_view name) {
     // Two forms, because "x" and "{x}" must not share a side key.
@@ -198,11 +194,11 @@ result<account_keys> key_scheme::keys_of(std::string_view user) const {
     if (user.empty()) return {errc::invalid_argument, "user must not be empty"};
     if (balance_.empty()) {
         std::string stem = stem_of(user);
-        return account_keys{join(stem, ":balance"), std::move(stem), {}, {}};
+        return account_keys{join(stem, ":balance"), std::move(stem), std::string(user), recovery_of_tag(user)};
     }
     auto found = balance_.apply(user);
     if (!found) return std::move(found.error());
-    return account_keys{std::move(found->key), std::move(found->stem), {}, {}};
+    return account_keys{std::move(found->key), std::move(found->stem), std::string(user), recovery_of_tag(balance_.start())};
 }
 
 result<account_keys> key_scheme::quota_of(std::string_view name, std::string_view per,
@@ -210,15 +206,12 @@ result<account_keys> key_scheme::quota_of(std::string_view name, std::string_vie
     if (name.empty()) return {errc::invalid_argument, "the name of a quota must not be empty"};
     std::string stem = join(stem_of(name), ":quota:", per);
     if (!period.empty()) stem.append(":").append(period);
-    return account_keys{stem, stem, {}, {}};
+    return account_keys{stem, stem, std::string(name), recovery_of_tag(name)};
 }
 
-result<account_keys> key_scheme::recorded(std::string_view user) const {
-    if (!user.starts_with(quota_prefix)) return keys_of(user);
-    std::string_view name = user.substr(quota_prefix.size());
-    const auto per = take_until(':', name);
-    const auto period = take_until(':', name);
-    return quota_of(name, per, period);
+std::string key_scheme::recovery_of_tag(std::string_view text) const {
+    const auto tag = hash_tag(text);
+    return tag.empty() ? std::string{} : recovery_key_of(changes(join("{", tag, "}")));
 }
 
 std::optional<std::string_view> key_scheme::key_template::find_name(std::string_view key) const {
@@ -249,7 +242,7 @@ std::optional<found_key> key_scheme::identify_quota(std::string_view key) const 
     if (!suffix.empty() && suffix[0] >= '0' && suffix[0] <= '9') period = take_until(':', suffix);
     const auto keys = name ? quota_of(*name, per, period) : result<account_keys>(error{});
     if (!keys || (suffix.empty() ? keys->balance : join(keys->stem, ":", suffix)) != key) return std::nullopt;
-    return found_key{quota_user(*name, per, period), suffix.empty() ? "balance" : std::string(suffix), true};
+    return found_key{*name, suffix.empty() ? "balance" : std::string(suffix), true};
 }
 
 std::optional<found_key> key_scheme::identify(std::string_view key) const {
@@ -288,9 +281,42 @@ std::optional<found_key> key_scheme::identify(std::string_view key) const {
     return check(name, key.substr(owner->key.size() + 1));
 }
 
-std::string key_scheme::pattern() const {
-    if (!balance_.empty()) return "*";
-    return prefix_.empty() ? "*" : quote_pattern(prefix_) + ":*";
+std::string key_scheme::key_template::stem_pattern() const {
+    if (has_hash_tag(before_)) {
+        std::string start;
+        append_encoded(start, before_, "]");
+        return join("redislock:\\[", quote_pattern(start), "*\\]");
+    }
+    return has_hash_tag(join(before_, "name", after_)) ? pattern("") : join("{", pattern(""), "}");
+}
+
+result<std::string> key_scheme::layout(std::string_view stream) const {
+    const std::string start = prefix_.empty() ? "" : quote_pattern(prefix_) + ":";
+    const auto tag = hash_tag(stream);
+    std::vector<std::string> stems{start + "{*}", start + "\\[*\\]"};
+    if (!tag.empty()) stems = {start + "\\[*{" + quote_pattern(tag) + "}*\\]"};
+    std::string text;
+    const auto add = [&](const std::string& pattern) {
+        text.append(text.empty() ? "" : ",").append(encode_name(pattern, ", "));
+    };
+    for (const auto& stem : stems) {
+        add(stem + ":quota:*");
+        if (balance_.empty()) add(stem + ":balance");
+    }
+    if (!balance_.empty()) {
+        const auto lock = keys_of("name")->lock();
+        if (balance_.matches(lock) || balance_.matches(stream) || balance_.matches(recovery_key_of(stream))) {
+            return {errc::configuration,
+                    "balance_key also matches keys that are no balances, so recovery cannot tell them apart; "
+                    "give it a beginning and an end of its own, e.g. 'shop:{user}:balance'"};
+        }
+        add(balance_.pattern(""));
+        stems = {balance_.stem_pattern()};
+    }
+    for (const auto& stem : stems) {
+        for (const char* suffix : {":reservations", ":reservation:*", ":once:*"}) add(stem + suffix);
+    }
+    return text;
 }
 
 std::string key_scheme::balance_pattern(std::string_view start) const {

@@ -14,8 +14,9 @@ namespace redislock {
 struct account_keys {
     std::string balance;
     std::string stem;     ///< the names of the other keys begin like this
-    std::string changes;  ///< the change stream of all accounts; empty if it is not used
-    std::string guard;    ///< what scripts check first, see src/accounts/guard.lua; empty without `recovery`
+    std::string name;     ///< of the account or quota
+    /// If the name or the template gives several accounts a common hash tag: the recovery hash of this tag.
+    std::string recovery;
 
     std::string history() const;
     std::string lock() const;
@@ -51,10 +52,8 @@ std::string encode_name(std::string_view text, std::string_view special);
 /// Reverses `encode_name`. Empty if the text is invalid.
 std::optional<std::string> decode_name(std::string_view text);
 
-/// The name of a quota in the change stream: "quota:month:BEGIN-END:NAME", or "quota:month::NAME" for its
-/// stored results. With `recovery`, accounts must not have such names.
-std::string quota_user(std::string_view name, std::string_view per, std::string_view period = {});
-inline constexpr std::string_view quota_prefix = "quota:";
+/// The hash that says whether the keys of a change stream are complete, see src/accounts/ledger/guard.lua.
+inline std::string recovery_key_of(std::string_view stream) { return std::string(stream) + ":recovery"; }
 
 /// Builds key names from user names and SKUs.
 ///
@@ -78,15 +77,12 @@ public:
     result<account_keys> quota_of(std::string_view name, std::string_view per,
                                   std::string_view period = {}) const;
 
-    /// The keys of an account or quota by its name in the change stream, see `quota_user`.
-    result<account_keys> recorded(std::string_view user) const;
-
-    /// The account or quota that a key belongs to, if there is one. `found_key::user` is its name in the
-    /// change stream.
+    /// The account or quota that a key belongs to, if there is one.
     std::optional<found_key> identify(std::string_view key) const;
 
-    /// A pattern for SCAN that matches all keys of accounts, and perhaps others.
-    std::string pattern() const;
+    /// Patterns for SCAN that match the keys that a relay restores for this change stream, and no locks. They
+    /// are percent-encoded, and separated by commas.
+    result<std::string> layout(std::string_view stream) const;
     /// A pattern for SCAN that matches the balances of all accounts whose name begins with `start`, and
     /// perhaps other keys.
     std::string balance_pattern(std::string_view start) const;
@@ -115,6 +111,14 @@ private:
         /// Matches the keys of all names that begin with `start`.
         std::string pattern(std::string_view start) const;
         result<names> apply(std::string_view name) const;
+        /// The text before the name. If it contains a hash tag, all keys share it.
+        const std::string& start() const noexcept { return before_; }
+        /// Whether `pattern("")` matches this key.
+        bool matches(std::string_view key) const noexcept {
+            return key.starts_with(before_) && key.substr(before_.size()).ends_with(after_);
+        }
+        /// Matches `names::stem` of all names.
+        std::string stem_pattern() const;
 
     private:
         std::string_view option_;
@@ -125,6 +129,7 @@ private:
     };
 
     std::string stem_of(std::string_view name) const;
+    std::string recovery_of_tag(std::string_view text) const;
     std::optional<found_key> identify_quota(std::string_view key) const;
 
     std::string prefix_;

@@ -16,7 +16,7 @@ enum class status : std::uint8_t {
     lock_busy,     ///< others held the account's lock until the wait timed out
     conflict,      ///< another client changed the account during every attempt
     lock_lost,     ///< the account's lock expired before the commit; nothing changed
-    overflow,      ///< a deposit would exceed 2^63-1; nothing changed
+    overflow,      ///< a deposit would exceed 2^53-1; nothing changed
     partial,       ///< a confirmation charged only a part; the rest was not available
     retry_later,   ///< the change stream is full; nothing changed
 };

@@ -7,7 +7,7 @@ error to_error(const reply& failure) {
         return {errc::redirected, "the server is part of a cluster and another node holds this key (" +
                                       failure.text + "); connect to that node, or remove cluster=no"};
     }
-    if (failure.failed_with("CROSSSLOT")) {
+    if (failure.failed_with("CROSSSLOT") || failure.text.starts_with("ERR CROSSSLOT")) {
         return {errc::cross_slot,
                 "the keys are in different hash slots of the cluster; give their names a "
                 "common hash tag, as in '{group}:a' and '{group}:b'"};

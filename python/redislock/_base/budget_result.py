@@ -62,8 +62,8 @@ def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[
     number = operator.index(amount)
     if number < 1:
         raise ValueError("amount must be at least 1")
-    if number >= 2**63:
-        raise OverflowError("amount must be at most 2^63-1")
+    if number >= 10**15:
+        raise OverflowError("amount must be at most 10^15-1")
     if str(source) == str(target):
         raise ValueError("source and target must be two accounts")
     return {source: -number, target: number}

@@ -156,9 +156,9 @@ class AccountMethods:
         for _ in range(_ATTEMPTS):
             operation, budgets = first or make()
             reply = self._run(operation, acks)
-            if not reply[8]:
+            if not reply.has_other_period:
                 return read_result(reply, budgets)
-            update_quotas(budgets, reply[8])
+            update_quotas(budgets, reply.server_ms)
             first = None
         raise ServerError("the server's clock keeps changing to another period; nothing was changed")
 
@@ -248,7 +248,9 @@ class AccountMethods:
         operation, budgets = self._accounts.reservation(budget, reservation_id, timeout)
         reply = self._run(operation)
         found = read_result(reply, budgets)
-        return FoundReservation(found.state, found.amounts, reply[10]) if found and found.state else None
+        if not found or not found.state:
+            return None
+        return FoundReservation(found.state, found.amounts, reply.expires_in)
 
     def reservations(self, user: str | int, *, timeout: Seconds | None = None) -> OpenReservations:
         """Return the open reservations of an account. Their `total` is not part of the balance."""
@@ -386,27 +388,10 @@ class AccountMethods:
             nonlocal attempts
             while True:
                 attempts += 1
-                balance, ended = self._run(
-                    core.read_for_rule(user, idempotency_key, seconds_until(deadline)), acks
-                )
-                if ended is not None:
-                    if ended.replayed:  # the commit returns the same result, once the replicas have it
-                        ended = self._run(
-                            core.commit_rule(
-                                strategy,
-                                user,
-                                0,
-                                0,
-                                token,
-                                idempotency_key,
-                                floor,
-                                None,
-                                seconds_until(deadline),
-                            ),
-                            acks,
-                        )
-                    return finish(ended)
-                amount: Any = rule(Account(user, balance))
+                read = core.read_for_rule(user, idempotency_key, seconds_until(deadline))
+                balance = self._run(read, acks)
+                # Without a balance, the commit returns the stored result, or the status `missing`.
+                amount: Any = 0 if balance is None else rule(Account(user, balance))
                 left = seconds_until(deadline)
                 commit = core.commit_rule(
                     strategy, user, amount, balance, token, idempotency_key, floor, idempotency_ttl, left

@@ -375,9 +375,9 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
         """
         cursor = ""
         while True:
-            keys, cursor = await self._run(self._accounts.scan(start, cursor, True, timeout))
-            for user, kind in keys:
-                if kind == "balance" and user.startswith(start):
+            users, cursor = await self._run(self._accounts.scan(start, cursor, timeout))
+            for user in users:
+                if user.startswith(start):
                     yield user
             if not cursor:
                 return

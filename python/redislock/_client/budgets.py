@@ -10,6 +10,8 @@ from redislock._coordination.quota_base import BaseQuota, QuotaName
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from redislock._core import BudgetReply
+
 Budget: TypeAlias = str | int | BaseQuota | tuple[str | int | BaseQuota, ...]
 """What can pay: an account, a quota, or a tuple of them, which pay in this order."""
 
@@ -26,22 +28,20 @@ def update_quotas(budgets: Sequence[Any], server_ms: int) -> None:
             each._set_time(server_ms // 1000)
 
 
-def read_result(reply: tuple[Any, ...], budgets: Sequence[Any]) -> BudgetResult:
+def read_result(reply: BudgetReply, budgets: Sequence[Any]) -> BudgetResult:
     """Return the result of an operation of `_core.Accounts`, for budgets in the order of the reply."""
-    status, balances, amounts, shortfalls, refused_by, state, elapsed, replayed, _, stored, _ = reply
-    sources = sources_of(budgets)
+    sources, stored, refused_by = sources_of(budgets), reply.stored_budgets, reply.refused_by
     if stored is not None:  # the caller did not name all budgets, or named other accounts in a tuple
         budgets, sources = _find_stored(stored, budgets)
     return BudgetResult(
-        status,
-        {budgets[i]: each for i, each in enumerate(balances) if each is not None},
-        {sources[i]: each for i, each in enumerate(amounts)},
-        {budgets[i]: each for i, each in enumerate(shortfalls) if each},
-        None if refused_by is None else budgets[refused_by],
-        state,
-        1,  # attempts
-        elapsed,
-        replayed,
+        status=reply.status,
+        balances={budgets[i]: each for i, each in enumerate(reply.balances) if each is not None},
+        amounts={sources[i]: each for i, each in enumerate(reply.amounts)},
+        shortfalls={budgets[i]: each for i, each in enumerate(reply.shortfalls) if each},
+        refused_by=None if refused_by is None else budgets[refused_by],
+        state=reply.state or None,
+        elapsed=reply.elapsed,
+        replayed=reply.replayed,
     )
 
 

@@ -96,10 +96,12 @@ class Quota(BaseQuota):
                 )
             period = found
         quota = self._at(period)
-        allowed, *_ = self._run(
+        reply = self._run(
             self._accounts.quota(quota, change, "adjust", idempotency_key, idempotency_ttl, timeout)
         )
-        return allowed is not None
+        if reply.status == "overflow":
+            raise OverflowError("change would raise the usage above 2^53-1; nothing was changed")
+        return not reply.has_other_period
 
     def reset(self, *, timeout: Seconds | None = None) -> None:
         """Set the usage in this period to 0, and end what is reserved.

@@ -12,7 +12,7 @@ from redislock._base.pickling import OnlyCopyable
 if TYPE_CHECKING:
     from datetime import tzinfo
 
-    from redislock._core import Accounts
+    from redislock._core import Accounts, BudgetReply
 
 PeriodUnit: TypeAlias = Literal["day", "week", "month", "year"]
 
@@ -59,10 +59,6 @@ class QuotaName:
         return f"QuotaName({self.name!r}, {self.per!r})"
 
 
-# Whether the call was allowed, or None if the quota has another period now; the balance; the server's time.
-QuotaReply: TypeAlias = tuple[bool | None, int, int]
-
-
 class Period(NamedTuple):
     """From `begin` to before `end`, in seconds since 1970."""
 
@@ -70,10 +66,20 @@ class Period(NamedTuple):
     end: int
 
 
-class QuotaAt:
-    """A quota in a certain period, for the native core."""
+class QuotaSource(NamedTuple):
+    """A quota in one period, as the native core reads it."""
 
-    def __init__(self, source: tuple[str, str, int, int, int]) -> None:
+    name: str
+    per: str
+    begin: int
+    end: int
+    limit: int
+
+
+class QuotaAt:
+    """Stands for a quota in a request, but keeps its period."""
+
+    def __init__(self, source: QuotaSource) -> None:
         self._source = source
 
 
@@ -175,34 +181,31 @@ class BaseQuota(OnlyCopyable):
             f"<{type(self).__qualname__} {self._name!r}: {self._limit} per {self._per}{start}, {self._zone}>"
         )
 
-    @property
-    def _source(self) -> tuple[str, str, int, int, int]:
-        """The quota in its current period, for the native core."""
-        return self._name, self._per, *self._period, self._limit
-
     def _set_time(self, seconds: int) -> None:
         """Set the time that decides which period is the current one."""
-        self._period = find_period(self._per, self._zone, seconds, self._start)
+        period = find_period(self._per, self._zone, seconds, self._start)
+        self._source = QuotaSource(self._name, self._per, period.begin, period.end, self._limit)
 
     def _at(self, period: tuple[int, int]) -> QuotaAt:
-        return QuotaAt((self._name, self._per, *period, self._limit))
+        return QuotaAt(QuotaSource(self._name, self._per, *period, self._limit))
 
     def _period_of(self, call: QuotaResult) -> Period:
         if not call.allowed:
             raise ValueError("call was refused, so nothing was counted; adjust only calls that were allowed")
         return find_period(self._per, self._zone, int(call.reset_at.timestamp()) - 1, self._start)
 
-    def _to_result(self, reply: QuotaReply) -> QuotaResult | None:
+    def _to_result(self, reply: BudgetReply) -> QuotaResult | None:
         """Return the result. If the quota has another period now, return None; the next request uses it."""
-        allowed, balance, now = reply
-        if allowed is None:
+        now, allowed = reply.server_ms // 1000, reply.status == "ok"
+        if reply.has_other_period:
             self._set_time(now)
             return None
-        left = float(max(0, self._period.end - now))
+        [remaining] = reply.balances  # None: a repeated request has arrived after the end of the period
+        left = float(max(0, self._source.end - now))
         return QuotaResult(
-            allowed,
-            max(0, min(self._limit, self._limit + balance)),
-            0.0 if allowed else left,
-            left,
-            datetime.fromtimestamp(self._period.end, self._zone),
+            allowed=allowed,
+            remaining=self._limit if remaining is None else min(self._limit, remaining),
+            retry_after=0.0 if allowed else left,
+            reset_after=left,
+            reset_at=datetime.fromtimestamp(self._source.end, self._zone),
         )

@@ -1,5 +1,5 @@
-// Requests that a server has refused because it may have lost data, see src/accounts/guard.lua. They wait
-// until a relay has restored it. Only one small script asks for this, however many requests wait.
+// Requests for which a server is not ready, see `connection_check`. They wait until the check passes. Only
+// one script asks for this, however many requests wait.
 #pragma once
 
 #include <deque>
@@ -9,13 +9,13 @@
 
 namespace redislock::engine {
 
-class recovery_wait final : private reply_listener, private timer {
+class check_wait final : private reply_listener, private timer {
 public:
     /// `channel` sends the requests again.
-    recovery_wait(engine::loop& loop, channel& channel) noexcept : loop_(loop), channel_(channel) {}
-    ~recovery_wait() override;
+    check_wait(engine::loop& loop, channel& channel) noexcept : loop_(loop), channel_(channel) {}
+    ~check_wait() override;
 
-    /// Adds a request that was answered with `recovering`.
+    /// Adds a request that was answered with `connection_check::refusal`.
     void add(request_ptr request);
     void remove(const pending_request& request);
     bool contains(const pending_request& request) const noexcept;
@@ -29,7 +29,8 @@ private:
     engine::loop& loop_;
     channel& channel_;
     std::deque<request_ptr> waiting_;
-    request_ptr check_;  // the call of the small script, while it is not answered
+    request_ptr check_;  // the call of the script, while it is not answered
+    std::shared_ptr<const connection_check> called_;
 };
 
 }  // namespace redislock::engine

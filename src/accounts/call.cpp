@@ -1,0 +1,141 @@
+#include "accounts/call.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "accounts/fields.hpp"
+#include "accounts/scripts.hpp"
+
+namespace redislock::accounts {
+namespace {
+
+// All periods of a quota share its records. Only the last account of a budget has the record itself.
+std::string record_key_of(const settings& settings, const budget& budget, const source& source,
+                          const request& request, const call& call) {
+    const record_key key = &source == &budget.sources.back() ? call.record : &account_keys::period;
+    if (!source.period) return (source.keys.*key)(request.id);
+    const auto keys = settings.client->scheme.quota_of(source.keys.name, source.period->per);
+    return ((*keys).*key)(request.id);
+}
+
+// Without recovery, quotas have no entries, so they need not be in the slot of the stream.
+bool uses_stream(const client_state& client, const request& request) {
+    const auto has_account = [](const budget& each) { return each.is_tuple || !each.sources.back().period; };
+    return !client.stream.empty() &&
+           (client.check || std::any_of(request.budgets.begin(), request.budgets.end(), has_account));
+}
+
+std::vector<std::string> keys_of_call(const engine::context& ctx, const settings& settings,
+                                      const request& request, const call& call) {
+    std::vector<std::string> keys;
+    keys.reserve(4 * request.budgets.size() + 4);
+    for (const auto& budget : request.budgets) {
+        for (const auto& each : budget.sources) {
+            keys.push_back(each.keys.balance);
+            keys.push_back(each.keys.history());
+            keys.push_back(each.keys.reservations());
+            if (!request.id.empty()) keys.push_back(record_key_of(settings, budget, each, request, call));
+        }
+    }
+    const auto first_foreign = static_cast<std::ptrdiff_t>(keys.size());
+    for (const auto& budget : request.budgets) {
+        for (const auto& each : budget.sources) {
+            for (auto& key : foreign_keys(ctx, settings, each.keys)) {
+                if (std::find(keys.begin() + first_foreign, keys.end(), key) == keys.end())
+                    keys.push_back(std::move(key));
+            }
+        }
+    }
+    const account_keys& first = request.budgets.front().sources.front().keys;
+    const client_state& client = *settings.client;
+    if (call.replaces) keys.push_back(first.stem + ":unused");
+    if (client.check) keys.push_back(client.recovery_key);
+    if (uses_stream(client, request)) keys.push_back(client.stream);
+    if (!call.lock_token.empty()) keys.push_back(first.lock());
+    return keys;
+}
+
+std::string options_of(const settings& settings, const request& request, const call& call) {
+    std::string options = call.options;
+    if (call.replaces) add_field(options, "replaces");
+    if (!uses_stream(*settings.client, request)) return options;
+    add_field(options, "stream");
+    if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
+    if (settings.waits_for_database && settings.client->check) add_field(options, "acks", "database");
+    return options;
+}
+
+void add_item(std::string& list, std::optional<amount> number) {
+    list.append(list.empty() ? "" : ",").append(number ? digits(*number).view() : "-");
+}
+
+}  // namespace
+
+result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream, bool recovery) {
+    auto client = std::make_shared<client_state>();
+    client->default_recovery_key = recovery_key_of(scheme.changes());
+    if (recovery) {
+        auto layout = scheme.layout(stream);
+        if (!layout) return std::move(layout.error());
+        client->recovery_key = recovery_key_of(stream);
+        add_field(client->unchecked, "layout", *layout);
+        client->check = std::make_shared<engine::connection_check>(engine::connection_check{
+            &scripts::check, client->recovery_key, std::move(*layout), "recovering",
+            "recovery: run `redislock relay --accounts --database URL`; only if recovery was never switched "
+            "on for this server, run `redislock reconcile --trust redis --database URL`"});
+    }
+    client->scheme = std::move(scheme);
+    client->stream = std::move(stream);
+    return client;
+}
+
+std::vector<std::string> foreign_keys(const engine::context& ctx, const settings& settings,
+                                      const account_keys& keys) {
+    const client_state& client = *settings.client;
+    std::vector<std::string> found;
+    const auto add = [&](const std::string& key) {
+        if (!key.empty() && key != client.recovery_key) found.push_back(key);
+    };
+    if (!client.has_shards && !ctx.server().has_slots()) add(client.default_recovery_key);
+    add(keys.recovery);
+    return found;
+}
+
+void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings, const request& request,
+              const call& call) {
+    std::string amounts;
+    std::string floors;
+    for (const auto& budget : request.budgets) {
+        add_item(amounts, budget.amount);
+        for (const auto& each : budget.sources) add_item(floors, each.floor);
+    }
+    const client_state& client = *settings.client;
+    const std::string names = names_of(request.budgets);
+    const std::string options = options_of(settings, request, call);
+    const digits history_limit(settings.history_limit);
+    const digits ttl(call.ttl / millisecond);
+    const bool needs_ttl = !request.id.empty() || !call.lock_token.empty() || !options.empty();
+    std::vector<std::string_view> arguments{call.action, names, amounts, floors, history_limit.view(), request.id,
+                                            needs_ttl ? ttl.view() : "", call.lock_token, options, client.unchecked};
+    while (arguments.back().empty()) arguments.pop_back();
+    batch.policy = call.policy;
+    batch.evalsha(*call.script, keys_of_call(ctx, settings, request, call), arguments);
+    if (client.check && !call.is_in_transaction) batch.require(client.check, client.unchecked);
+}
+
+engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,
+                              const call& call) {
+    auto sent = ctx.make_request();
+    add_call(ctx, sent->batch, settings, request, call);
+    return ctx.execute(std::move(sent));
+}
+
+call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key) {
+    return {.script = &scripts::change,
+            .action = action,
+            .policy = idempotency_key.empty() ? engine::resend::never : engine::resend::recorded,
+            .ttl = settings.idempotency_ttl,
+            .obeys_backlog = true};
+}
+
+}  // namespace redislock::accounts

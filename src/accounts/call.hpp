@@ -1,0 +1,45 @@
+// Calls a script of the ledger: writes the KEYS and ARGV that ledger/load.lua reads.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "accounts/request.hpp"
+#include "engine/context.hpp"
+
+namespace redislock::accounts {
+
+/// Returns the key of a request's record.
+using record_key = std::string (account_keys::*)(std::string_view id) const;
+
+/// What a script needs besides the request.
+struct call {
+    const engine::script* script = nullptr;
+    std::string_view action = {};  ///< for history and change stream
+    engine::resend policy = engine::resend::recorded;
+    record_key record = &account_keys::record;
+    nanos ttl = 0;             ///< of the record
+    std::string options = {};  ///< named fields, see the script
+    std::string_view lock_token = {};
+    bool obeys_backlog = false;  ///< a full change stream refuses it
+    bool replaces = false;       ///< it deletes history and reservations
+    bool is_in_transaction = false;
+};
+
+/// Appends the call to a batch, and sets the resend policy.
+void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings, const request& request,
+              const call& call);
+
+/// Sends the call. The arguments need not outlive this function.
+engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,
+                              const call& call);
+
+/// The call of change.lua. Only with an idempotency key may it be sent again after a lost connection.
+call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key);
+
+/// The recovery hashes of other clients. If one exists, this client must not use the account.
+std::vector<std::string> foreign_keys(const engine::context& ctx, const settings& settings,
+                                      const account_keys& keys);
+
+}  // namespace redislock::accounts

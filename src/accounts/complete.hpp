@@ -1,0 +1,80 @@
+// What surrounds each operation on accounts: servers with hidden shards, lost replies, and acks="database".
+//
+// Arguments passed by reference must outlive the task.
+#pragma once
+
+#include <concepts>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "accounts/account.hpp"
+#include "engine/context.hpp"
+#include "engine/task.hpp"
+
+namespace redislock::accounts {
+
+/// The error if the reply to an earlier attempt was lost, and the final result does not show whether that
+/// attempt was applied. `failure` is null if there is a status.
+std::optional<error> find_doubt(const engine::context& ctx, status status, const error* failure);
+
+/// Completes the result of a change: sets `elapsed`, and replaces uncertain results by outcome_unknown.
+template <std::derived_from<receipt> Receipt>
+result<Receipt> settle(const engine::context& ctx, result<Receipt> change_result) {
+    auto doubt = find_doubt(ctx, change_result ? change_result->status : status::ok,
+                            change_result ? nullptr : &change_result.error());
+    if (doubt) return std::move(*doubt);
+    if (change_result) change_result->elapsed = ctx.elapsed();
+    return change_result;
+}
+
+/// Waits until a relay has copied the entry. False: the guard has changed, so the entry may be lost.
+engine::task<result<bool>> wait_until_copied(engine::context& ctx, const settings& settings,
+                                             const stream_entry& entry);
+
+/// errc::not_replicated, with this reason.
+error not_in_database(std::string reason);
+
+/// Runs `attempt()`. If the server refuses the default recovery hash because it is in another slot, runs it
+/// again without this key. Recovery does not work with the default stream on such a server anyway.
+template <class T, class Attempt>
+engine::task<result<T>> in_one_slot(const settings& settings, const Attempt& attempt) {
+    const bool had_shards = settings.client->has_shards;
+    result<T> ended = co_await attempt();
+    if (ended || ended.error().code != errc::cross_slot || had_shards) co_return ended;
+    settings.client->has_shards = true;
+    co_return co_await attempt();
+}
+
+/// Runs `attempt()` until the database contains its result. Once an attempt may have been applied, the only
+/// error is not_replicated.
+template <class Receipt, class Attempt>
+engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings, const Attempt& attempt) {
+    for (bool is_repeated = false;; is_repeated = true) {
+        result<Receipt> ended = co_await in_one_slot<Receipt>(settings, attempt);
+        if (!ended || ended->entry.id.empty()) {
+            if (!is_repeated && !ctx.in_doubt && (ended || !is_unknown_outcome(ended.error().code))) co_return ended;
+            co_return not_in_database(ended ? "the next attempt was refused" : ended.error().message);
+        }
+        const auto copied = co_await wait_until_copied(ctx, settings, ended->entry);
+        if (!copied) co_return not_in_database(copied.error().message);
+        if (*copied) co_return ended;
+        if (!ended->entry.is_repeatable) co_return not_in_database("the server may have lost data since");
+    }
+}
+
+/// Runs an operation. `attempt()` returns its task, and may be called again.
+template <class T, class Attempt>
+engine::task<result<T>> complete(engine::context& ctx, const settings& settings, Attempt attempt) {
+    if constexpr (std::derived_from<T, receipt>) {
+        auto running = settings.waits_for_database && settings.client->check
+                           ? until_copied<T>(ctx, settings, attempt)
+                           : in_one_slot<T>(settings, attempt);
+        auto ended = co_await std::move(running);
+        co_return settle(ctx, std::move(ended));
+    } else {
+        co_return co_await in_one_slot<T>(settings, attempt);
+    }
+}
+
+}  // namespace redislock::accounts

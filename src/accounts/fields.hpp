@@ -1,0 +1,25 @@
+// Text with named fields, the format of records, options and replies: "status=ok budgets=ann;team balances=4,4".
+// ledger/fields.lua reads and writes the same format. Values contain no spaces.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "types/amount.hpp"
+
+namespace redislock::accounts {
+
+inline void add_field(std::string& text, std::string_view name, std::string_view value = "yes") {
+    text.append(text.empty() ? "" : " ").append(name).append("=").append(value);
+}
+
+/// The value of a field; empty if there is none.
+inline std::string_view field(std::string_view text, std::string_view name) noexcept {
+    while (!text.empty()) {
+        std::string_view value = take_until(' ', text);
+        if (take_until('=', value) == name) return value;
+    }
+    return {};
+}
+
+}  // namespace redislock::accounts

@@ -1,0 +1,59 @@
+-- The rules of budgets, for the second phase. These functions change only Lua tables.
+
+local MAX_SUM = 9e15  -- a tuple with more reports this, because larger sums are not exact
+
+local function available(account)
+  return account.balance and math.max(0, account.balance - account.floor) or 0
+end
+
+-- What a budget can pay, or nil if none of its accounts exists.
+local function can_pay(budget)
+  local sum
+  for _, account in ipairs(budget.accounts) do
+    if account.balance then sum = math.min(MAX_SUM, (sum or 0) + available(account)) end
+  end
+  return sum
+end
+
+local function add(account, amount)
+  account.balance = account.balance and account.balance + amount
+  account.added = account.added + amount
+end
+
+-- Takes `amount` from the accounts in their order. Returns what they could not pay.
+local function take(accounts, amount)
+  for _, account in ipairs(accounts) do
+    local part = math.min(amount, available(account))
+    add(account, -part)
+    amount = amount - part
+  end
+  return amount
+end
+
+-- The field `balances`. For a quota or a tuple, it contains what the budget can still pay.
+local function list_balances(request)
+  for _, budget in ipairs(request.budgets) do
+    budget.balance = budget.last.balance
+    if budget.is_tuple or budget.last.is_quota then budget.balance = can_pay(budget) end
+  end
+  return join(request.budgets, 'balance')
+end
+
+-- Returns the result if a budget cannot pay its amount, or cannot receive it. `sign` is -1 if positive amounts are payments.
+local function find_refusal(request, sign)
+  if request.has_other_period then return {status = 'other_period', now = request.now_text} end
+  for index, budget in ipairs(request.budgets) do
+    local change, limit = sign * budget.amount, can_pay(budget)
+    local status = not limit and 'missing' or limit < -change and 'insufficient' or
+        change > 0 and budget.last.balance + change > MAX_BALANCE and 'overflow'
+    if status then return {status = status, balances = list_balances(request), refused_by = index} end
+  end
+  if request.is_stream_full then return {status = 'retry_later', balances = list_balances(request)} end
+end
+
+-- Whether the record is for the budgets of this request. Of a tuple, only the last account counts; of a quota, not the period.
+local function has_same_budgets(request)
+  local stored = string.gsub(string.gsub(request.record.budgets, '[^;]*,', ''), '~%d+~%d+', '')
+  local named = string.gsub(string.gsub(request.names, '[^;]*,', ''), '~%d+~%d+', '')
+  return stored == named and not request.has_two_records
+end

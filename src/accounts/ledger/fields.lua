@@ -1,0 +1,42 @@
+-- Records, options and replies are text with named fields: `status=ok state=reserved budgets=ann;team reserved=4,4`.
+-- docs/explanation/protocols.md explains the fields. fields.hpp reads and writes the same format.
+
+local FIELDS = {'state', 'operation', 'budgets', 'floors', 'requested', 'reserved', 'reserve_balances', 'token', 'charges',
+                'balances', 'amounts', 'shortfalls', 'refused_by', 'created', 'expires_in', 'now', 'key'}
+
+local function encode(fields)
+  local text = 'status=' .. fields.status
+  for i = 1, #FIELDS do
+    local value = fields[FIELDS[i]]
+    if value then text = text .. ' ' .. FIELDS[i] .. '=' .. value end
+  end
+  return text
+end
+
+local function decode(text)
+  local fields = {}
+  for name, value in string.gmatch(text, '([^ =]+)=([^ ]*)') do fields[name] = value end
+  return fields
+end
+
+-- An integer as text. Lua itself would round it to 14 digits. '%d' is faster, but has only 32 bits on some servers.
+local function digits(number)
+  return string.format(number > -2^31 and number < 2^31 and '%d' or '%.0f', number)
+end
+
+-- '4,-,7' becomes {4, false, 7}.
+local function split(text)
+  local numbers = {}
+  for item in string.gmatch(text, '[^,]+') do numbers[#numbers + 1] = tonumber(item) or false end
+  return numbers
+end
+
+-- The reverse of `split`, for one field of each item: join(accounts, 'reserved').
+local function join(items, field)
+  local text
+  for i = 1, #items do
+    local number = items[i][field] and digits(items[i][field]) or '-'
+    text = text and text .. ',' .. number or number
+  end
+  return text
+end

@@ -1,0 +1,165 @@
+-- The first phase: reads the request, and then its data from Redis. Writes nothing.
+--
+-- ARGV  see `read_request`. Empty arguments at the end are omitted.
+-- KEYS  for each account: balance, history, reservations, and its record if the request has an id; the recovery hashes of
+--       other clients; then, if they are needed: a key that never exists, the client's recovery hash, the change stream,
+--       the lock. call.cpp writes both lists.
+
+local MAX_BALANCE = 2^53 - 1  -- Lua's numbers are exact up to here
+local MAX_EXPIRED = 1000  -- reservations that one call returns; more would block the server for too long
+
+-- Ends the script with this reply. `run` undoes all writes.
+local function stop(reply)
+  error({reply = reply})
+end
+
+local function stop_at_key(status, key)
+  stop(encode({status = status, key = string.gsub(key, '[%% ]', {['%'] = '%25', [' '] = '%20'})}))
+end
+
+-- Runs a command, and stops if Redis refuses it.
+local function call(command, key, ...)
+  local reply = redis.pcall(command, key, ...)
+  if type(reply) ~= 'table' or not reply.err then return reply end
+  if string.find(reply.err, '^WRONGTYPE') then stop_at_key('wrong_type', key) end
+  stop(reply)
+end
+
+-- A quota is an account for each period, named 'NAME~PER~BEGIN~END' (ms). It begins at 0, and its floor is -limit.
+local function read_account(request, name, floor)
+  local first = request.used_keys + 1
+  request.used_keys = first + (request.id and 3 or 2)
+  local begins_at, ends_at = string.match(name, '~(%d+)~(%d+)$')
+  return {
+    name = name, floor = floor, is_quota = ends_at ~= nil, begins_at = begins_at, ends_at = ends_at,
+    balance_key = KEYS[first], history_key = KEYS[first + 1], reservations_key = KEYS[first + 2],
+    record_key = request.id and KEYS[first + 3],
+    record_text = nil,     -- what `record_key` contains
+    stored_balance = nil,  -- what `balance_key` contains
+    balance = nil,         -- after the request; nil if there is no such account
+    added = 0,             -- what the request adds to the total; negative for a payment
+    reserved = 0,          -- what is reserved for this request
+    member = nil,          -- this reservation in the sorted set
+    reserved_until = nil,  -- its score there
+  }
+end
+
+-- The names are 'ann', 'ann;team' (two budgets) or 'free,paid' (a tuple). A tuple with one member is ',ann'.
+local function read_budgets(request)
+  local amounts, floors, accounts = split(request.amounts), split(request.floors), request.accounts
+  for names in string.gmatch(request.names, '[^;]+') do
+    local budget = {amount = amounts[#request.budgets + 1], is_tuple = string.find(names, ',', 1, true), accounts = {}}
+    for name in string.gmatch(names, '[^,]+') do
+      budget.last = read_account(request, name, floors[#accounts + 1])
+      budget.accounts[#budget.accounts + 1], accounts[#accounts + 1] = budget.last, budget.last
+    end
+    request.budgets[#request.budgets + 1] = budget
+  end
+end
+
+local function read_request()
+  local action, names, amounts, floors, history_limit, id, ttl, lock_token, options, check = unpack(ARGV)
+  local request = {
+    action = action,    -- for history and change stream: 'lua', 'deposit', 'confirm', ...
+    names = names, budgets = {}, accounts = {},
+    amounts = amounts,  -- one for each budget
+    floors = floors,    -- one for each account
+    history_limit = tonumber(history_limit),
+    id = id ~= '' and id,  -- the idempotency key or reservation id
+    ttl = tonumber(ttl or 0),  -- of the record, in ms
+    lock_token = lock_token ~= '' and lock_token,
+    options = decode(options or ''),  -- see each script; for all: `stream`, `backlog`, `acks`, `replaces`
+    check = check and decode(check),  -- only with recovery, see `load_guard`
+    used_keys = 0, may_return = MAX_EXPIRED, writes = {}, undo = {},
+  }
+  read_budgets(request)
+  local last = #KEYS
+  if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
+  if request.options.stream then request.stream_key, last = KEYS[last], last - 1 end
+  if request.check then request.recovery_key, last = KEYS[last], last - 1 end
+  if request.options.replaces then request.unused_key, last = KEYS[last], last - 1 end
+  request.foreign_keys = {unpack(KEYS, request.used_keys + 1, last)}
+  return request
+end
+
+-- Stops unless this client may use the accounts now. A client with recovery sends the guard that its connection has
+-- compared with the server. If the connection has none, it sends its layout, and this call compares.
+local function load_guard(request)
+  if #request.foreign_keys > 0 and call('EXISTS', unpack(request.foreign_keys)) > 0 then stop('status=needs_recovery') end
+  if not request.check then return end
+  local guard, failure = request.check.guard, nil
+  if not guard then
+    guard, failure = compare_guard(request.recovery_key, request.check.layout)
+  elseif call('HGET', request.recovery_key, 'guard') ~= guard then
+    failure = {ok = 'recovering'}
+  end
+  if failure then stop(failure) end
+  request.guard = guard
+end
+
+local function load_time(request)
+  local seconds, microseconds = unpack(redis.call('TIME'))
+  request.now_text = seconds .. string.sub('00000' .. microseconds, -6, -4)  -- ms since 1970
+  request.now = tonumber(request.now_text)
+end
+
+-- Each budget has the same record, at its last account. `has_two_records`: different requests have used this id.
+local function load_record(request)
+  local text
+  for _, budget in ipairs(request.budgets) do
+    local found = call('GET', budget.last.record_key)
+    if found then
+      request.has_two_records = request.has_two_records or text and text ~= found
+      text, budget.last.record_text, request.record_key = found, found, budget.last.record_key
+    end
+  end
+  request.record = text and decode(text)
+end
+
+local function load_balance(account)
+  local text = redis.pcall('GET', account.balance_key)
+  if not text then return nil end
+  if type(text) == 'table' and not string.find(text.err, '^WRONGTYPE') then stop(text) end
+  local balance = type(text) == 'string' and (text == '0' or string.find(text, '^%-?[1-9]%d*$')) and tonumber(text)
+  if not balance or math.abs(balance) > MAX_BALANCE then stop_at_key('corrupt', account.balance_key) end
+  return balance
+end
+
+-- The open reservations of an account are a sorted set. A member begins with the amount, and its score is the time at
+-- which it expires. Adds the expired ones to the balance, and lists them in `account.removed`.
+local function load_expired(request, account)
+  local key = account.reservations_key
+  local found = call('ZRANGEBYSCORE', key, '-inf', request.now_text, 'WITHSCORES', 'LIMIT', 0, request.may_return + 1)
+  account.removed = {}
+  for i = 1, #found, 2 do
+    local member, score = found[i], found[i + 1]
+    local amount = tonumber(string.match(member, '^%d+') or stop_at_key('wrong_type', key))
+    if account.balance + amount > MAX_BALANCE then return end  -- the rest stays reserved
+    if request.may_return == 0 then
+      request.is_unfinished = true
+      return
+    end
+    request.may_return, account.balance = request.may_return - 1, account.balance + amount
+    account.removed[#account.removed + 1] = {member = member, score = score}
+    if member == account.member then account.reserved, account.reserved_until = 0, nil end
+  end
+end
+
+-- A quota outside its period has no balance, like an account that does not exist.
+local function load_balances(request)
+  for _, account in ipairs(request.accounts) do
+    if request.options.replaces and not request.options.if_missing then  -- whatever the key contains
+      account.existed = call('EXISTS', account.balance_key) == 1
+    elseif account.is_quota and (request.now < tonumber(account.begins_at) or request.now >= tonumber(account.ends_at)) then
+      request.has_other_period = true
+    else
+      account.stored_balance = load_balance(account)
+      account.balance = account.stored_balance or account.is_quota and 0 or nil
+      if account.stored_balance and call('ZCOUNT', account.reservations_key, '-inf', request.now_text) > 0 then
+        load_expired(request, account)
+      end
+    end
+  end
+  local backlog = request.options.backlog
+  request.is_stream_full = backlog and call('XLEN', request.stream_key) >= tonumber(backlog)
+end

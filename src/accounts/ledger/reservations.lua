@@ -1,0 +1,75 @@
+-- What the scripts for reservations share. The record of a reservation has one of these states:
+--   reserved    or expired, if no account has an open reservation any more
+--   confirmed   it was charged
+--   cancelled   with the status `missing` if it had expired before
+--   expired     `reserve` has found that nothing is reserved any more
+
+-- 'AMOUNT ID'. The record of a tuple is at its last account, so the others name it: 'AMOUNT@LAST ID'.
+local function member_of(request, budget, account, amount)
+  return digits(amount) .. (account == budget.last and ' ' or '@' .. budget.last.name .. ' ') .. request.id
+end
+
+-- Load: finds what is still reserved in each account. `request.reserved_until` is when the last part expires.
+local function load_reservation(request)
+  local record, index = request.record, 0
+  request.reserved_until = 0
+  if record and record.operation ~= 'reserve' then stop_at_key('wrong_type', request.record_key) end
+  if not record or record.budgets ~= request.names or record.state == 'confirmed' or record.state == 'cancelled' then return end
+  local amounts = split(record.reserved)
+  for _, budget in ipairs(request.budgets) do
+    for _, account in ipairs(budget.accounts) do
+      index = index + 1
+      account.member = member_of(request, budget, account, amounts[index])
+      local score = amounts[index] > 0 and call('ZSCORE', account.reservations_key, account.member)
+      if score then
+        account.reserved, account.reserved_until = amounts[index], tonumber(score)
+        request.reserved_until = math.max(request.reserved_until, account.reserved_until)
+      end
+    end
+  end
+end
+
+local function is_open(request)
+  return request.record.state == 'reserved' and request.reserved_until > request.now
+end
+
+-- Returns the result if there is no record, or if the client has not sent the keys of all accounts in the record.
+local function require_record(request)
+  local record = request.record
+  if not record then return {status = 'missing'} end
+  if record.budgets == request.names then return nil end
+  return {status = 'other_budgets', budgets = record.budgets, floors = record.floors}
+end
+
+-- Lets the parts that have not expired last at least until `time`, and renews the record.
+local function prolong(request, time)
+  for _, account in ipairs(request.accounts) do
+    local old = account.reserved_until
+    if old and old > request.now and old < time then account.new_until = time end
+  end
+  request.new_record = request.record
+end
+
+-- Removes the reservation from all accounts, and returns its money. `account.reserved` still says how much that was.
+-- Returns whether anything was reserved.
+local function end_reservation(request)
+  local floors, was_reserved = split(request.record.floors), false
+  for index, account in ipairs(request.accounts) do
+    account.floor = floors[index]  -- that of `reserve`, even if the limit of a quota has changed since
+    if not account.balance and (account.reserved_until or 0) <= request.now then account.reserved = 0 end
+    account.balance = account.balance and account.balance + account.reserved
+    account.removed = account.removed or {}
+    account.removed[#account.removed + 1] = {member = account.member, score = account.reserved_until}
+    was_reserved = was_reserved or account.reserved > 0
+  end
+  return was_reserved
+end
+
+-- Makes `result` the new record of the reservation.
+local function store_settlement(request, result)
+  local record = request.record
+  result.operation, result.budgets, result.floors = 'reserve', record.budgets, record.floors
+  result.requested, result.reserved = record.requested, record.reserved
+  request.new_record = result
+  return result
+end

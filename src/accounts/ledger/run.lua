@@ -1,0 +1,51 @@
+-- Runs a request in three phases: load, decide, save. Each script of the ledger includes this file, and describes its
+-- operation by a table with these fields, which are all optional:
+--   load           reads further data
+--   from_record    decides with the record alone; returns the result, or nil if the balances are needed
+--   from_balances  decides otherwise; returns the result
+--   only_reads     true: do not save
+-- The functions that decide never call Redis. They change the accounts, and set `request.new_record`.
+-- include ledger/fields
+-- include ledger/guard
+-- include ledger/load
+-- include ledger/budgets
+-- include ledger/stream
+-- include ledger/save
+
+-- Reservations that return, or a quota that pays beyond its limit, could make a balance inexact.
+local function check_overflow(request)
+  for _, account in ipairs(request.accounts) do
+    if account.balance and math.abs(account.balance) > MAX_BALANCE then
+      for _, each in ipairs(request.accounts) do each.balance = each.stored_balance end
+      stop(encode({status = 'overflow', balances = list_balances(request)}))
+    end
+  end
+end
+
+local function load_decide_save(request, operation)
+  request.holds_lock = request.lock_key and redis.pcall('GET', request.lock_key) == request.lock_token
+  load_guard(request)
+  load_time(request)
+  if request.id then load_record(request) end
+  if operation.load then operation.load(request) end
+  local result = operation.from_record and operation.from_record(request)
+  if not result then
+    load_balances(request)
+    if request.is_unfinished then  -- the client sends the same request again
+      save(request, {status = 'retry_later'})
+      return {ok = 'more'}
+    end
+    result = operation.from_balances(request)
+    check_overflow(request)
+  end
+  return operation.only_reads and (result.items or encode(result)) or save(request, result)
+end
+
+-- Returns the reply, and the request. If a phase stops, nothing is changed.
+local function run(operation)
+  local request = read_request()
+  local has_ended, reply = pcall(load_decide_save, request, operation)
+  if has_ended then return reply, request end
+  undo_writes(request)
+  return type(reply) == 'table' and reply.reply or error(reply, 0), request
+end

@@ -1,0 +1,134 @@
+-- The third phase: writes what the second one has decided.
+--
+-- Redis does not roll scripts back. So each write comes with a command that undoes it, in case Redis refuses a later one,
+-- for example because of an ACL. A full server checks only the first write of a script, and always allows ZREM and DEL.
+
+local function write(request, command, undo)
+  local reply = call(unpack(command))
+  request.writes[#request.writes + 1], request.undo[#request.undo + 1] = command, undo
+  return reply
+end
+
+-- For commands that cannot be undone: they run after all others. `trial` is the same command without an effect.
+local function write_last(request, command, trial)
+  call(unpack(trial))
+  request.last_writes = request.last_writes or {}
+  request.last_writes[#request.last_writes + 1] = command
+end
+
+local function undo_writes(request)
+  for i = #request.undo, 1, -1 do
+    local command, key = unpack(request.undo[i])
+    local reply = redis.pcall(unpack(request.undo[i]))
+    if command == 'LTRIM' and reply.err then redis.pcall('LPOP', key) end  -- the ACL may allow this instead
+  end
+end
+
+-- Sets a string. `old` is what it contains, if anything; `left` its PTTL.
+local function write_string(request, command, old, left)
+  local key = command[2]
+  write(request, command, not old and {'DEL', key} or left > 0 and {'SET', key, old, 'PX', left} or {'SET', key, old})
+end
+
+-- For `init` and `delete`: replaces the account with its history and reservations.
+local function save_replacement(request, account)
+  local key, history, unused = account.balance_key, account.history_key, request.unused_key
+  if account.balance then
+    local old = redis.pcall('GET', key)
+    if type(old) == 'table' and not string.find(old.err, '^WRONGTYPE') then stop(old) end
+    write_string(request, {'SET', key, digits(account.balance)}, type(old) == 'string' and old, call('PTTL', key))
+  else
+    write_last(request, {'DEL', key}, {'DEL', unused})
+  end
+  write_last(request, {'DEL', account.reservations_key}, {'DEL', unused})
+  write_last(request, {'DEL', history}, {'DEL', unused})
+  if account.expires_at then  -- the history expires, too: later entries keep the expiry of the list
+    write(request, {'PEXPIREAT', key, account.expires_at})
+    local entry = '0 ' .. digits(account.balance) .. ' ' .. request.now_text .. ' init'
+    write_last(request, {'LPUSH', history, entry}, {'LPUSH', unused, entry})
+    write_last(request, {'PEXPIREAT', history, account.expires_at}, {'PEXPIREAT', unused, '1'})
+  end
+end
+
+-- Adds a reservation to the sorted set, or lets it last longer.
+local function save_member(request, account)
+  local key, member, old = account.reservations_key, account.member, account.reserved_until
+  local added = write(request, {'ZADD', key, digits(account.new_until), member}, old and {'ZADD', key, old, member})
+  if added == 1 then
+    request.undo[#request.undo + 1] = {'ZREM', key, member}
+  elseif not old then  -- an earlier call has subtracted the money already, but its record was evicted
+    account.balance = account.balance + account.reserved
+    request.new_record.balances = list_balances(request)
+  end
+end
+
+-- The reservations of an account that expires remain until the last one has ended, and as long as money can return.
+local function save_expiry_of_set(request, account)
+  local key, needed = account.reservations_key, call('PTTL', account.balance_key)
+  if needed == -1 then return end
+  needed = math.max(needed, account.new_until - request.now)
+  local left = call('PTTL', key)
+  if left >= needed then return end
+  write(request, {'PEXPIREAT', key, digits(request.now + needed)}, left > 0 and {'PEXPIREAT', key, request.now + left} or nil)
+end
+
+local function save_balance(request, account)
+  local key, difference = account.balance_key, account.balance - (account.stored_balance or 0)
+  if difference == 0 then return end
+  if not account.stored_balance then  -- the first use of a quota in this period
+    write_string(request, {'SET', key, '0'})
+    write(request, {'PEXPIREAT', key, account.ends_at})
+  end
+  write(request, {'INCRBY', key, digits(difference)}, {'INCRBY', key, -difference})
+end
+
+-- The history is trimmed only when it is a tenth too long, which saves most calls of LTRIM.
+local function save_history(request, account)
+  local key, limit = account.history_key, request.history_limit
+  local entry = digits(account.added) .. ' ' .. digits(account.balance) .. ' ' .. request.now_text .. ' ' .. request.action
+  local length = write(request, {'LPUSH', key, request.id and entry .. ' ' .. request.id or entry}, {'LTRIM', key, 1, -1})
+  if length > 1.1 * limit then write_last(request, {'LTRIM', key, 0, limit - 1}, {'LTRIM', key, 0, -1}) end
+end
+
+local function save_account(request, account)
+  if account.is_replaced then return save_replacement(request, account) end
+  for _, each in ipairs(account.removed or {}) do
+    local key = account.reservations_key
+    write(request, {'ZREM', key, each.member}, each.score and {'ZADD', key, each.score, each.member})
+  end
+  if account.new_until then save_member(request, account) end
+  if account.balance then save_balance(request, account) end
+  if account.new_until then save_expiry_of_set(request, account) end
+  if account.balance and account.added ~= 0 and request.history_limit > 0 and not account.is_quota then
+    save_history(request, account)
+  end
+end
+
+-- Stores the record for each budget; never for a shorter time than before. A quota inside a tuple gets a copy if it has
+-- paid, so that `adjust` finds the period.
+local function save_record(request, text)
+  for _, budget in ipairs(request.budgets) do
+    for _, account in ipairs(budget.accounts) do
+      if account == budget.last or account.is_quota and account.added ~= 0 then
+        local left = account.record_text and call('PTTL', account.record_key) or 0
+        local ttl = digits(math.max(left, request.ttl))
+        write_string(request, {'SET', account.record_key, text, 'PX', ttl}, account.record_text, left)
+      end
+    end
+  end
+end
+
+-- Returns the reply. With acks="database", each result needs an entry: only then does a former master notice that it was
+-- replaced. A full stream gets no further entries for this.
+local function save(request, result)
+  for _, account in ipairs(request.accounts) do save_account(request, account) end
+  local record = request.new_record and encode(request.new_record)
+  if record then save_record(request, record) end
+  local needs_entry = request.options.acks and result.status ~= 'retry_later'
+  local entry = request.stream_key and append_entry(request, needs_entry)
+  for _, command in ipairs(request.last_writes or {}) do call(unpack(command)) end
+
+  local reply = result == request.new_record and record or encode(result)
+  if request.is_replayed then reply = reply .. ' replayed=yes' end
+  return needs_entry and reply .. ' guard=' .. request.guard .. ' entry=' .. entry or reply
+end

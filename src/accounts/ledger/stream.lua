@@ -1,0 +1,71 @@
+-- The entry of the change stream. It describes the changes for people. With recovery, it also lists the writes, which the
+-- relay stores without understanding them.
+
+-- When a key expires (ms), '' if it never does, or nil if it does not exist.
+local function expiry_of(request, key)
+  local time = redis.pcall('PEXPIRETIME', key)
+  if type(time) == 'table' then  -- before Redis 7
+    time = call('PTTL', key)
+    if time >= 0 then time = request.now + time end
+  end
+  return time == -1 and '' or time >= 0 and digits(time) or nil
+end
+
+-- Describes one write by its result.
+local function log_write(request, log, command, key, ...)
+  local expiry = expiry_of(request, key)
+  if command == 'DEL' or not expiry then
+    -- A history that is missing here can still be in a snapshot, so the relay must never forget a `delete`.
+    log[#log + 1] = {'delete', key, expiry or request.action == 'delete' and '' or '0'}
+  elseif command == 'SET' or command == 'INCRBY' then
+    log[#log + 1] = {'set', key, expiry, call('GET', key)}
+  elseif command == 'ZADD' then
+    local score, member = ...
+    -- The log does not show that a set has expired, so its old members would return.
+    if call('ZCARD', key) == 1 then log[#log + 1] = {'delete', key, '0'} end
+    log[#log + 1] = {'add', key, expiry, member, score}
+  elseif command == 'ZREM' then
+    log[#log + 1] = {'remove', key, expiry, (...)}
+  elseif command == 'PEXPIREAT' then
+    log[#log + 1] = {'expire', key, expiry}
+  end
+end
+
+-- Histories are not restored, so only their deletion is logged.
+local function list_writes(request)
+  local log = {}
+  for _, command in ipairs(request.writes) do
+    if command[1] ~= 'LPUSH' then log_write(request, log, unpack(command)) end
+  end
+  for _, command in ipairs(request.last_writes or {}) do
+    if command[1] == 'DEL' then log_write(request, log, unpack(command)) end
+  end
+  return #log > 0 and cjson.encode(log)
+end
+
+-- Quotas and reservations appear only with recovery.
+local function describe_change(request, account, entry)
+  local is_changed = account.added ~= 0 or account.is_replaced and (account.existed or account.balance)
+  if request.guard then is_changed = is_changed or request.new_record and account.member end
+  if not is_changed or account.is_quota and not request.guard then return end
+  local name, per = string.match(account.name, '^([^~]*)~?([^~]*)')
+  local user = string.gsub(name, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end)
+  local balance = account.balance and digits(account.balance) or account.is_replaced and '0' or ''
+  local fields = {'user', user, 'amount', digits(account.added), 'balance', balance,
+                  'kind', account.is_quota and 'quota:' .. per, 'expires_at', account.ends_at or account.expires_at or false}
+  for i = 1, #fields, 2 do
+    if fields[i + 1] then entry[#entry + 1], entry[#entry + 2] = fields[i], fields[i + 1] end
+  end
+end
+
+-- Appends one entry for the whole request, so that a relay never restores half of it. Returns its id, or nil if there is
+-- nothing to append and the entry is not `required`.
+local function append_entry(request, required)
+  local entry = {}
+  for _, account in ipairs(request.accounts) do describe_change(request, account, entry) end
+  local writes = request.guard and list_writes(request)
+  if writes then entry[#entry + 1], entry[#entry + 2] = 'writes', writes end
+  if #entry == 0 and not required then return nil end
+  return call('XADD', request.stream_key, '*', 'strategy', request.action, 'id', request.id or '', 'at', request.now_text,
+              unpack(entry))
+end

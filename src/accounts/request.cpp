@@ -1,0 +1,116 @@
+#include "accounts/request.hpp"
+
+#include <algorithm>
+#include <numeric>
+#include <utility>
+
+namespace redislock::accounts {
+namespace {
+
+// The characters that separate names and fields, and others that Lua treats as spaces.
+constexpr std::string_view separators = ",;~ \t\v\f";
+
+std::optional<source> parse_source(const key_scheme& scheme, std::string_view text, amount floor) {
+    const auto name = decode_name(take_until('~', text));
+    if (!name) return std::nullopt;
+    std::optional<quota_period> period;
+    if (!text.empty()) {
+        const auto per = take_until('~', text);
+        const auto begin = parse_canonical(take_until('~', text));
+        const auto end = parse_canonical(text);
+        if (!begin || !end) return std::nullopt;
+        period = quota_period{std::string(per), *begin / 1000, *end / 1000};
+    }
+    auto made = make_source(scheme, *name, std::move(period), floor);
+    return made ? std::optional(std::move(*made)) : std::nullopt;
+}
+
+}  // namespace
+
+result<source> make_source(const key_scheme& scheme, std::string_view name, std::optional<quota_period> period,
+                           amount floor) {
+    auto keys = period ? scheme.quota_of(name, period->per,
+                                         std::to_string(period->begin) + "-" + std::to_string(period->end))
+                       : scheme.keys_of(name);
+    if (!keys) return std::move(keys.error());
+    return source{std::move(*keys), std::move(period), floor};
+}
+
+request request_of(const account_keys& keys, amount amount, std::string id, redislock::amount floor) {
+    request made{{}, std::move(id)};
+    made.budgets.emplace_back().amount = amount;
+    made.budgets.back().sources.push_back({keys, {}, floor});
+    return made;
+}
+
+std::string identity_of(const budget& budget) {
+    const auto& last = budget.sources.back();
+    std::string name = encode_name(last.keys.name, separators);
+    if (last.period) name.append("~").append(last.period->per);
+    return name;
+}
+
+std::string names_of(const std::vector<budget>& budgets) {
+    std::string names;
+    for (const auto& budget : budgets) {
+        if (budget.sources.size() == 1 && budget.is_tuple) names.append(",");
+        for (const auto& each : budget.sources) {
+            names.append(encode_name(each.keys.name, separators));
+            if (each.period) {
+                names.append("~").append(each.period->per);
+                for (const auto time : {each.period->begin, each.period->end})
+                    names.append("~").append(digits(time).view()).append("000");
+            }
+            names.append(",");
+        }
+        names.back() = ';';
+    }
+    names.pop_back();
+    return names;
+}
+
+std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::string_view names,
+                                                 std::string_view floors) {
+    std::vector<budget> budgets;
+    while (!names.empty()) {
+        std::string_view tuple = take_until(';', names);
+        auto& budget = budgets.emplace_back();
+        budget.is_tuple = tuple.find(',') != std::string_view::npos;
+        if (tuple.starts_with(',')) tuple.remove_prefix(1);
+        while (!tuple.empty()) {
+            const amount floor = parse_balance(take_until(',', floors)).value_or(0);
+            auto source = parse_source(scheme, take_until(',', tuple), floor);
+            if (!source) return std::nullopt;
+            budget.sources.push_back(std::move(*source));
+        }
+        if (budget.sources.empty()) return std::nullopt;
+    }
+    if (budgets.empty()) return std::nullopt;
+    return budgets;
+}
+
+result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
+    std::vector<std::string> seen;
+    for (const auto& budget : budgets) {
+        for (const auto& each : budget.sources)
+            seen.push_back(each.keys.name + (each.period ? "' per '" + each.period->per : ""));
+    }
+    std::sort(seen.begin(), seen.end());
+    const auto twice = std::adjacent_find(seen.begin(), seen.end());
+    if (twice != seen.end())
+        return {errc::invalid_argument, "'" + *twice + "' is named twice; name each account and quota once"};
+    std::vector<std::size_t> order(budgets.size());
+    std::iota(order.begin(), order.end(), std::size_t{0});
+    if (budgets.size() == 1) return order;
+    std::vector<std::string> names;
+    names.reserve(budgets.size());
+    for (const auto& each : budgets) names.push_back(identity_of(each));
+    std::sort(order.begin(), order.end(), [&](std::size_t a, std::size_t b) { return names[a] < names[b]; });
+    std::vector<budget> sorted;
+    sorted.reserve(budgets.size());
+    for (const auto each : order) sorted.push_back(std::move(budgets[each]));
+    budgets = std::move(sorted);
+    return order;
+}
+
+}  // namespace redislock::accounts
