@@ -159,5 +159,7 @@ def test_stock_and_orders_add_up(seed, redis_server, database, tmp_path):
         assert len(sold) == STOCK
         assert set(replies.values()) == {"ok", "sold_out"}
         complete = "created_at IS NOT NULL AND returned_at IS NOT NULL"
-        rows = query(order_table.url, f"SELECT count(*) FROM orders WHERE sku = '{sku}' AND {complete}")
+        rows = query(
+            order_table.url, f"SELECT count(*) FROM redislock_orders WHERE sku = '{sku}' AND {complete}"
+        )
         assert rows == [(RETURNED,)]

@@ -228,7 +228,7 @@ def test_a_call_that_waits_for_a_locked_row_keeps_its_connection(connect, postgr
     client = connect(postgres.url, timeout=8)
     client.init(user, 10)
     with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM accounts WHERE user_id = %s FOR UPDATE", [user])
+        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
         calls = [in_background(lambda: client.withdraw(user, 1, strategy="atomic", wait=6)) for _ in range(3)]
         time.sleep(3)  # the connections are checked after 2 s
         assert not any(call.done() for call in calls)
@@ -308,7 +308,7 @@ def test_close_ends_calls_in_progress(connect, postgres, user):
     client = connect(postgres.url)
     client.init(user, 10)
     with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM accounts WHERE user_id = %s FOR UPDATE", [user])
+        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
         withdraw = functools.partial(client.withdraw, user, 1, wait=30, timeout=60)
         calls = [
             in_background(functools.partial(withdraw, strategy=each)) for each in ("for_update", "atomic")
@@ -325,7 +325,7 @@ def test_a_cancelled_task_leaves_no_lock_and_no_open_transaction(postgres, user)
         async with async_sql.connect(postgres.url, client_name="cancelled") as client:
             await client.init(user, 10)
             with psycopg.connect(postgres.url) as other:
-                other.execute("SELECT 1 FROM accounts WHERE user_id = %s FOR UPDATE", [user])
+                other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
                 task = asyncio.ensure_future(client.withdraw_for_update(user, 1, wait=30, timeout=60))
                 with psycopg.connect(postgres.url, autocommit=True) as admin:
                     waiters = lambda: admin.execute(LOCK_WAITS).fetchall()  # noqa: E731
@@ -444,18 +444,18 @@ def test_missing_or_incompatible_tables_raise_a_schema_error(database, tmp_path,
 
     client = connect(url)
     client.migrate()
-    execute("ALTER TABLE accounts RENAME TO aside")
+    execute("ALTER TABLE redislock_accounts RENAME TO aside")
     with pytest.raises(redislock.SchemaError, match=r"no tables.*create"):
         client.balance("u")
-    execute("ALTER TABLE aside RENAME TO accounts")
+    execute("ALTER TABLE aside RENAME TO redislock_accounts")
     assert client.balance("u") is None
     execute("UPDATE redislock_schema SET version = 7")
     for call in [lambda: connect(url).balance("u"), connect(url).migrate]:
         with pytest.raises(redislock.SchemaError, match="version 7"):
             call()
-    execute("CREATE TABLE accounts (x int)", other_url)
+    execute("CREATE TABLE redislock_accounts (x int)", other_url)
     for call in [lambda: connect(other_url).balance("u"), connect(other_url).migrate]:
-        with pytest.raises(redislock.SchemaError, match=r"'accounts'.*did not make"):
+        with pytest.raises(redislock.SchemaError, match=r"'redislock_accounts'.*did not make"):
             call()
 
 

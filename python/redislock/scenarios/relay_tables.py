@@ -18,7 +18,7 @@ _MAX_QTY: Final = 2**63 - 1
 
 
 class OrderTable:
-    """The table `orders`, in which each order has one row per item.
+    """The table `redislock_orders`, in which each order has one row per item.
 
     Thread-safe. Raises the exceptions of `redislock.sql`.
     """

@@ -44,16 +44,17 @@ def _define(name: str, text: str, *, writes: bool = False) -> Statement:
 # row, the second one completes it, unless it belongs to a different order with the same id. Rows are sorted,
 # so that two callers with the same rows cannot deadlock.
 _SAME_ORDER: Final = (
-    "orders.qty = excluded.qty AND coalesce(orders.user_id, '') = coalesce(excluded.user_id, '')"
+    "redislock_orders.qty = excluded.qty "
+    "AND coalesce(redislock_orders.user_id, '') = coalesce(excluded.user_id, '')"
 )
 _ADD_ORDERS: Final = Step(
     _define(
         "add_orders",
-        "INSERT INTO orders (order_id, sku, user_id, qty, created_at, stream_id) "
+        "INSERT INTO redislock_orders (order_id, sku, user_id, qty, created_at, stream_id) "
         "SELECT #1, #2, nullif(#3, ''), CAST(#4 AS bigint), CAST(#5 AS bigint), nullif(#0, '') "
         "FROM {entries} WHERE true ORDER BY 1, 2 ON CONFLICT (order_id, sku) DO UPDATE "
         "SET created_at = excluded.created_at, stream_id = excluded.stream_id "
-        f"WHERE orders.created_at IS NULL AND {_SAME_ORDER} RETURNING order_id",
+        f"WHERE redislock_orders.created_at IS NULL AND {_SAME_ORDER} RETURNING order_id",
         writes=True,
     ),
     commits=True,
@@ -61,11 +62,11 @@ _ADD_ORDERS: Final = Step(
 _ADD_RETURNS: Final = Step(
     _define(
         "add_returns",
-        "INSERT INTO orders (order_id, sku, user_id, qty, returned_at) "
+        "INSERT INTO redislock_orders (order_id, sku, user_id, qty, returned_at) "
         "SELECT #1, #2, nullif(#3, ''), -CAST(#4 AS bigint), CAST(#5 AS bigint) "
         "FROM {entries} WHERE true ORDER BY 1, 2 ON CONFLICT (order_id, sku) DO UPDATE "
         "SET returned_at = excluded.returned_at "
-        f"WHERE orders.returned_at IS NULL AND {_SAME_ORDER} RETURNING order_id",
+        f"WHERE redislock_orders.returned_at IS NULL AND {_SAME_ORDER} RETURNING order_id",
         writes=True,
     ),
     commits=True,
@@ -73,7 +74,7 @@ _ADD_RETURNS: Final = Step(
 _CONFLICTING_ORDERS: Final = Step(
     _define(
         "conflicting_orders",
-        "SELECT #0 FROM {entries} JOIN orders ON order_id = #1 AND sku = #2 "
+        "SELECT #0 FROM {entries} JOIN redislock_orders ON order_id = #1 AND sku = #2 "
         "WHERE qty <> abs(CAST(#4 AS bigint)) OR coalesce(user_id, '') <> #3 "
         "OR (CAST(#4 AS bigint) > 0 AND stream_id <> #0)",
     )
@@ -81,14 +82,14 @@ _CONFLICTING_ORDERS: Final = Step(
 _COUNT: Final = Step(
     define(
         "count_orders",
-        "SELECT count(*), coalesce(sum(qty), 0) FROM orders WHERE sku = :sku AND returned_at IS NULL "
-        "AND substr(order_id, 1, length(:id_prefix)) = :id_prefix",
+        "SELECT count(*), coalesce(sum(qty), 0) FROM redislock_orders WHERE sku = :sku "
+        "AND returned_at IS NULL AND substr(order_id, 1, length(:id_prefix)) = :id_prefix",
     )
 )
 _COPY: Final = Step(
     define(
         "copy_orders",
-        "INSERT INTO orders (order_id, sku, qty, created_at) "
+        "INSERT INTO redislock_orders (order_id, sku, qty, created_at) "
         "SELECT idempotency_key, :stored_sku, amount, expires_ms - :ttl FROM redislock_requests "
         "WHERE user_id = :sku AND operation = 'withdraw' AND status = 'ok' "
         "AND substr(idempotency_key, 1, length(:id_prefix)) = :id_prefix "

@@ -39,9 +39,9 @@ ORDER BY l.pid
 """
 _NAME_COLUMNS: Final = {
     "account_changes": "user_id",
-    "accounts": "user_id",
-    "history": "user_id",
-    "orders": "order_id",
+    "redislock_accounts": "user_id",
+    "redislock_history": "user_id",
+    "redislock_orders": "order_id",
     "redislock_requests": "idempotency_key",
 }
 """The column that is shown as the name of a row."""
@@ -64,7 +64,7 @@ class RowLock:
     """A locked row that transactions wait for; if `row` is None, all other locked rows of the table."""
 
     table: str
-    """If PostgreSQL does not show the row, the tables that it can be in, such as ``accounts or history``."""
+    """If PostgreSQL does not show the row, the tables that it can be in, joined by ``or``."""
     row: str | None
     holders: tuple[Backend, ...]
     waiters: tuple[Backend, ...]
@@ -103,7 +103,7 @@ class RowLocks:
                 [list(metadata.tables)],
             ).fetchall()
             tables = [name for (name,) in found]
-            if "accounts" not in tables:
+            if "redislock_accounts" not in tables:
                 raise missing_tables()
             entries = [_Entry(*row) for row in self._connection.execute(_LOCKS, [tables]).fetchall()]
         except psycopg.Error as error:

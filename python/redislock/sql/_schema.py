@@ -46,13 +46,13 @@ __all__ = [
     "requests",
 ]
 
-VERSION: Final = 4
-"""The version of the tables below. Increase it with each change, and add the upgrade to `make_statements`."""
+VERSION: Final = 5
+"""The version of the tables below. Increase it with each change."""
 
 metadata = MetaData()
 
 accounts = Table(
-    "accounts",
+    "redislock_accounts",
     metadata,
     Column("user_id", Text, primary_key=True),
     Column("balance", BigInteger, nullable=False),
@@ -63,7 +63,7 @@ accounts = Table(
 """One row per account. `version` counts the changes of its balance."""
 
 history = Table(
-    "history",
+    "redislock_history",
     metadata,
     Column("user_id", Text, nullable=False),
     Column("version", BigInteger, nullable=False),
@@ -92,7 +92,7 @@ requests = Table(
 """The outcomes of requests with an idempotency key."""
 
 orders = Table(
-    "orders",
+    "redislock_orders",
     metadata,
     Column("order_id", Text, nullable=False),
     Column("sku", Text, nullable=False),
@@ -102,8 +102,8 @@ orders = Table(
     Column("returned_at", BigInteger),
     Column("stream_id", Text),
     PrimaryKeyConstraint("order_id", "sku"),
-    CheckConstraint("qty > 0", name="orders_qty_positive"),
-    Index("orders_sku", "sku"),
+    CheckConstraint("qty > 0", name="redislock_orders_qty_positive"),
+    Index("redislock_orders_sku", "sku"),
 )
 """One row per order and item. `stream_id` is the id of the order's entry in the outbox.
 

@@ -97,14 +97,14 @@ def _make_change(
     """
     accounts = _BOTH if both else "user_id = :user"
     update = (
-        f"UPDATE accounts SET balance = {new}, version = version + 1 WHERE {accounts}{condition} "
+        f"UPDATE redislock_accounts SET balance = {new}, version = version + 1 WHERE {accounts}{condition} "
         "RETURNING balance, version, user_id"
     )
     inserts: dict[str, str] = {}
     if logs:
         inserts["logged"] = (
-            f"INSERT INTO history ({_HISTORY_COLUMNS}) SELECT user_id, version, {change}, balance, {{now}}, "
-            f":strategy, {':key' if keyed else 'NULL'} FROM "
+            f"INSERT INTO redislock_history ({_HISTORY_COLUMNS}) SELECT user_id, version, {change}, "
+            f"balance, {{now}}, :strategy, {':key' if keyed else 'NULL'} FROM "
         )
     if keyed:
         inserts["recorded"] = (
@@ -118,7 +118,7 @@ def _make_change(
         f"WITH changed AS ({update}){more} SELECT {columns} FROM changed",
         # SQLite:
         update,
-        *(f"{text}accounts WHERE {accounts}" for text in inserts.values()),
+        *(f"{text}redislock_accounts WHERE {accounts}" for text in inserts.values()),
         writes=True,
     )
 
@@ -128,14 +128,16 @@ BEGIN_SERIALIZABLE = define("begin_serializable", "BEGIN ISOLATION LEVEL SERIALI
 COMMIT = define("commit", "COMMIT")
 ROLLBACK = define("rollback", "ROLLBACK")
 
-READ = define("read", "SELECT balance FROM accounts WHERE user_id = :user")
-READ_VERSION = define("read_version", "SELECT balance, version FROM accounts WHERE user_id = :user")
-READ_FOR_UPDATE = define("read_for_update", "SELECT balance FROM accounts WHERE user_id = :user FOR UPDATE")
+READ = define("read", "SELECT balance FROM redislock_accounts WHERE user_id = :user")
+READ_VERSION = define("read_version", "SELECT balance, version FROM redislock_accounts WHERE user_id = :user")
+READ_FOR_UPDATE = define(
+    "read_for_update", "SELECT balance FROM redislock_accounts WHERE user_id = :user FOR UPDATE"
+)
 LOCK_BOTH = define(
     "lock_both",
-    f"SELECT user_id, balance FROM accounts WHERE {_BOTH} ORDER BY user_id FOR UPDATE",
+    f"SELECT user_id, balance FROM redislock_accounts WHERE {_BOTH} ORDER BY user_id FOR UPDATE",
     # SQLite:
-    f"SELECT user_id, balance FROM accounts WHERE {_BOTH}",
+    f"SELECT user_id, balance FROM redislock_accounts WHERE {_BOTH}",
 )
 READ_RECORD = define(
     "read_record",
@@ -178,47 +180,50 @@ INSERT_RECORDS = define(
 )
 TRIM = define(
     "trim",
-    "DELETE FROM history WHERE user_id = :user AND version <= "
-    "(SELECT version FROM accounts WHERE user_id = :user) - :limit",
+    "DELETE FROM redislock_history WHERE user_id = :user AND version <= "
+    "(SELECT version FROM redislock_accounts WHERE user_id = :user) - :limit",
     writes=True,
 )
 HISTORY = define(
     "history",
-    "SELECT amount, balance, time_ms, strategy, coalesce(idempotency_key, '') FROM history "
+    "SELECT amount, balance, time_ms, strategy, coalesce(idempotency_key, '') FROM redislock_history "
     "WHERE user_id = :user ORDER BY version DESC LIMIT :limit",
+)
+_OR_REPLACE: Final = (
+    "ON CONFLICT (user_id) DO UPDATE SET balance = excluded.balance, version = redislock_accounts.version + 1"
 )
 SET = define(
     "set",
-    "INSERT INTO accounts (user_id, balance) VALUES (:user, :balance) ON CONFLICT (user_id) "
-    "DO UPDATE SET balance = excluded.balance, version = accounts.version + 1 RETURNING version",
+    "INSERT INTO redislock_accounts (user_id, balance) VALUES (:user, :balance) "
+    f"{_OR_REPLACE} RETURNING version",
     writes=True,
 )
 SET_IF_MISSING = define(
     "set_if_missing",
-    "INSERT INTO accounts (user_id, balance) VALUES (:user, :balance) ON CONFLICT (user_id) DO NOTHING "
-    "RETURNING version",
+    "INSERT INTO redislock_accounts (user_id, balance) VALUES (:user, :balance) "
+    "ON CONFLICT (user_id) DO NOTHING RETURNING version",
     writes=True,
 )
-CLEAR_HISTORY = define("clear_history", "DELETE FROM history WHERE user_id = :user", writes=True)
-DELETE = define("delete", "DELETE FROM accounts WHERE user_id = :user RETURNING balance", writes=True)
+CLEAR_HISTORY = define("clear_history", "DELETE FROM redislock_history WHERE user_id = :user", writes=True)
+DELETE = define(
+    "delete", "DELETE FROM redislock_accounts WHERE user_id = :user RETURNING balance", writes=True
+)
 
 _BALANCES: Final = "json_to_recordset(:balances) AS given (user_id text, balance bigint)"
 RESET = define(
     "reset",
-    "INSERT INTO accounts (user_id, balance) "
-    f"SELECT given.user_id, given.balance FROM {_BALANCES} ORDER BY 1 "
-    "ON CONFLICT (user_id) DO UPDATE SET balance = excluded.balance, version = accounts.version + 1",
+    "INSERT INTO redislock_accounts (user_id, balance) "
+    f"SELECT given.user_id, given.balance FROM {_BALANCES} ORDER BY 1 {_OR_REPLACE}",
     # SQLite:
-    "INSERT INTO accounts (user_id, balance) SELECT json_extract(value, '$.user_id'), "
-    "json_extract(value, '$.balance') FROM json_each(:balances) WHERE true "
-    "ON CONFLICT (user_id) DO UPDATE SET balance = excluded.balance, version = accounts.version + 1",
+    "INSERT INTO redislock_accounts (user_id, balance) SELECT json_extract(value, '$.user_id'), "
+    f"json_extract(value, '$.balance') FROM json_each(:balances) WHERE true {_OR_REPLACE}",
     writes=True,
 )
 CLEAR_HISTORIES = define(
     "clear_histories",
-    f"DELETE FROM history WHERE user_id IN (SELECT given.user_id FROM {_BALANCES})",
+    f"DELETE FROM redislock_history WHERE user_id IN (SELECT given.user_id FROM {_BALANCES})",
     # SQLite:
-    "DELETE FROM history WHERE user_id IN "
+    "DELETE FROM redislock_history WHERE user_id IN "
     "(SELECT json_extract(value, '$.user_id') FROM json_each(:balances))",
     writes=True,
 )
@@ -256,7 +261,7 @@ class Steps:
         self.commit_write = tuple(Step(each, COMMIT, commits=True) for each in write)
         moved = "CASE user_id WHEN :user THEN -:amount ELSE :amount END"
         possible = (
-            " AND (SELECT count(*) FROM accounts "
+            " AND (SELECT count(*) FROM redislock_accounts "
             f"WHERE (user_id = :user AND balance >= :needed) OR (user_id = :other AND {fits})) = 2"
         )
         transfer = change("transfer", f"balance + {moved}", moved, possible, both=True)

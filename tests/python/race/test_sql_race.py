@@ -25,7 +25,10 @@ def test_for_update_waits_for_the_row_lock(postgres):
         ("B", "UPDATE: 4 - 1 = 3"),
     ]
     assert "row locked" in race.steps[1].text.prevented
-    assert race.steps[0].commands[1] == "SELECT balance FROM accounts WHERE user_id = 'stock' FOR UPDATE"
+    assert (
+        race.steps[0].commands[1]
+        == "SELECT balance FROM redislock_accounts WHERE user_id = 'stock' FOR UPDATE"
+    )
     assert (race.end, race.sold, race.consistency.summary) == (3, 2, "passed")
 
 
@@ -74,7 +77,10 @@ def test_naive_loses_an_update(postgres):
 def test_race_is_reproducible_and_deletes_its_accounts(postgres, strategy):
     first, second = (run_race(postgres, strategy, buyers=3, balance=2) for _ in range(2))
     assert first.as_dict() == second.as_dict()
-    assert query(postgres.url, "SELECT user_id FROM accounts WHERE substr(user_id, 1, 5) = 'race-'") == []
+    assert (
+        query(postgres.url, "SELECT user_id FROM redislock_accounts WHERE substr(user_id, 1, 5) = 'race-'")
+        == []
+    )
 
 
 def race(*arguments):

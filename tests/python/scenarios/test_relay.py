@@ -89,7 +89,7 @@ def test_similar_orders_have_rows_of_their_own(shop, order_table, user):
 def find_row(order_table, order_id):
     """Return the only row of an order."""
     columns = "sku, qty, user_id, created_at, returned_at, stream_id"
-    [row] = query(order_table.url, f"SELECT {columns} FROM orders WHERE order_id = '{order_id}'")
+    [row] = query(order_table.url, f"SELECT {columns} FROM redislock_orders WHERE order_id = '{order_id}'")
     return row
 
 

@@ -207,7 +207,7 @@ def test_locked_row_gives_lock_busy(connect, postgres, user):
     client = connect(lock_wait=0.05)
     client.init(user, 10)
     with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM accounts WHERE user_id = %s FOR UPDATE", [user])
+        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
         for strategy in [*POSTGRES_STRATEGIES, "naive"]:
             assert client.withdraw(user, 1, strategy=strategy).status == "lock_busy"
         assert client.deposit(user, 1).status == "lock_busy"
@@ -221,7 +221,7 @@ def test_locked_row_gives_lock_busy(connect, postgres, user):
 def test_wait_for_a_locked_row_ends_before_the_timeout(client, postgres, user):
     client.init(user, 10)
     with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM accounts WHERE user_id = %s FOR UPDATE", [user])
+        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
         with pytest.raises(redislock.TimeoutError, match="locked by others"):
             client.withdraw(user, 1, strategy="atomic", wait=5, timeout=0.8)
     assert client.balance(user) == 10

@@ -13,7 +13,7 @@ from redislock import sql
 from redislock.cli.locks.model import find_edges
 from redislock.cli.locks.postgres import RowLockServer
 
-LOCK_ROW = "SELECT balance FROM accounts WHERE user_id = %s FOR UPDATE"
+LOCK_ROW = "SELECT balance FROM redislock_accounts WHERE user_id = %s FOR UPDATE"
 
 
 @contextlib.contextmanager
@@ -49,7 +49,9 @@ def test_transfer_is_retried_after_a_deadlock(postgres, pair):
     ):
         other.execute(LOCK_ROW, [b])
         with in_thread(lambda: client.transfer(a, b, 10, timeout=20)) as transfer:
-            wait_until(lambda: [each for each in server.locks() if each.name == f"accounts {b}"], 20)
+            wait_until(
+                lambda: [each for each in server.locks() if each.name == f"redislock_accounts {b}"], 20
+            )
             # PostgreSQL checks for deadlocks once, a second after the transfer has begun to wait. It rolls
             # back the transfer, because it would check the other transaction only after 30 seconds.
             other.execute(LOCK_ROW, [a])
@@ -70,7 +72,7 @@ def test_locks_command_shows_holders_waiters_and_deadlocks(postgres, pair):
     ):
         connection_a.execute(LOCK_ROW, [a])
         connection_b.execute(LOCK_ROW, [b])
-        held = server.locks(b"accounts, some rows")
+        held = server.locks(b"redislock_accounts, some rows")
         assert {each.owner.client_name for each in held[0].holders} == {
             "A, idle in transaction",
             "B, idle in transaction",
@@ -87,21 +89,19 @@ def test_locks_command_shows_holders_waiters_and_deadlocks(postgres, pair):
             assert find_edges(list(waiting().values()))[0].deadlock is False
             with in_thread(lambda: connection_b.execute(LOCK_ROW, [a])) as second:
                 locked_rows = wait_until(
-                    lambda: (rows := waiting())[f"accounts {a}"].waiting == 2 and rows, 20
+                    lambda: (rows := waiting())[f"redislock_accounts {a}"].waiting == 2 and rows, 20
                 )
-                row = locked_rows[f"accounts {a}"]
+                row = locked_rows[f"redislock_accounts {a}"]
                 assert [each.owner.pid for each in row.holders] == [connection_a.info.backend_pid]
                 assert {each.owner.client_name.partition(",")[0] for each in row.waiters} == {"shop", "B"}
                 edges = find_edges(list(locked_rows.values()))
                 assert sum(each.deadlock for each in edges) == 2
                 output = run_locks(postgres)
                 assert "deadlock: 2 owners" in output
-                assert (
-                    f"waits for accounts {b}, held by backend pid {connection_b.info.backend_pid} (B, active)"
-                    in output
-                )
+                holder = f"backend pid {connection_b.info.backend_pid} (B, active)"
+                assert f"waits for redislock_accounts {b}, held by {holder}" in output
                 listing = json.loads(run_locks(postgres, "--json"))
-                assert f"accounts {a}" in [each["name"] for each in listing["locks"]]
+                assert f"redislock_accounts {a}" in [each["name"] for each in listing["locks"]]
                 connection_b.cancel()
             assert isinstance(second.exception(), psycopg.errors.QueryCanceled)
             connection_b.rollback()

@@ -186,7 +186,7 @@ def test_a_transfer_from_or_to_a_locked_account_gives_lock_busy(connect, postgre
     a, b, _ = accounts
     client = connect(lock_wait=0.05)
     with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM accounts WHERE user_id = %s FOR UPDATE", [b])
+        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [b])
         for source, target in [(a, b), (b, a)]:
             result = client.transfer(source, target, 1)
             assert (result.status, result.balances, result.refused_by) == ("lock_busy", {}, None)

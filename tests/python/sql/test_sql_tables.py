@@ -1,0 +1,77 @@
+"""The tables of redislock fit into the database of an application."""
+
+import contextlib
+import sqlite3
+
+import psycopg
+import pytest
+from sql_query import query
+
+from redislock import sql
+from redislock.scenarios.relay_tables import OrderTable
+
+APPLICATION_TABLES = ("accounts", "history", "orders")
+RECOVERY_TABLES = {"account_changes", "account_results", "account_totals", "refused_changes", "relay_state"}
+
+# The name and the table of each table, index, sequence, view and constraint.
+POSTGRES_OBJECTS = """
+SELECT relname, coalesce(indrelid, oid)::regclass::text
+FROM pg_class LEFT JOIN pg_index ON indexrelid = oid WHERE relnamespace = 'public'::regnamespace
+UNION SELECT conname, conrelid::regclass::text FROM pg_constraint WHERE connamespace = 'public'::regnamespace
+"""
+# SQLite names the index of a primary key itself: sqlite_autoindex_TABLE_1.
+SQLITE_OBJECTS = "SELECT replace(name, 'sqlite_autoindex_', ''), tbl_name FROM sqlite_master"
+
+
+def create_application_tables(connection):
+    with contextlib.closing(connection):
+        for table in APPLICATION_TABLES:
+            connection.execute(f"CREATE TABLE {table} (id integer PRIMARY KEY, sku text)")
+            connection.execute(f"CREATE INDEX {table}_sku ON {table} (sku)")
+            connection.execute(f"INSERT INTO {table} VALUES (1, 'chair')")
+        connection.commit()
+
+
+@pytest.fixture(params=["postgresql", "sqlite"])
+def application_url(request, tmp_path):
+    """A database that contains only the tables of an application."""
+    if request.param == "sqlite":
+        create_application_tables(sqlite3.connect(tmp_path / "shop.db"))
+        yield f"sqlite:///{tmp_path}/shop.db"
+        return
+    server = request.getfixturevalue("postgres").url
+    with psycopg.connect(server, autocommit=True) as admin:
+        admin.execute("CREATE DATABASE application")
+        url = server.replace("/postgres?", "/application?")
+        create_application_tables(psycopg.connect(url))
+        yield url
+        admin.execute("DROP DATABASE application WITH (FORCE)")
+
+
+def test_redislock_uses_only_names_with_its_prefix(application_url):
+    list_objects = SQLITE_OBJECTS if application_url.startswith("sqlite:") else POSTGRES_OBJECTS
+    before = set(query(application_url, list_objects))
+
+    with sql.connect(application_url, lock_wait=20, timeout=30) as client:
+        client.migrate()
+        client.init("ann", 100)
+        client.init("bob", 0)
+        for strategy in client.strategies:
+            assert getattr(client, f"withdraw_{strategy}")("ann", 1).status == "ok"
+        assert client.transfer("ann", "bob", 5, idempotency_key="gift").status == "ok"
+        assert [entry.amount for entry in client.history("bob")] == [5]
+        assert client.delete("ann").status == "ok"
+    with OrderTable(application_url, timeout=30) as orders:
+        orders.prepare()
+        kept, returned = ("1-0", "a", "lamp", "ann", 2, 1000), ("2-0", "b", "lamp", "bob", 1, 1000)
+        assert orders.add([kept, returned, ("3-0", "b", "lamp", "bob", -1, 2000)]) == 3
+        assert orders.find_conflicts([kept]) == set()
+        assert orders.count("lamp") == (1, 2)
+
+    after = set(query(application_url, list_objects))
+    assert {(name, table) for name, table in after if table in APPLICATION_TABLES} == before
+    for table in APPLICATION_TABLES:
+        assert query(application_url, f"SELECT * FROM {table}") == [(1, "chair")]
+    created = {name for name, table in after - before if table not in RECOVERY_TABLES}
+    assert {"redislock_accounts", "redislock_history", "redislock_orders"} <= created
+    assert {name for name in created if not name.startswith("redislock_")} == set()
