@@ -1,4 +1,4 @@
-// _core.Relay: calls the scripts of the relay for accounts.
+// _core.Relay: what the relay needs from Redis.
 #include "recovery/call.hpp"
 
 #include <utility>
@@ -8,41 +8,30 @@
 namespace redislock::bindings {
 namespace {
 
+py::object reply_as_bytes(const std::string& reply) { return py::bytes(reply); }
+
 class relay_factory : public operation_factory {
 public:
     explicit relay_factory(const client_options& options) : operation_factory(options) {}
 
-    operation_ptr call(std::string name, std::vector<std::string> keys, std::vector<std::string> arguments,
-                       const py::object& timeout) const {
-        return make<reply_as_object>(timeout, recovery::call, std::move(name), std::move(keys),
-                                     std::move(arguments));
+    operation_ptr call(const std::vector<py::bytes>& keys, const py::bytes& request) const {
+        std::vector<std::string> names(keys.begin(), keys.end());
+        return make<reply_as_bytes>(py::none(), recovery::call, std::move(names), std::string(request));
+    }
+    operation_ptr is_master(std::string key) const {
+        return make(py::none(), recovery::is_master, std::move(key));
     }
 };
 
 }  // namespace
 
-py::object reply_as_object(const wire::reply& reply) {
-    using kind = wire::reply::kind;
-    switch (reply.type) {
-        case kind::nil: return py::none();
-        case kind::integer: return py::int_(reply.integer);
-        case kind::text:
-        case kind::status: return decode(reply.text);
-        case kind::failure: return py::dict("error"_a = decode(reply.text));
-        case kind::array:
-        case kind::push: break;
-    }
-    py::list items;
-    for (const auto& each : reply.items) items.append(reply_as_object(each));
-    return items;
-}
-
 void register_recovery(py::module_& m) {
-    factory_class<relay_factory>(m, "Relay", "relay.",
-                                 "Calls the scripts of the relay for accounts, src/recovery/*.lua.")
+    factory_class<relay_factory>(m, "Relay", "relay.", "Makes the operations of the relay.")
         .def(py::init<const client_options&>(), "options"_a)
-        .def("call", &relay_factory::call, "name"_a, "keys"_a, "arguments"_a, "timeout"_a = py::none(),
-             "Call a script. The result is its reply.");
+        .def("call", &relay_factory::call, "keys"_a, "request"_a,
+             "Call src/recovery/relay.lua. The result is its reply, as bytes.")
+        .def("is_master", &relay_factory::is_master, "key"_a,
+             "Ask the Sentinels or the cluster whether the server of this key is the master.");
 }
 
 }  // namespace redislock::bindings

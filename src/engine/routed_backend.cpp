@@ -310,9 +310,8 @@ void routed_backend::on_unavailable(endpoint& server) {
 // ---- Topology
 
 std::vector<server_backend*> routed_backend::start_round() {
-    std::vector<server_backend*> found;
-    if (!sentinels_.empty()) {
-        for (const auto& each : sentinels_) found.push_back(each.get());
+    std::vector<server_backend*> found = sentinels();
+    if (!found.empty()) {
         sentinels_.subscribe();
         return found;
     }

@@ -48,6 +48,18 @@ public:
     nanos acks_timeout() const noexcept override { return common_.settings.acks_timeout; }
     std::string name() const override { return common_.settings.redacted(); }
 
+    // For callers that ask the Sentinels or the nodes themselves.
+    std::vector<server_backend*> sentinels() const {
+        std::vector<server_backend*> found;
+        for (const auto& each : sentinels_) found.push_back(each.get());
+        return found;
+    }
+    const std::string& service() const noexcept { return common_.settings.service; }
+    /// The server that `source` calls by this address.
+    const backend* named_by(server_backend& source, const wire::server_address& address) {
+        return &nodes_.named_by(source.endpoint(), address).server;
+    }
+
 private:
     struct delayed_request {
         nanos at;

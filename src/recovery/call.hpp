@@ -1,4 +1,4 @@
-// Calls the scripts of the relay for accounts, which is written in Python: redislock/recovery.
+// What the relay needs from Redis. The relay itself is written in Python: redislock/recovery.
 #pragma once
 
 #include <string>
@@ -7,13 +7,15 @@
 #include "engine/context.hpp"
 #include "engine/task.hpp"
 #include "types/result.hpp"
-#include "wire/reply.hpp"
 
 namespace redislock::recovery {
 
-/// Calls src/recovery/NAME.lua. Each of these scripts may run twice.
-engine::task<result<wire::reply>> call(engine::context& ctx, const std::string& name,
-                                       const std::vector<std::string>& keys,
-                                       const std::vector<std::string>& arguments);
+/// Calls relay.lua. The request and the result are JSON. Each request may run twice.
+engine::task<result<std::string>> call(engine::context& ctx, const std::vector<std::string>& keys,
+                                       const std::string& request);
+
+/// Whether the server that gets the requests for `key` is the master according to most Sentinels, or most
+/// masters of a cluster. A replaced master does not know this itself. True if there is only one server.
+engine::task<result<bool>> is_master(engine::context& ctx, const std::string& key);
 
 }  // namespace redislock::recovery

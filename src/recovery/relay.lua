@@ -1,23 +1,223 @@
--- Shared by the scripts of the relay for accounts. Included by a line "-- include relay".
+-- All that the relay does on Redis. It treats keys as strings and sorted sets, and does not know what they mean.
+-- docs/explanation/protocols.md describes the hash and the steps.
 --
--- Several relays can run, but only one works. Its token is in the key `relay`, which expires if no script renews it. The
--- status contains the token, too, until another relay has begun. So a relay that needs long for a step can continue, but
--- not if another one has taken over, or if the data have changed: it must not write old balances.
---
--- KEYS  1 change stream, 2 guard (see src/accounts/guard.lua), 3 position up to which the stream is in the database,
---       4 relay, 5 status
--- ARGV  1 token, 2 ms after which another relay may take over, 3 `master_replid` of the server that the relay has read,
---       or '' to begin, 4 the guard that it has read, or ''
--- reply 'standby': another relay works | 'changed': the data have changed, or another relay works; begin again
---
--- XDEL is allowed even if the server is out of memory, and so are all later commands of the script.
-redis.call('XDEL', KEYS[1], '0-0')
-local guard = redis.call('GET', KEYS[2]) or ''
-local server = string.match(redis.call('INFO', 'replication'), 'master_replid:(%x+)')
-if ARGV[3] == '' then
-  if (redis.call('GET', KEYS[4]) or ARGV[1]) ~= ARGV[1] then return 'standby' end
-  redis.call('HSET', KEYS[5], 'relay', ARGV[1])
-elseif ARGV[3] ~= server or ARGV[4] ~= guard or redis.call('HGET', KEYS[5], 'relay') ~= ARGV[1] then
-  return 'changed'
+-- KEYS  1 change stream, 2 its recovery hash, 3 status of the relays, then the keys that the operation reads or writes
+-- ARGV  1 the request as JSON: `operation`, the fields that stand above its function, and `expected`: what `read` has
+--       returned as `server`, `guard` and `cursor`
+-- reply JSON, or null if the server, the guard or the cursor is not the expected one. Then nothing was changed.
+local stream, hash, status = KEYS[1], KEYS[2], KEYS[3]
+local keys = {unpack(KEYS, 4)}
+local request = cjson.decode(ARGV[1])
+
+local MAX_BYTES = 2000000  -- of the entries in one reply
+local MAX_WRITES = 5000    -- in one entry of the first copy
+local STATUS_TTL = 5000    -- ms
+
+local function now()
+  local seconds, microseconds = unpack(redis.call('TIME'))
+  return seconds * 1000 + math.floor(microseconds / 1000)
 end
-redis.call('SET', KEYS[4], ARGV[1], 'PX', ARGV[2])
+
+local function field(name)
+  return redis.call('HGET', hash, name) or ''
+end
+
+-- Returns the `master_replid`, or '' if scripts cannot read it, and whether the server is a replica.
+local function identify_server()
+  local info = redis.pcall('INFO', 'replication')
+  if type(info) ~= 'string' then return '', false end
+  return string.match(info, 'master_replid:(%x+)') or '', not string.find(info, 'role:master', 1, true)
+end
+
+-- Returns the SHA-1 of an entry, or '' if it does not exist. entries.py computes the same.
+local function digest_of(id)
+  local entry = unpack(redis.call('XRANGE', stream, id, id))
+  if not entry then return '' end
+  local _, fields = unpack(entry)
+  return redis.sha1hex(table.concat(fields, '\0'))
+end
+
+-- Returns the entries from `start` on: at most `count`, and about MAX_BYTES.
+local function read_entries(start, count)
+  local entries, bytes = {}, 0
+  while #entries < count do
+    local found = redis.call('XRANGE', stream, start, '+', 'COUNT', math.min(100, count - #entries))
+    if #found == 0 then break end
+    for _, entry in ipairs(found) do
+      local id, fields = unpack(entry)
+      for i = 2, #fields, 2 do bytes = bytes + #fields[i] end
+      entries[#entries + 1], start = entry, '(' .. id
+      if bytes >= MAX_BYTES then return entries end
+    end
+  end
+  return entries
+end
+
+-- Returns when a key expires (ms), or ''.
+local function expiry_of(key)
+  local left = redis.call('PTTL', key)
+  if left < 0 then return '' end
+  local exact = redis.pcall('PEXPIRETIME', key)  -- since Redis 7
+  return string.format('%.0f', type(exact) == 'number' and exact or now() + left)
+end
+
+-- Adds writes that would create the key, in the format of the ledger. A sorted set can need several calls: `cursor` is
+-- '' for the first one. Returns the cursor for the next call, or nil.
+local function describe_key(writes, key, cursor)
+  local kind = redis.call('TYPE', key).ok
+  if kind == 'string' then table.insert(writes, {'set', key, expiry_of(key), redis.call('GET', key)}) end
+  if kind ~= 'zset' then return nil end
+  local expires = expiry_of(key)
+  if cursor == '' then table.insert(writes, {'delete', key, expires}) end
+  local next_cursor, found = unpack(redis.call('ZSCAN', key, cursor == '' and '0' or cursor, 'COUNT', 1000))
+  for i = 1, #found, 2 do table.insert(writes, {'add', key, expires, found[i], found[i + 1]}) end
+  return next_cursor ~= '0' and next_cursor or nil
+end
+
+-- The reports of the relays that have sent one within STATUS_TTL, and the names of the other relays.
+local function read_reports()
+  local found, reports, ended = redis.call('HGETALL', status), {}, {}
+  for i = 1, #found, 2 do
+    local report = cjson.decode(found[i + 1])
+    if report.at > now() - STATUS_TTL then table.insert(reports, report) else table.insert(ended, found[i]) end
+  end
+  return reports, ended
+end
+
+local operations = {}
+
+-- ---- Copying
+
+-- `id`: the database's position, or '' if it has none; `count`: maximum number of entries.
+-- The entries are the oldest ones, except during a restore: then they are those that it has not handled yet.
+function operations.read()
+  local view = {
+    has_hash = redis.call('EXISTS', hash) == 1, has_stream = redis.call('EXISTS', stream) == 1,
+    guard = field('guard'), copied = field('copied'), cursor = field('cursor'), restoring = field('restoring'),
+    digest = request.id ~= '' and digest_of(request.id) or '', server = '', is_replica = false, entries = {},
+  }
+  if view.has_hash or request.id ~= '' then view.server, view.is_replica = identify_server() end
+  local handled = string.match(view.cursor, '^entries (.*)')
+  if handled or view.cursor == '' then view.entries = read_entries(handled and '(' .. handled or '-', request.count) end
+  return view
+end
+
+-- Deletes the entries up to `id`, if this entry has the `digest`. Stores `copied`, unless it is ''.
+function operations.trim()
+  if digest_of(request.id) ~= request.digest then return cjson.null end
+  redis.call('XTRIM', stream, 'MINID', request.id)
+  redis.call('XDEL', stream, request.id)
+  if request.copied ~= '' then redis.call('HSET', hash, 'copied', request.copied) end
+  return true
+end
+
+-- ---- Restoring
+
+-- `guard`: a guard that is not open.
+function operations.close()
+  redis.call('HSET', hash, 'guard', request.guard)
+  redis.call('HDEL', hash, 'cursor')
+  if field('copied') == '' then redis.call('HSET', hash, 'copied', ':0-0') end
+  return true
+end
+
+-- `cursor`; `restoring`, a token; and `images`, one for each key: `value` and `expires` or null, `members`, and
+-- whether it `replaces` the key or continues the previous page.
+function operations.restore()
+  if #keys > 0 then redis.call('HSET', hash, 'restoring', request.restoring) end
+  for i, key in ipairs(keys) do
+    local image = request.images[i]
+    if image.replaces then redis.call('DEL', key) end
+    if image.value ~= cjson.null then redis.call('SET', key, image.value) end
+    for member, score in pairs(image.members) do redis.call('ZADD', key, score, member) end
+    if image.expires ~= cjson.null then redis.call('PEXPIREAT', key, image.expires) end
+  end
+  redis.call('HSET', hash, 'cursor', request.cursor)
+  return true
+end
+
+-- `id`: the first id of the epoch; `copied`, `layout` and `guard`.
+function operations.open()
+  redis.call('DEL', stream)
+  redis.call('XADD', stream, 'MAXLEN', 0, request.id, 'begin', '')
+  redis.call('HSET', hash, 'copied', request.copied, 'layout', request.layout, 'guard', request.guard)
+  redis.call('HDEL', hash, 'cursor', 'restoring')
+  return true
+end
+
+-- ---- Reconciling
+
+-- `cursor` and `pattern` of SCAN. In a script, it runs on the server that has the stream.
+function operations.scan()
+  local cursor, found = unpack(redis.call('SCAN', request.cursor, 'MATCH', request.pattern, 'COUNT', 1000))
+  return {cursor = cursor, keys = found}
+end
+
+-- Returns writes that would create the keys, and for unfinished keys the cursors of the next call.
+-- `cursors`: for each key, see `describe_key`; `append`: whether to append the writes to the stream instead.
+function operations.describe()
+  local writes, cursors = {}, {}
+  for _, key in ipairs(keys) do
+    cursors[key] = request.cursors[key]
+    if #writes < MAX_WRITES then cursors[key] = describe_key(writes, key, cursors[key]) end
+  end
+  if not request.append or #writes == 0 then return {writes = writes, cursors = cursors} end
+  redis.call('XADD', stream, '*', 'at', string.format('%.0f', now()), 'writes', cjson.encode(writes))
+  return {writes = {}, cursors = cursors}
+end
+
+-- Appends the entry that ends the first copy.
+function operations.complete()
+  return redis.call('XADD', stream, '*', 'complete', '')
+end
+
+-- Returns `copied`, and the id of the `last` entry, or '' if the stream is empty.
+function operations.progress()
+  local last = unpack(redis.call('XREVRANGE', stream, '+', '-', 'COUNT', 1))
+  return {copied = field('copied'), last = last and unpack(last) or ''}
+end
+
+-- Deletes the hash and the stream.
+function operations.forget()
+  return redis.call('DEL', hash, stream)
+end
+
+-- Deletes those of the keys that a restore could write.
+function operations.erase()
+  for _, key in ipairs(keys) do
+    local kind = redis.call('TYPE', key).ok
+    if kind == 'string' or kind == 'zset' then redis.call('DEL', key) end
+  end
+  return true
+end
+
+-- ---- For `redislock health`
+
+-- Stores the `report` of the `relay`.
+function operations.report()
+  local _, ended = read_reports()
+  for _, relay in ipairs(ended) do redis.call('HDEL', status, relay) end
+  request.report.at = now()
+  redis.call('HSET', status, request.relay, cjson.encode(request.report))
+  return redis.call('PEXPIRE', status, STATUS_TTL)
+end
+
+-- Returns false if recovery is off and no relay runs.
+function operations.status()
+  if redis.call('EXISTS', hash, status) == 0 then return false end
+  local has_hash = redis.call('EXISTS', hash) == 1
+  return {
+    has_hash = has_hash, guard = field('guard'), server = has_hash and identify_server() or '', now = now(),
+    reports = (read_reports()), length = redis.call('XLEN', stream), oldest = read_entries('-', 1),
+  }
+end
+
+local function is_as_expected(expected)
+  if expected.server == '' then return redis.call('EXISTS', hash) == 0 end  -- without recovery
+  return identify_server() == expected.server and field('guard') == expected.guard and field('cursor') == expected.cursor
+end
+
+-- This write changes nothing. A replica refuses it. A full server allows it, and then all later writes of the script.
+if request.operation ~= 'status' then redis.call('XDEL', stream, '0-0') end
+if request.expected and not is_as_expected(request.expected) then return 'null' end
+return cjson.encode(operations[request.operation]())

@@ -58,6 +58,7 @@ result<std::optional<monitored_service>> parse_service(std::span<const reply> re
     monitored_service service{std::move(*master), std::nullopt, parse_servers(replies[1]),
                               parse_servers(replies[2]),
                               parse_integer(find_field(replies[3], "config-epoch")).value_or(0)};
+    service.sentinel_count = replies[2].items.size() + 1;
     const auto promoted = parse_servers(replies[1], "promoted");
     if (!promoted.empty()) {
         std::erase(service.replicas, promoted.front());

@@ -22,7 +22,8 @@ struct monitored_service {
     std::optional<server_address> successor;
     std::vector<server_address> replicas;
     std::vector<server_address> sentinels;  ///< the other ones
-    std::int64_t epoch = 0;  ///< grows with each failover; 0 if the ACL forbids SENTINEL MASTER
+    std::int64_t epoch = 0;          ///< grows with each failover; 0 if the ACL forbids SENTINEL MASTER
+    std::size_t sentinel_count = 1;  ///< all that this Sentinel knows, with itself and those that are down
 
     bool is_newer_than(const monitored_service& other) const noexcept;
 };

@@ -151,6 +151,7 @@ Database = Annotated[
     str | None,
     option("URL", "Database of the relay: postgresql://... or sqlite:///file. Missing tables are created."),
 ]
+Moved = Annotated[bool, flag("The accounts have moved to this Redis server from another one.", "--moved")]
 Timeout = Annotated[float, duration("Total timeout of each request in seconds, including retries.")]
 Json = Annotated[bool, flag("Print JSON.", "--json")]
 IfMissing = Annotated[bool, flag("Change nothing if it already exists.", "--if-missing")]
@@ -206,10 +207,11 @@ def open_account_client(
 
     with open_client(url, prefix, timeout) as client:
         try:
-            recovery = read_status(client, stream) is not None
+            status = read_status(client, stream)
+            recorded, recovery = status is not None, status is not None and status.recovery
         except redislock.Error:  # the command checks its arguments, and then fails for the same reason
-            recovery = True
-    return open_client(url, prefix, timeout, change_stream=stream or recovery, recovery=recovery)
+            recorded = recovery = True
+    return open_client(url, prefix, timeout, change_stream=stream or recorded, recovery=recovery)
 
 
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:

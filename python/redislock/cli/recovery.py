@@ -1,8 +1,10 @@
-"""The command `reconcile`: compares the accounts on Redis with the database of the relay."""
+"""The command `reconcile`: switches recovery on, and compares Redis with the database of the relay."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+import logging
+import sys
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -12,41 +14,46 @@ from redislock.cli._common import (
     BalanceKey,
     Database,
     Json,
+    Moved,
     Output,
     Prefix,
     Stream,
     Timeout,
     Url,
-    argument,
     choice,
+    fail,
+    flag,
     invalid,
     open_client,
     option,
     print_table,
 )
-from redislock.cli._group import REFUSED, UsageError
+from redislock.cli._group import REFUSED, UsageError, print_warnings
 from redislock.scenarios.backends import require_sql
 
 if TYPE_CHECKING:
-    from redislock.recovery.reconcile import Reconciliation
-    from redislock.recovery.tables import AccountTables
+    from redislock.recovery.entries import Image
+    from redislock.recovery.reconcile import Difference
+    from redislock.recovery.relay import Relay
 
 app = typer.Typer()
 
 
 @app.command()
 def reconcile(
-    users: Annotated[list[str] | None, argument("[USER]...", "Only these accounts. Default: all.")] = None,
     *,
     database: Database = None,
     trust: Annotated[
         str | None,
         option(
             "SIDE",
-            "redis: write the accounts on Redis to the database. database: correct the accounts on Redis.",
+            "redis: switch recovery on, and copy all accounts to the database. database: replace all "
+            "accounts on Redis.",
             choice("redis", "database"),
         ),
     ] = None,
+    yes: Annotated[bool, flag("With --trust: do not ask before data is replaced.", "--yes")] = False,
+    moved: Moved = False,
     stream: Stream = None,
     balance_key: BalanceKey = None,
     url: Url = None,
@@ -54,66 +61,85 @@ def reconcile(
     timeout: Timeout = DEFAULT_TIMEOUT,
     as_json: Json = False,
 ) -> None:
-    """Compare accounts on Redis with the database that `redislock relay --accounts` fills.
+    """Compare Redis with the database that `redislock relay --accounts` fills, or replace one of them.
 
-    The command prints the accounts whose total differs: the balance and open reservations. With --trust, it
-    corrects them. Clients can continue meanwhile.
+    Without --trust, the command prints the keys that differ, and their accounts. Clients can continue
+    meanwhile. With --trust database, they wait.
 
-    Exit code 1 if accounts differ, or if some could not be corrected because they have just changed.
+    Exit code 1 if keys differ, or if you do not confirm.
 
     Examples:
-        redislock reconcile --database postgresql:///bank
         redislock reconcile --database postgresql:///bank --trust redis
-        redislock reconcile alice --database postgresql:///bank --trust database
+        redislock reconcile --database postgresql:///bank
+        redislock reconcile --database postgresql:///bank --trust database --yes
     """
-    from redislock.recovery.reconcile import Reconciliation
 
-    options = {"balance_key": balance_key, "change_stream": stream or True}
+    def confirm(warning: str) -> None:
+        if not yes and not sys.stdin.isatty():
+            fail(f"nothing was changed. {warning} To continue, add --yes")
+        if not yes and not typer.confirm(f"{warning} Continue?", err=True):
+            fail("nothing was changed")
+
+    if trust is None and (yes or moved):
+        invalid("--yes" if yes else "--moved", "needs --trust")
+    options = {"balance_key": balance_key, "change_stream": stream or True, "recovery": True}
     with (
         open_client(url, prefix, timeout, **options) as client,
-        open_tables(client, database, timeout) as tables,
+        open_relay(client, database, stream=stream, moved=moved, timeout=timeout) as relay,
+        print_warnings(logging.getLogger("redislock.relay")),
     ):
-        work = Reconciliation(client, tables, users or ())
+        from redislock.recovery.reconcile import compare, trust_database, trust_redis
+
+        shown = relay.tables.url
         if trust == "redis":
-            count = work.trust_redis()
-            output = Output({"written": count}, f"wrote {count:,} accounts to {tables.url}")
+            trust_redis(relay, client._accounts.layout, confirm)  # noqa: SLF001
+            output = Output({"trusted": trust}, f"recovery is on, and {shown} contains all accounts")
         elif trust == "database":
-            corrected, skipped = work.trust_database()
-            text = f"corrected {corrected:,} accounts on Redis"
-            problem = f"{skipped:,} accounts have just changed; run the command again" if skipped else ""
-            output = Output({"corrected": corrected, "skipped": skipped}, text, problem)
+            trust_database(relay, confirm)
+            output = Output({"trusted": trust}, f"restored all accounts from {shown}")
         else:
-            output = _compare(work, tables.url)
+            output = _show_differences(client, compare(relay), shown)
     output.print(as_json=as_json)
 
 
-def _compare(work: Reconciliation, url: str) -> Output:
-    found = work.compare()
-    totals = [(each.on_redis.total, each.in_database.total, each.on_redis.user) for each in found]
-    data = [{"user": user, "redis": redis, "database": database} for redis, database, user in totals]
+def _show_differences(client: redislock.Client, found: list[Difference], url: str) -> Output:
     if not found:
-        return Output(data, f"all accounts agree with {url}")
+        return Output([], f"all accounts agree with {url}")
+    data = [
+        {
+            "account": client._accounts.owner_of(each.key.encode("latin-1")),  # noqa: SLF001
+            "key": _decode(each.key),
+            "redis": _describe(each.on_redis),
+            "database": _describe(each.in_database),
+        }
+        for each in found
+    ]
+    rows = [[text or "-" for text in each.values()] for each in data]
+    titles = ("account", "key", "on Redis", "in the database")
+    return Output(data, lambda: print_table((), titles, rows), code=REFUSED)
 
-    def print_differences() -> None:
-        def show(total: int | None) -> str:
-            return "no account" if total is None else f"{total:,}"
 
-        rows = [(show(redis), show(database), user) for redis, database, user in totals]
-        print_table(("total on Redis", "in the database"), ("account",), rows)
-
-    return Output(data, print_differences, code=REFUSED)
+def _describe(image: Image | None) -> str | None:
+    if image is None:
+        return None
+    content = f"{len(image.members):,} members" if image.value is None else _decode(image.value)
+    return content if image.expires is None else f"{content}, expires at {image.expires}"
 
 
-def open_tables(client: redislock.Client, database: str | None, timeout: float) -> AccountTables:
-    """Return the tables for the client's change stream. End the command if --database is invalid."""
+def _decode(text: str) -> str:
+    return text.encode("latin-1").decode(errors="backslashreplace")
+
+
+def open_relay(client: redislock.Client, database: str | None, **options: Any) -> Relay:
+    """Return a relay, without connecting. End the command if --database is invalid."""
     if database is None:
         raise UsageError("missing option '--database': a URL, e.g. sqlite:///bank.db")
+    if client.url.startswith("memory:"):
+        invalid("--url", "must be a Redis server; the data of memory:// exists only in its own process")
     try:
         require_sql()
-        from redislock.recovery.tables import AccountTables
+        from redislock.recovery.relay import Relay
 
-        tables = AccountTables(database, client._accounts.changes, timeout=timeout)  # noqa: SLF001
+        return Relay(client, database, **options)
     except redislock.ConfigurationError as error:
         invalid("--database", error)
-    tables.prepare()
-    return tables

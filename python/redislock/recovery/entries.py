@@ -1,126 +1,141 @@
-"""Entries of the change stream, and positions in it."""
+"""Entries of the change stream, their positions, and the keys that they write.
+
+Names and values from Redis are bytes. Here, they are strings with one character for each byte (Latin-1).
+
+A position is a stream id, padded with zeros so that positions can be compared as text. With recovery, the
+first part of an id is 10^15 plus the epoch, and the second part counts the entries of this epoch.
+"""
 
 from __future__ import annotations
 
 import dataclasses
-from typing import TYPE_CHECKING, Final
+import hashlib
+import json
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redislock.sql._texts import without_nul
+from redislock.recovery.errors import RefusedError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
-START: Final = f"{0:010} {0:013}-{0:010}"
-"""The position before all entries."""
-NEVER: Final = "never"
-"""Instead of a position: existing accounts were not imported yet. Greater than all positions."""
-IMPORTING: Final = "importing"
-"""Instead of a position: the accounts must be read from Redis again. Greater than all positions. The relay
-that reads them adds a random token."""
-QUOTA: Final = "quota:"
-"""The names of quotas begin with this, and those of accounts do not."""
-MAX_AMOUNT: Final = 2**63 - 1
-_OF_RESERVATIONS: Final = ("reserve", "extend", "confirm", "cancel")
+FOREVER: Final = 2**63 - 1
+_EPOCH_ZERO: Final = 10**15  # beyond any clock, so that XADD only increases the second part of the id
 
 
-def position_of(epoch: int, stream_id: str) -> str:
-    """Return the position of an entry. Positions can be compared as text."""
-    milliseconds, _, number = stream_id.partition("-")
-    return f"{epoch:010} {milliseconds:0>13}-{number:0>10}"
+def to_position(stream_id: str) -> str:
+    """Return the position of a stream id."""
+    first, _, number = stream_id.partition("-")
+    return f"{first:0>16}-{number:0>16}"
+
+
+def to_id(position: str) -> str:
+    """Return the stream id of a position."""
+    first, _, number = position.partition("-")
+    return f"{int(first)}-{int(number)}"
+
+
+def advance(position: str, count: int) -> str:
+    """Return the position that is `count` entries later in the same epoch."""
+    first, _, number = position.partition("-")
+    return to_position(f"{first}-{int(number) + count}")
 
 
 def epoch_of(position: str) -> int:
-    """Return the epoch of a position."""
-    return int(position.partition(" ")[0])
+    """Return the epoch of a position. It is 0 for ids from the clock."""
+    first, _, _ = position.partition("-")
+    return max(0, int(first) - _EPOCH_ZERO)
 
 
-def stream_id_of(position: str) -> str:
-    """Return the second part of a position: the id in the stream, with zeros."""
-    return position.partition(" ")[2]
+def start_of(epoch: int) -> str:
+    """Return the position before the first entry of an epoch."""
+    return to_position(f"{_EPOCH_ZERO + epoch}-0")
 
 
-@dataclasses.dataclass(slots=True)
-class Change:
-    """What an entry says about one account."""
-
-    user: str
-    amount: int
-    balance: int | None
-    """After the change. None: unknown."""
-    record: str | None
-    """The stored result, "" if there is none, or None if the client does not use `recovery`."""
-    ttl: int
-    """Of the stored result, in milliseconds."""
-    reserved: int
-    reserved_until: int
-    owner: str = ""
-    """The budget to which the reservation belongs, if it is a tuple that ends with another account."""
-    expires_at: int = 0
-    """When the account expires, in milliseconds since 1970; 0: unknown or never."""
-
-    @property
-    def is_quota(self) -> bool:
-        """Whether this is a quota in one period."""
-        return self.user.startswith(QUOTA)
-
-    @property
-    def result_owner(self) -> str:
-        """The account or quota whose keys contain the stored result. All periods of a quota share them."""
-        if not self.is_quota:
-            return self.user
-        kind, per, _, name = self.user.split(":", 3)
-        return f"{kind}:{per}::{name}"
+ZERO: Final = to_position("0-0")
 
 
-@dataclasses.dataclass(slots=True)
-class Entry:
-    """One entry: a call that has changed one or more accounts. Names are encoded with `without_nul`."""
+class Entry(NamedTuple):
+    """An entry of the change stream."""
 
     position: str
-    strategy: str
-    id: str
-    time_ms: int
-    changes: list[Change]
-
-    @property
-    def result_name(self) -> str:
-        """The name of the stored result: the end of its key on Redis."""
-        return f"{'reservation' if self.strategy in _OF_RESERVATIONS else 'once'}:{self.id}"
-
-    def reservation_name(self, change: Change) -> str:
-        """The name of what is reserved, see `account_results`."""
-        return f"reservation@{change.owner}:{self.id}" if change.owner else f"reservation:{self.id}"
+    digest: str
+    """The SHA-1 of its fields. It tells apart entries with the same id, which different servers can have."""
+    fields: dict[str, str]
+    """Those that do not belong to one account."""
+    changes: list[dict[str, str]]
+    """The fields of each changed account."""
 
 
-def parse(position: str, fields: Sequence[str]) -> Entry | None:
-    """Return an entry, or None if it is invalid. `fields` are names and values, as in `write.lua`."""
-    accounts: list[dict[str, str]] = [{}]  # first the fields that all accounts share
-    for name, value in zip(fields[::2], fields[1::2], strict=True):
+def parse_entry(stream_id: str, words: Sequence[str]) -> Entry:
+    """Return an entry. `words` are the names and values of its fields; `user` begins an account."""
+    digest = hashlib.sha1("\0".join(words).encode("latin-1"), usedforsecurity=False).hexdigest()
+    entry = Entry(to_position(stream_id), digest, {}, [])
+    fields = entry.fields
+    for name, value in zip(words[::2], words[1::2], strict=True):
         if name == "user":
-            accounts.append({})
-        accounts[-1][name] = value
-    common, *others = accounts
+            fields = {}
+            entry.changes.append(fields)
+        elif name == "writes":
+            fields = entry.fields
+        fields[name] = value
+    return entry
+
+
+def to_integer(text: str | None) -> int | None:
+    """Return the number in a field, or None if it is not an integer of 64 bits."""
     try:
-        changes = [_to_change(each) for each in others]
-        entry = Entry(position, common["strategy"], without_nul(common["id"]), int(common["at"]), changes)
-    except (KeyError, ValueError):
+        number = int(text or "")
+    except ValueError:
         return None
-    is_valid = entry.strategy and entry.changes and 0 <= entry.time_ms <= MAX_AMOUNT
-    return entry if is_valid else None
+    return number if -FOREVER - 1 <= number <= FOREVER else None
 
 
-def _to_change(fields: dict[str, str]) -> Change:
-    change = Change(
-        user=without_nul(fields["user"]),
-        amount=int(fields["amount"]),
-        balance=int(fields["balance"]) if fields["balance"] else None,
-        record=fields.get("record"),
-        ttl=int(fields.get("ttl", 0)),
-        reserved=int(fields.get("reserved", 0)),
-        reserved_until=int(fields.get("reserved_until", 0)),
-        owner=fields.get("owner", ""),
-        expires_at=int(fields.get("expires_at", 0)),
-    )
-    if not change.user or max(abs(change.amount), abs(change.balance or 0)) > MAX_AMOUNT:
-        raise ValueError
-    return change
+@dataclasses.dataclass(slots=True)
+class Image:
+    """What a key contains, or what some writes have changed in it."""
+
+    value: str | None = None
+    """Of a string. None for a sorted set or a deleted key."""
+    members: dict[str, str | None] = dataclasses.field(default_factory=dict)
+    """Of a sorted set, with their scores. None: the member was removed."""
+    expires: int | None = None
+    """In milliseconds since 1970."""
+    keep: int = 0
+    """The latest expiry that the key has had."""
+    replaces: bool = False
+    """Whether nothing remains of the earlier content."""
+
+
+def apply_writes(images: dict[str, Image], writes: Iterable[Sequence[str]]) -> None:
+    """Change the images of keys as the writes of the ledger have changed the keys."""
+    for kind, key, expires, *arguments in writes:
+        image = images.get(key) or images.setdefault(key, Image())
+        image.expires = int(expires) if expires else None
+        image.keep = max(image.keep, FOREVER if image.expires is None else image.expires)
+        match kind, arguments:
+            case "set", [value]:
+                image.value, image.members, image.replaces = value, {}, True
+            case "delete", []:
+                image.value, image.members, image.replaces, image.expires = None, {}, True, None
+            case "add", [member, score]:
+                image.members[member] = score
+            case "remove", [member]:
+                image.members[member] = None
+            case "expire", []:
+                pass
+            case _:
+                raise ValueError(kind)
+
+
+def images_of(entries: Iterable[Entry]) -> dict[str, Image]:
+    """Return the last image of each key that the entries write."""
+    images: dict[str, Image] = {}
+    for entry in entries:
+        try:
+            apply_writes(images, json.loads(entry.fields.get("writes", "[]")))
+        except (ValueError, TypeError):  # skipping it would acknowledge a change that cannot be restored
+            raise RefusedError(
+                f"the writes of the entry {to_id(entry.position)} cannot be read; use the clients' version "
+                "of redislock, or if another program has added it, run: redislock reconcile --trust redis"
+            ) from None
+    return images

@@ -1,21 +1,20 @@
-"""Errors of the relay for accounts."""
+"""Errors of the relay."""
 
 from __future__ import annotations
 
 import redislock
 
 
-class RelayError(redislock.Error):
-    """Redis and the database contradict each other. The message says what to do."""
+class RefusedError(redislock.Error):
+    """Redis and the database contradict each other. The message says what the operator must do."""
 
 
-class ChangedError(Exception):
-    """Redis has lost data or was replaced in the meantime, or another relay works now. Begin again."""
+class ConflictError(redislock.Error):
+    """Redis or the database has changed since it was read, so nothing was written. Begin again."""
+
+    def __init__(self) -> None:
+        super().__init__("Redis was restarted, restored or replaced in the meantime; run the command again")
 
 
-class OutdatedError(Exception):
-    """The database has lost data: it lacks entries that were copied to it."""
-
-
-class RefusedEntryError(Exception):
-    """The database refuses at least one of the entries. Nothing was added."""
+class BusyError(redislock.Error):
+    """Another transaction holds a lock in the database."""

@@ -1,209 +1,217 @@
-"""Compares the accounts on Redis with the database, and corrects one of them."""
+"""Compares Redis with the database, and replaces one side with the other if an operator says so."""
 
 from __future__ import annotations
 
+import contextlib
+import itertools
+import re
+import secrets
 import time
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+import urllib.parse
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-import redislock
-from redislock import _core
-from redislock.recovery.entries import NEVER, QUOTA, START
-from redislock.recovery.errors import ChangedError, RelayError
-from redislock.recovery.importing import AccountReader, import_accounts, import_some
-from redislock.recovery.scripts import keys_of
-from redislock.recovery.tables import Account
+from redislock.recovery import refusals
+from redislock.recovery.entries import ZERO, epoch_of, start_of
+from redislock.recovery.errors import BusyError, ConflictError, RefusedError
+from redislock.recovery.status import read_status
+from redislock.recovery.stream import Stream
+from redislock.recovery.tables import State
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from redislock import Client
-    from redislock.recovery.importing import AccountOnRedis
-    from redislock.recovery.tables import AccountTables, State
+    from redislock.recovery.entries import Image
+    from redislock.recovery.relay import Relay
+    from redislock.recovery.stream import View
 
 T = TypeVar("T")
 
-_PAUSE: Final = 0.05
-_CLOCK_DIFFERENCE: Final = 10_000  # milliseconds
-_ATTEMPTS: Final = 100
-_STOPPED_AFTER: Final = 1.0
-"""Seconds without progress after which the relay counts as stopped."""
-
-
-def _repeat(work: Callable[[], T]) -> T:
-    """Return what the function returns. If Redis loses data or is restored meanwhile, begin again."""
-    for _ in range(_ATTEMPTS):
-        try:
-            return work()
-        except ChangedError:
-            time.sleep(_PAUSE)
-    raise redislock.ServerError("Redis has lost data again and again; try again when it is stable")
-
-
-def _has_expired(expires_at: int) -> bool:
-    """Return whether an account has expired, or soon will, because clocks can differ."""
-    return 0 < expires_at < time.time() * 1000 + _CLOCK_DIFFERENCE
-
-
-def _has_reached(reader: AccountReader, position: str) -> bool:
-    """Return whether the relay has noted this position in Redis. It does so after it has committed it."""
-    deadline = time.monotonic() + _STOPPED_AFTER
-    while reader.copied() < position:
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(_PAUSE)
-    return True
+_ATTEMPTS: Final = 30
+# In milliseconds:
+_EXPIRY_TOLERANCE: Final = 1000  # before Redis 7, an expiry cannot be read exactly
+_CLOCK_TOLERANCE: Final = 10_000  # between this machine and Redis
 
 
 class Difference(NamedTuple):
-    """An account whose total differs."""
+    """A key that differs. None: this side does not have it."""
 
-    on_redis: AccountOnRedis
-    in_database: Account
-    """The total is None if the database does not know the account."""
-    is_current: bool
-    """Whether the relay had copied the latest changes."""
+    key: str
+    on_redis: Image | None
+    in_database: Image | None
 
 
-class Reconciliation:
-    """Compares accounts, and corrects them on request. Clients may change the accounts meanwhile.
+def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> None:
+    """Switch recovery on, and make the first copy. Clients continue meanwhile.
 
-    Args:
-        client: a client with the options `prefix`, `balance_key` and `change_stream` of all clients.
-        tables: the tables for its change stream.
-        users: only these accounts; empty: all.
+    `layout` is that of the clients. `confirm` gets a warning, and raises an exception to stop.
     """
+    stream = relay.stream
+    state, view = _retry(_read, relay)
+    _check_other_streams(stream, view)
+    if warning := _dangers_of_trusting_redis(state, view, layout):
+        confirm(warning)
+    view = _take_over(stream, view)
+    while _retry(lambda: relay.append(stream.read(ZERO, relay.batch, expected=view))):
+        pass
+    start = _retry(_reset, relay, view, layout)
+    view = view._replace(guard=stream.open(view, start, layout))
+    # The images go through the stream, so they are in the right order with the writes of clients.
+    for keys in stream.scan(view, layout):
+        stream.images(view, keys, append=True)
+        _catch_up(relay, view)
+    stream.call("complete", view)
+    _catch_up(relay, view)
 
-    def __init__(self, client: Client, tables: AccountTables, users: Sequence[str] = ()) -> None:
-        self._client = client
-        self._tables = tables
-        self._users = list(users)
 
-    def compare(self) -> list[Difference]:
-        """Return the accounts that differ.
-
-        Raises:
-            RelayError: the database does not know the accounts, or Redis has lost data that the relay has not
-                restored yet.
-        """
-        return _repeat(lambda: list(self._find_differences(self._open()[0], self._users)))
-
-    def _open(self) -> tuple[AccountReader, State]:
-        """Check that a comparison makes sense, and return what it needs."""
-        state, reader = self._tables.state(), AccountReader(self._client, self._tables.stream)
-        if state is None:
-            raise RelayError(
-                f"{self._tables.url} does not know these accounts; start redislock relay --accounts first"
-            )
-        self._tables.check_address(state, self._client.url)
-        if state.restorable and not reader.is_complete and not _has_reached(reader, state.position):
-            raise RelayError(
-                f"Redis has lost changes that {self._tables.url} contains, so nothing was written; start the "
-                "relay, which restores them: redislock relay --accounts"
-            )
-        return reader, state
-
-    def _find_differences(self, reader: AccountReader, users: Sequence[str]) -> Iterator[Difference]:
-        if users:
-            yield from self._compare(reader, users)
-            return
-        # Only clients with `recovery` add quotas to the stream.
-        ignored: tuple[str, ...] = () if self._tables.has_quotas() else (QUOTA,)
-        for found, _ in reader.names():
-            yield from self._compare(reader, [each for each in found if not each.startswith(ignored)])
-        for accounts in self._tables.accounts_after(""):
-            names = [
-                each.user for each in accounts if each.total is not None and not each.user.startswith(ignored)
-            ]
-            missing = [each.user for each in reader.read(names) if not each.balance]
-            yield from self._compare(reader, missing)
-
-    def _compare(self, reader: AccountReader, users: Sequence[str]) -> Iterator[Difference]:
-        """Yield those of the accounts that differ, after the relay has copied their latest changes."""
-        others = self._tables.of_other_streams(users)
-        found = list(reader.read([each for each in users if each not in others]))
-        is_current = self._wait_for_relay(max((each.position for each in found), default=START))
-        stored = {each.user: each for each in self._tables.accounts(users)}
-        for each in found:
-            in_database = stored.get(each.user, Account(each.user, None, START, []))
-            if in_database.total == each.total or _has_expired(in_database.expires_at or each.expires_at):
-                continue
-            if in_database.position > each.position:
-                yield from self._compare(reader, [each.user])  # it has changed since it was read
-            else:
-                yield Difference(each, in_database, is_current)
-
-    def _wait_for_relay(self, position: str) -> bool:
-        """Wait until the relay has copied the stream up to this position. Return False if it has stopped."""
-        reached, deadline = "", time.monotonic() + _STOPPED_AFTER
-        while time.monotonic() < deadline:
-            state = self._tables.state()
-            if state is not None and state.position >= position:
-                return True
-            if state is not None and state.position > reached:
-                reached, deadline = state.position, time.monotonic() + _STOPPED_AFTER
-            time.sleep(_PAUSE)
-        return False
-
-    def trust_redis(self) -> int:
-        """Write accounts on Redis to the database: those that differ, or all if it does not know them yet.
-
-        Returns:
-            How many accounts were written.
-
-        Raises:
-            RelayError: Redis has lost changes that the database contains; or only some accounts were named,
-                and the database lacks their latest changes.
-        """
-        if self._tables.state() is None:
-            self._tables.begin_stream(self._client.url, complete_from=NEVER)
-        return _repeat(self._write_to_database)
-
-    def _write_to_database(self) -> int:
-        reader, state = self._open()
-        if self._users or (state.restorable and reader.copied() <= state.position):
-            differences = list(self._find_differences(reader, self._users))
-            if all(each.is_current for each in differences):
-                import_some(reader, self._tables, [each.on_redis.user for each in differences])
-                return len(differences)
-            if self._users:  # their latest changes can concern other accounts, too
-                raise self._not_current("or name no accounts, to write all of them")
-        return import_accounts(self._client, self._tables)
-
-    def trust_database(self) -> tuple[int, int]:
-        """Correct the accounts on Redis that differ. Return how many, and how many have changed meanwhile.
-
-        Raises:
-            RelayError: the database does not contain all accounts or their latest changes.
-        """
-        return _repeat(self._write_to_redis)
-
-    def _write_to_redis(self) -> tuple[int, int]:
-        reader, state = self._open()
-        if not state.restorable:
-            raise RelayError(f"{self._tables.url} does not contain all accounts; nothing was changed")
-        differences = list(self._find_differences(reader, self._users))
-        if not reader.is_complete and not self._users and reader.copied() > state.position:
-            # All calls wait for the relay, which refuses to start. Now it can, and restores everything.
-            reader.discard()
-            return len(differences), 0
-        if not all(each.is_current for each in differences):
-            raise self._not_current()
-        corrected = sum(self._correct(each) for each in differences)
-        return corrected, len(differences) - corrected
-
-    def _not_current(self, alternative: str = "") -> RelayError:
-        return RelayError(
-            f"{self._tables.url} lacks the latest changes, and nothing was changed; start the relay first: "
-            f"redislock relay --accounts {alternative}".rstrip()
+def _check_other_streams(stream: Stream, view: View) -> None:
+    """Refuse to use recovery both for the default stream and for a hash tag: their keys would overlap."""
+    if stream.tag:
+        default = read_status(stream.client)
+        overlaps = default is not None and default.recovery
+    else:
+        literal = re.sub(r"[][*?\\]", r"\\\g<0>", Stream(stream.client, "{tag}").hash)
+        overlaps = any(stream.scan(view, urllib.parse.quote(literal.replace("{tag}", "{*}"))))
+    if overlaps:
+        other = "without --stream" if stream.tag else "with --stream"
+        raise RefusedError(
+            f"recovery is already on for this server {other}; use that, or switch it off first"
         )
 
-    def _correct(self, difference: Difference) -> int:
-        """Write an account to Redis, unless it has changed since it was compared. Return 1 or 0."""
-        run: Any = self._client._run  # noqa: SLF001 - runs operations
-        relay = _core.Relay(self._client._options)  # noqa: SLF001
-        compared, stored, _ = difference
-        names = keys_of(self._client, compared.user)
-        arguments = [compared.balance, " ".join(compared.reservations), *stored.arguments]
-        keys = [names["balance"], names["history"], names["reservations"]]
-        corrected: int = run(relay.call("correct", keys, arguments))
-        return corrected
+
+def _dangers_of_trusting_redis(state: State | None, view: View, layout: str) -> str:
+    found = []
+    if state is None and view.token:
+        found.append("Redis was copied to another database so far. Its relays will stop working.")
+    if state is not None and state.complete:
+        found.append("The complete copy in the database will be deleted.")
+        if not refusals.follows(state, view):
+            found.append("Redis may have lost changes that only this copy contains.")
+    if state is not None and state.layout != layout:
+        found.append("--balance-key is not the same as last time.")
+    if view.restoring:
+        found.append("Redis is only half restored, so its accounts do not fit together.")
+    return " ".join(found)
+
+
+def _reset(relay: Relay, view: View, layout: str) -> str:
+    """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
+    stream, old = relay.stream, relay.tables.state()
+    copied, _ = stream.progress(view)
+    start = start_of(epoch_of(max(copied, old.position if old else ZERO)) + 1)
+    new = State(stream.key, stream.prefix, stream.address, layout, view.guard.token, start, "", "")
+    relay.tables.reset(old, new)
+    return start
+
+
+def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
+    """Delete the keys on Redis, and restore all of them. Clients wait meanwhile. See `trust_redis`."""
+    stream = relay.stream
+    state, view = _retry(_read_complete, relay)
+    confirm("All accounts on Redis will be deleted, and restored from the database.")
+    view = _take_over(stream, view)
+    while _retry(_save_entries, relay, view):
+        pass
+    stream.call("forget", view)
+    without_hash = view._replace(server="")
+    with contextlib.suppress(ConflictError):  # a relay has found no more keys, and has begun to restore
+        for keys in stream.scan(without_hash, state.layout):
+            stream.call("erase", without_hash, keys)
+    while not refusals.is_in_use(*_retry(_read_complete, relay)):
+        _retry(relay.step)
+
+
+def _save_entries(relay: Relay, expected: View) -> bool:
+    """Copy a batch of waiting entries, or report it as late if it cannot count. Return False at the end."""
+    state, _ = _read_complete(relay)
+    view = relay.stream.read(state.position, relay.batch, expected=expected)
+    if refusals.follows(state, view) and not refusals.has_gap(view):
+        return relay.copy(state, view)
+    if view.entries:
+        relay.tables.report_late(state, view.entries)
+        relay.stream.trim(view, view.entries[-1].position, view.entries[-1].digest)
+    return bool(view.entries)
+
+
+def compare(relay: Relay) -> list[Difference]:
+    """Return the keys that differ. Clients continue meanwhile. Entries that wait are copied first."""
+    state, view = _retry(_read_complete, relay)
+    if not refusals.is_in_use(state, view):
+        refusals.check(relay.stream, relay.tables, state, view)
+        raise RefusedError("Redis must be restored first; start a relay: redislock relay --accounts")
+    pages = itertools.chain(relay.stream.scan(view, state.layout), relay.tables.names())
+    found = {each.key: each for keys in pages for each in _compare_keys(relay, view, keys)}
+    return sorted(found.values())
+
+
+def _compare_keys(relay: Relay, view: View, keys: Sequence[str]) -> Iterator[Difference]:
+    """Yield the differences. Keys that clients change during each attempt are left out."""
+    for _ in range(_ATTEMPTS):
+        _, before = relay.stream.progress(view)
+        on_redis = relay.stream.images(view, keys)
+        _catch_up(relay, view)
+        in_database, changed = relay.tables.images(keys, before)
+        soon = time.time() * 1000 + _CLOCK_TOLERANCE
+        pairs = (
+            Difference(key, _alive(on_redis.get(key), soon), _alive(in_database.get(key), soon))
+            for key in keys
+        )
+        different = [each for each in pairs if not _are_equal(each.on_redis, each.in_database)]
+        yield from (each for each in different if each.key not in changed)
+        keys = [each.key for each in different if each.key in changed]
+        if not keys:
+            return
+
+
+def _alive(image: Image | None, at: float) -> Image | None:
+    """Return None if the key is deleted, or expires before this time."""
+    if image is None or (image.value is None and not image.members):
+        return None
+    return image if image.expires is None or image.expires > at else None
+
+
+def _are_equal(one: Image | None, other: Image | None) -> bool:
+    if one is None or other is None:
+        return one is other
+    same_expiry = abs((one.expires or 0) - (other.expires or 0)) <= _EXPIRY_TOLERANCE
+    return one.value == other.value and one.members == other.members and same_expiry
+
+
+def _read(relay: Relay) -> tuple[State | None, View]:
+    """Read the database and Redis. Raise `ConflictError` if they differ only because a relay was faster."""
+    state = relay.read_state()
+    view = relay.stream.read(state.position if state else ZERO, 1)
+    if state is None or not refusals.follows(state, view):
+        relay.tables.check(state)
+    return state, view
+
+
+def _read_complete(relay: Relay) -> tuple[State, View]:
+    state, view = _read(relay)
+    if state is None or not state.complete:
+        raise RefusedError(
+            f"{relay.tables.url} has no complete copy of {relay.stream.key}; check --database, --prefix and "
+            f"--stream, or switch recovery on: {refusals.TRUST_REDIS}"
+        )
+    return state, view
+
+
+def _take_over(stream: Stream, view: View) -> View:
+    """Make clients and relays wait. Return the view that later calls expect."""
+    stream.check_master(view)
+    return view._replace(guard=stream.close(view, "manual", secrets.token_hex(16)), cursor="")
+
+
+def _catch_up(relay: Relay, view: View) -> None:
+    """Work like a relay until the entries that exist now are in the database."""
+    copied, last = relay.stream.progress(view)
+    while copied < last:
+        _retry(relay.step)
+        copied, _ = relay.stream.progress(view)
+
+
+def _retry(function: Callable[..., T], *arguments: object) -> T:
+    """Call a function, and again if a relay was in its way."""
+    for _ in range(_ATTEMPTS):
+        with contextlib.suppress(BusyError, ConflictError):
+            return function(*arguments)
+    return function(*arguments)

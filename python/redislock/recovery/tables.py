@@ -1,488 +1,319 @@
-"""The tables that the relay for accounts fills. `redislock.sql._schema` defines them."""
+"""What the relay reads and writes in the database. `schema.py` defines the tables."""
 
 from __future__ import annotations
 
 import contextlib
-import itertools
-import json
-import sqlite3
-import time
+import hashlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import sqlalchemy as sa
-from sqlalchemy import exc
-from sqlalchemy.dialects import postgresql, sqlite
 
-import redislock
-from redislock import sql
-from redislock.recovery.entries import IMPORTING, QUOTA, START, epoch_of, parse, position_of, stream_id_of
-from redislock.recovery.errors import ChangedError, OutdatedError, RefusedEntryError, RelayError
-from redislock.recovery.ledger import Ledger, StoredResult, Total
-from redislock.sql._postgres_server import parse_url
-from redislock.sql._schema import (
+from redislock.recovery.database import Database
+from redislock.recovery.entries import ZERO, Image, epoch_of, images_of, start_of, to_integer
+from redislock.recovery.errors import ConflictError
+from redislock.recovery.schema import (
     account_changes,
-    account_results,
-    account_totals,
-    refused_changes,
+    late_changes,
+    redis_keys,
+    redis_members,
+    relay_epochs,
     relay_state,
 )
-from redislock.sql._sqlite import parse_path
-from redislock.sql._texts import with_nul, without_nul
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-    from typing import Self
+    from collections.abc import Iterator, Mapping, Sequence
 
     from redislock.recovery.entries import Entry
 
-_CHUNK: Final = 1000
-"""Maximum number of names in a query, and of rows in a list that is returned."""
-_CLEAN_INTERVAL: Final = 60.0  # seconds between deletions of expired rows
-_KEPT: Final = 86_400_000  # milliseconds for which the total of an expired account remains
+KEYS_PER_PAGE: Final = 1000  # also keeps statements below their limit of parameters
+MEMBERS_PER_PAGE: Final = 5000
+_KEPT_LONGER: Final = 3_600_000  # milliseconds for which a row remains after its `keep`
+_MAX_TEXT: Final = 2000  # bytes
+_ALL_STATES: Final = sa.select(relay_state)
 
 
 class State(NamedTuple):
-    """What the database knows about a change stream."""
+    """What the database knows about a stream with recovery."""
+
+    stream: str
+    prefix: str
+    address: str
+    """Of the Redis server."""
+    layout: str
+    """Patterns that match all keys that can be restored."""
+    token: str
+    """Of the current epoch."""
+    position: str
+    """Of the last entry that was copied, or the start of the epoch."""
+    digest: str
+    """Of this entry. Empty at the start of an epoch."""
+    complete: str
+    """The position at which the first copy has ended. Empty until then."""
+
+
+class Place(NamedTuple):
+    """A place in the list of all keys, which is sorted by position and id. Ids are hexadecimal."""
 
     position: str
-    complete_from: str
-    url: str
-
-    @property
-    def restorable(self) -> bool:
-        """Whether the tables contain all accounts, so that they can be restored."""
-        return self.position >= self.complete_from
-
-    @property
-    def importing(self) -> bool:
-        """Whether the accounts must be read from Redis again."""
-        return self.complete_from.startswith(IMPORTING)
+    key_id: str = "ff" * 33  # after all keys of this position
+    member_id: str = ""
+    """The last member that was read, if the key has more."""
 
 
-class Account(NamedTuple):
-    """An account as the database knows it."""
+class Tables:
+    """The rows of one stream. Use an object in one thread only.
 
-    user: str
-    total: int | None
-    position: str
-    reservations: list[tuple[str, int]]
-    """Members of the sorted set, 'AMOUNT ID', and when they expire."""
-    expires_at: int = 0
-    """In milliseconds since 1970; 0: never. The total of an expired account is None."""
-
-    @property
-    def arguments(self) -> list[str]:
-        """Total, expiry and reservations, as the scripts expect them."""
-        total = "" if self.total is None else str(self.total)
-        members = (str(part) for each in self.reservations for part in each)
-        return [total, str(self.expires_at or ""), *members]
-
-
-class AccountTables:
-    """The rows of one change stream. Use an object in one thread only.
-
-    Args:
-        url: ``postgresql://...`` or ``sqlite:///file``.
-        stream: the key of the change stream.
-        timeout: seconds until a statement fails.
+    Methods that get a `State` raise `ConflictError` and write nothing if another relay has changed it.
     """
 
-    def __init__(self, url: str, stream: str, *, timeout: float = 5.0) -> None:
-        self.stream = stream
-        self._client = sql.Client(url, timeout=timeout)
-        self._engine = _make_engine(url, timeout)
-        self._insert: Any = sqlite.insert if self._engine.dialect.name == "sqlite" else postgresql.insert
-        self._clean_at = 0.0
+    def __init__(self, url: str, stream: str, timeout: float) -> None:
+        self.database = Database(url, timeout)
+        self.url = self.database.url
+        self._stream = stream
 
-    @property
-    def url(self) -> str:
-        """The database, without a password."""
-        return self._client.url
+    # ---- The state
 
-    def prepare(self) -> None:
-        """Create the tables if they do not exist."""
-        self._client.migrate()
-
-    def close(self) -> None:
-        """Close the connections."""
-        self._engine.dispose()
-        self._client.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    # ---- The state of the stream
+    def states(self) -> dict[str, State]:
+        """Return the states of all streams."""
+        return {row.stream: State(*row) for row in self.database.read(_ALL_STATES)}
 
     def state(self) -> State | None:
-        """Return the state, or None if the database does not know the stream."""
-        with self._begin() as db:
-            return self._read_state(db)
+        """Return the state, or None if this database has no copy of the stream's keys."""
+        return self.states().get(self._stream)
 
-    def begin_stream(self, url: str, *, complete_from: str) -> None:
-        """Add the stream, if it does not exist."""
-        row = {"stream": self.stream, "position": START, "complete_from": complete_from, "url": url}
-        with self._begin() as db:
-            db.execute(self._insert(relay_state).on_conflict_do_nothing(), row)
+    def check(self, state: State | None) -> None:
+        """Raise `ConflictError` if this is no longer the state."""
+        if self.state() != state:
+            raise ConflictError
 
-    def change_state(self, **values: object) -> None:
-        """Change columns of the state."""
-        with self._begin() as db:
-            db.execute(sa.update(relay_state).where(relay_state.c.stream == self.stream).values(values))
-
-    def check_address(self, state: State, url: str) -> None:
-        """Raise RelayError if the accounts belong to another server, for example to that of a test system."""
-        if state.url != url:
-            raise RelayError(
-                f"the accounts in {self.url} belong to {state.url}, and this is {url}; if they have moved "
-                "here, start the relay once with --moved"
-            )
-
-    def begin_epoch(self, old: str) -> str | None:
-        """Begin the next epoch, and return its first position. Return None if the position is not `old`."""
-        milliseconds, _, number = stream_id_of(old).partition("-")
-        new = position_of(epoch_of(old) + 1, f"{milliseconds}-{int(number) + 1}")
-        is_old = sa.and_(relay_state.c.stream == self.stream, relay_state.c.position == old)
-        with self._begin() as db:
-            changed = db.execute(sa.update(relay_state).where(is_old).values(position=new))
-            return new if changed.rowcount == 1 else None
-
-    def _read_state(self, db: sa.Connection, *, lock: bool = False) -> State | None:
-        table = relay_state
-        query = sa.select(table.c.position, table.c.complete_from, table.c.url).where(
-            table.c.stream == self.stream
-        )
-        row = db.execute(query.with_for_update() if lock else query).one_or_none()
-        return None if row is None else State(*row)
-
-    # ---- Entries
-
-    def add(
-        self,
-        copied: str,
-        epoch: int,
-        entries: Sequence[tuple[str, list[str]]],
-        *,
-        refusal: str = "",
-        update_totals: bool = True,
-    ) -> tuple[int, int]:
-        """Add the entries that are missing, in one transaction.
-
-        Args:
-            copied: the position up to which Redis has been copied before.
-            epoch: the epoch of the data on the server. If the database has a later one, the entries are late
-                changes, which do not count.
-            entries: the id in the stream and the fields of each entry, in their order.
-            refusal: why the entries cannot be in `account_changes`. They are stored in `refused_changes`.
-            update_totals: whether to change totals and results.
-
-        Returns:
-            How many balances had changed without an entry, and how many entries are late changes.
-
-        Raises:
-            RefusedEntryError: a table refuses an entry.
-            OutdatedError: the database lacks earlier entries.
-        """
-        with self._begin() as db:
-            state = self._read_state(db, lock=True)
-            if state is None or copied > state.position:
-                raise OutdatedError
-            positions = [(position_of(epoch, stream_id), fields) for stream_id, fields in entries]
-            if epoch < epoch_of(state.position):
-                return 0, self._add_late(db, positions)
-            new = [each for each in positions if each[0] > state.position]
-            if not new:
-                return 0, 0
-            parsed = [(position, fields, parse(position, fields)) for position, fields in new]
-            ledger = self._open_ledger(db, [entry for *_, entry in parsed if entry is not None], state)
-            for position, fields, entry in parsed:
-                if entry is not None:
-                    ledger.apply(entry)
-                if entry is None or refusal:
-                    self._refuse(db, position, fields, refusal or "not a valid change")
-            with _refusals():
-                if ledger.rows and not refusal:
-                    db.execute(sa.insert(account_changes), ledger.rows)
-                if update_totals:
-                    self._write(db, ledger)
-            table = relay_state
-            db.execute(sa.update(table).where(table.c.stream == self.stream).values(position=new[-1][0]))
-            return ledger.unknown, 0
-
-    def _open_ledger(self, db: sa.Connection, entries: list[Entry], state: State) -> Ledger:
-        users = {change.user for entry in entries for change in entry.changes}
-        totals, results = account_totals, account_results
-        known: dict[str, Total] = {}
-        reservations: dict[str, dict[str, StoredResult]] = {}
-        for names in _lists_of(users):
-            query = sa.select(totals.c.user_id, totals.c.total, totals.c.position, totals.c.expires_at)
-            is_known = sa.and_(totals.c.user_id.in_(names), totals.c.stream == self.stream)
-            for user, total, position, expires_at in db.execute(query.where(is_known)):
-                known[user] = Total(total, position, expires_at or 0)
-            is_open = sa.and_(results.c.user_id.in_(names), results.c.reserved > 0)
-            for row in db.execute(sa.select(results).where(is_open)):
-                reservations.setdefault(row.user_id, {})[row.name] = StoredResult(
-                    row.result, row.expires_ms, row.reserved, row.reserved_until, row.position
-                )
-        return Ledger(known, reservations, complete=state.restorable)
-
-    def write(self, ledger: Ledger, *, importing: str = "") -> None:
-        """Write totals and results, except those for which the database has a later position.
-
-        Raises:
-            ChangedError: `complete_from` is not `importing`, so another relay has taken over the import.
-        """
-        with self._begin() as db:
-            self._check_import(db, importing)
-            self._write(db, ledger)
-
-    def _check_import(self, db: sa.Connection, importing: str) -> None:
-        if importing:
-            state = self._read_state(db, lock=True)
-            if state is None or state.complete_from != importing:
-                raise ChangedError
-
-    def finish_import(self, copied: str, last: str, *, importing: str = "") -> None:
-        """Call this after all accounts on Redis were written.
-
-        Args:
-            copied: the position at the beginning.
-            last: the position of the last entry at the end. Before the relay has copied it, some accounts
-                contain changes that others lack.
-            importing: see `write`.
-        """
-        totals, results, state = account_totals, account_results, relay_state
-        is_missing = sa.and_(totals.c.stream == self.stream, totals.c.position < copied)
-        is_behind = sa.and_(state.c.stream == self.stream, state.c.position < copied)
-        with self._begin() as db:
-            self._check_import(db, importing)
-            db.execute(sa.update(totals).where(is_missing).values(total=None, position=copied))
-            db.execute(sa.delete(results).where(results.c.stream == self.stream, results.c.position < copied))
-            db.execute(sa.update(state).where(is_behind).values(position=copied))
-            db.execute(sa.update(state).where(state.c.stream == self.stream).values(complete_from=last))
-
-    def _write(self, db: sa.Connection, ledger: Ledger) -> None:
-        totals = [
-            {
-                "user_id": user,
-                "total": each.total,
-                "position": each.position,
-                "stream": self.stream,
-                "expires_at": each.expires_at or None,
-            }
-            for user, each in ledger.totals.items()
-        ]
-        results = [
-            {
-                "user_id": user,
-                "name": name,
-                "result": each.result,
-                "expires_ms": each.expires_ms,
-                "reserved": each.reserved,
-                "reserved_until": each.reserved_until,
-                "position": each.position,
-                "stream": self.stream,
-            }
-            for (user, name), each in ledger.results.items()
-        ]
-        self._replace(db, account_totals, totals)
-        self._replace(db, account_results, results)
-
-    def _replace(self, db: sa.Connection, table: sa.Table, rows: list[dict[str, Any]]) -> None:
-        """Insert rows, or replace those with the same primary key and no later position in this stream."""
-        if not rows:
-            return
-        insert = self._insert(table)
-        keys = [each.name for each in table.primary_key]
-        others = {name: insert.excluded[name] for name in rows[0] if name not in keys}
-        is_older = sa.or_(table.c.position <= insert.excluded.position, table.c.stream != self.stream)
-        db.execute(insert.on_conflict_do_update(index_elements=keys, set_=others, where=is_older), rows)
-
-    def _add_late(self, db: sa.Connection, entries: list[tuple[str, list[str]]]) -> int:
-        """Store the entries that the database does not contain yet as late changes. Return their number."""
-        table, late = account_changes, 0
-        for position, fields in entries:
-            same = sa.and_(table.c.epoch == epoch_of(position), table.c.stream_id == stream_id_of(position))
-            entry = parse(position, fields)
-            if entry is not None:
-                same = sa.and_(table.c.user_id == entry.changes[0].user, same)
-            if db.execute(sa.select(table.c.user_id).where(same).limit(1)).one_or_none() is None:
-                self._refuse(db, position, fields, "late")
-                late += 1
-        return late
-
-    def _refuse(self, db: sa.Connection, position: str, fields: list[str], reason: str) -> None:
-        row = {"stream": self.stream, "position": position, "entry": json.dumps(fields), "reason": reason}
-        db.execute(self._insert(refused_changes).on_conflict_do_nothing(), row)
-
-    def clean(self) -> None:
-        """Delete expired results and accounts, at most once per minute."""
-        if time.monotonic() < self._clean_at:
-            return
-        self._clean_at = time.monotonic() + _CLEAN_INTERVAL
-        with self._begin() as db:
-            db.execute(sa.delete(account_results).where(account_results.c.expires_ms < _now()))
-            totals, results = account_totals, account_results
-            is_reserved = sa.exists().where(results.c.user_id == totals.c.user_id, results.c.reserved > 0)
-            db.execute(sa.delete(totals).where(totals.c.expires_at < _now() - _KEPT, ~is_reserved))
-
-    # ---- What a recovery restores
-
-    def accounts_after(self, position: str) -> Iterator[list[Account]]:
-        """Yield the accounts that have changed after a position, in lists."""
-        return self._find_accounts(account_totals.c.position > position)
-
-    def accounts(self, users: Sequence[str]) -> Iterator[Account]:
-        """Yield those of the accounts that the database knows."""
-        for names in _lists_of(map(without_nul, users)):
-            for found in self._find_accounts(account_totals.c.user_id.in_(names)):
-                yield from found
-
-    def has_quotas(self) -> bool:
-        """Return whether clients have added quotas to the stream, and not only an import from Redis."""
-        user, changed = account_totals.c.user_id, account_changes.c.user_id
-        change = sa.select(changed).where(changed == user).limit(1).scalar_subquery()
-        is_quota = sa.and_(account_totals.c.stream == self.stream, user.startswith(QUOTA))
-        return any(self._read(sa.select(user).where(is_quota, change.is_not(None)).limit(1)))
-
-    def of_other_streams(self, users: Iterable[str]) -> set[str]:
-        """Return those of the accounts that belong to another change stream.
-
-        If the stream has a hash tag, only accounts with this tag are compared, and all of them belong to it.
-        """
-        found: set[str] = set()
-        if "{" in self.stream:
-            return found
-        table = account_totals
-        for names in _lists_of(map(without_nul, users)):
-            is_other = sa.and_(table.c.user_id.in_(names), table.c.stream != self.stream)
-            found.update(with_nul(user) for (user,) in self._read(sa.select(table.c.user_id).where(is_other)))
-        return found
-
-    def _find_accounts(self, condition: sa.ColumnElement[bool]) -> Iterator[list[Account]]:
-        totals, results = account_totals, account_results
-        is_open = sa.and_(results.c.user_id == totals.c.user_id, results.c.reserved > 0)
-        query = (
-            sa.select(totals.c.user_id, totals.c.total, totals.c.position, totals.c.expires_at)
-            .add_columns(results.c.name, results.c.reserved, results.c.reserved_until)
-            .outerjoin_from(totals, results, is_open)
-            .where(totals.c.stream == self.stream, condition)
-            .order_by(totals.c.user_id)
-        )
-
-        def to_account(rows: Iterable[Any]) -> Account:
-            user, total, position, expires_at, *first = next(iterator := iter(rows))
-            reservations = [
-                (_member_of(with_nul(name), amount), until)
-                for name, amount, until in (first, *(row[4:] for row in iterator))
-                if name is not None
-            ]
-            if expires_at and expires_at <= _now():
-                total = None
-            return Account(with_nul(user), total, position, reservations, expires_at or 0)
-
-        grouped = itertools.groupby(self._read(query), key=lambda row: row[0])
-        return _lists_of(to_account(rows) for _, rows in grouped)
-
-    def results_after(self, position: str) -> Iterator[list[tuple[str, str, str, int]]]:
-        """Yield the results that were stored after a position, in lists: user, name, result, expiry (ms)."""
-        table = account_results
-        query = sa.select(table.c.user_id, table.c.name, table.c.result, table.c.expires_ms).where(
-            table.c.stream == self.stream,
-            table.c.position > position,
-            table.c.expires_ms > _now(),
-            table.c.result != "",
-        )
-        return _lists_of(
-            (with_nul(user), with_nul(name), result, ends) for user, name, result, ends in self._read(query)
-        )
-
-    def late_results(self) -> Iterator[tuple[str, str, str]]:
-        """Yield what late changes have changed: an account, and the owner and name of a stored result."""
-        table = refused_changes
-        query = sa.select(table.c.position, table.c.entry)
-        for position, text in self._read(
-            query.where(table.c.stream == self.stream, table.c.reason == "late")
-        ):
-            if (entry := parse(position, json.loads(text))) is not None:
-                for change in entry.changes:
-                    names = with_nul(change.result_owner), with_nul(entry.result_name)
-                    yield with_nul(change.user), *names
-
-    def _read(self, query: Any) -> Iterator[Any]:
-        with _translate_errors(), self._engine.connect() as db:
-            yield from db.execution_options(yield_per=_CHUNK).execute(query)
+    def epoch_ends(self, state: State) -> dict[str, str]:
+        """Return the last position of each epoch by its token, including the current epoch."""
+        rows = self.database.read(sa.select(relay_epochs).where(relay_epochs.c.stream == self._stream))
+        return {row.token: row.position for row in rows} | {state.token: state.position}
 
     @contextlib.contextmanager
-    def _begin(self) -> Iterator[sa.Connection]:
-        with _translate_errors(), self._engine.begin() as db:
+    def _change(self, old: State, new: State) -> Iterator[sa.Connection]:
+        """Begin a transaction with the update of the state. Its row lock makes other relays wait."""
+        columns = relay_state.c
+        update = relay_state.update().where(
+            columns.stream == old.stream,
+            columns.token == old.token,
+            columns.position == old.position,
+            columns.address == old.address,
+        )
+        with self.database.transaction() as db:
+            if db.execute(update, new._asdict()).rowcount != 1:
+                raise ConflictError
             yield db
 
+    def move(self, state: State, address: str) -> None:
+        """Store the address of another Redis server."""
+        with self._change(state, state._replace(address=address)):
+            pass
 
-def _member_of(name: str, amount: int) -> str:
-    """Return the member of the sorted set on Redis: ``5 ID``, or ``5@LAST ID`` in a tuple."""
-    kind, _, reservation_id = name.partition(":")
-    return f"{amount}{kind.removeprefix('reservation')} {reservation_id}"
+    def begin_epoch(self, state: State, token: str) -> None:
+        """End the current epoch. From now on, its remaining entries do not count."""
+        new = state._replace(token=token, position=start_of(epoch_of(state.position) + 1), digest="")
+        with self._change(state, new) as db:
+            db.execute(
+                relay_epochs.insert().values(stream=state.stream, token=state.token, position=state.position)
+            )
+
+    def reset(self, old: State | None, new: State) -> None:
+        """Delete the copy of all keys, before a first copy."""
+        with self._change(old, new) if old else self.database.transaction() as db:
+            if old is None:
+                db.execute(relay_state.insert(), new._asdict())
+            for table in (relay_epochs, redis_keys, redis_members):
+                db.execute(table.delete().where(table.c.stream == self._stream))
+
+    # ---- Copying
+
+    def append(self, entries: Sequence[Entry]) -> None:
+        """Store only the changes of entries, not their writes."""
+        rows = self._change_rows(entries)
+        with self.database.transaction() as db:
+            self.database.upsert(db, account_changes, rows)
+
+    def copy(self, state: State, entries: Sequence[Entry]) -> None:
+        """Store the entries that follow the position, and delete some rows that are no longer needed."""
+        last = entries[-1]
+        complete = next((each.position for each in entries if "complete" in each.fields), "")
+        new = state._replace(position=last.position, digest=last.digest, complete=state.complete or complete)
+        images, changes = self._by_id(images_of(entries)), self._change_rows(entries)
+        with self._change(state, new) as db:
+            self._write_keys(db, images, last.position)
+            self._write_members(db, images)
+            self.database.upsert(db, account_changes, changes)
+            # By the clock, a relay that lags would delete sets that later entries prolong.
+            self._clean(db, now=to_integer(last.fields.get("at")) or 0, limit=2 * len(images) + 100)
+
+    def _write_keys(
+        self, db: sa.Connection, images: Mapping[bytes, tuple[str, Image]], position: str
+    ) -> None:
+        replaced, changed = [], []
+        for key_id, (name, image) in images.items():
+            value = None if image.value is None else image.value.encode("latin-1")
+            row = (self._stream, key_id, name.encode("latin-1"), value, image.expires, image.keep, position)
+            (replaced if image.replaces else changed).append(row)
+        self.database.upsert(db, redis_keys, replaced, "value", "expires", "keep", "position")
+        self.database.upsert(db, redis_keys, changed, "expires", "keep", "position")
+
+    def _write_members(self, db: sa.Connection, images: Mapping[bytes, tuple[str, Image]]) -> None:
+        emptied, added, removed = [], [], []
+        for key_id, (_, image) in images.items():
+            if image.replaces and image.value is None:
+                emptied.append(key_id)
+            for text, score in image.members.items():
+                member = text.encode("latin-1")
+                if score is not None:
+                    added.append((self._stream, key_id, hashlib.sha256(member).digest(), member, score))
+                elif not image.replaces:
+                    removed.append({"key": key_id, "removed": hashlib.sha256(member).digest()})
+        _delete(db, redis_members.c.key_id, emptied)
+        if removed:
+            columns = redis_members.c
+            where = columns.key_id == sa.bindparam("key"), columns.id == sa.bindparam("removed")
+            db.execute(redis_members.delete().where(*where), removed)
+        self.database.upsert(db, redis_members, added, "score")
+
+    def _clean(self, db: sa.Connection, *, now: int, limit: int) -> None:
+        """Delete at most `limit` keys that no snapshot of Redis can bring back."""
+        keys = redis_keys.c
+        query = sa.select(keys.id).where(keys.stream == self._stream, keys.keep < max(0, now - _KEPT_LONGER))
+        ids = db.scalars(query.order_by(keys.keep).limit(limit)).all()
+        _delete(db, redis_members.c.key_id, ids)
+        _delete(db, keys.id, ids)
+
+    def _id_of(self, name: str) -> bytes:
+        return hashlib.sha256(self._stream.encode() + b"\0" + name.encode("latin-1")).digest()
+
+    def _by_id(self, images: Mapping[str, Image]) -> dict[bytes, tuple[str, Image]]:
+        return {self._id_of(name): (name, image) for name, image in images.items()}
+
+    def _change_rows(self, entries: Sequence[Entry]) -> list[tuple[Any, ...]]:
+        """Return the rows for a table of changes. The database can store them whatever the fields contain."""
+        return [
+            (
+                self._stream,
+                entry.position,
+                entry.digest,
+                n,
+                to_integer(entry.fields.get("at")),
+                _to_text(change.get("kind", "account")),
+                _to_text(change.get("user")),
+                to_integer(change.get("amount")),
+                to_integer(change.get("balance")),
+                to_integer(change.get("expires_at")),
+                _to_text(entry.fields.get("strategy")),
+                _to_text(entry.fields.get("id")),
+                _to_text(entry.fields.get("memo")),
+            )
+            for entry in entries
+            for n, change in enumerate(entry.changes)
+        ]
+
+    # ---- Restoring
+
+    def undo(self, state: State, entries: Sequence[Entry]) -> None:
+        """Make the restore replace all keys that these entries have written, and report the late ones."""
+        rows = [
+            (self._stream, key_id, name.encode("latin-1"), None, None, image.keep, state.position)
+            for key_id, (name, image) in self._by_id(images_of(entries)).items()
+        ]
+        with self._change(state, state) as db:
+            self.database.upsert(db, redis_keys, rows, "keep", "position")
+        self.report_late(state, entries)
+
+    def report_late(self, state: State, entries: Sequence[Entry]) -> None:
+        """Store the changes of entries that come after the end of their epoch, or reuse a copied position."""
+        ends = {epoch_of(end): end for end in self.epoch_ends(state).values()}
+        changes = account_changes.c
+        positions = changes.entry_id.between(entries[0].position, entries[-1].position)
+        query = sa.select(changes.entry_id, changes.digest).where(changes.stream == self._stream, positions)
+        copied = {row.entry_id: row.digest for row in self.database.read(query)}
+        late = [
+            each
+            for each in entries
+            if each.position > ends.get(epoch_of(each.position), ZERO)
+            or copied.get(each.position, each.digest) != each.digest
+        ]
+        with self._change(state, state) as db:
+            self.database.upsert(db, late_changes, self._change_rows(late))
+
+    def count_late(self) -> int:
+        """Return the number of late changes."""
+        query = sa.select(sa.func.count()).where(late_changes.c.stream == self._stream)
+        [(count,)] = self.database.read(query)
+        return int(count)
+
+    def page_after(self, place: Place) -> tuple[dict[str, Image], Place]:
+        """Return the next keys, or the next members of one large set, and the place after them."""
+        columns, key_id = redis_keys.c, bytes.fromhex(place.key_id)
+        if place.member_id:
+            query = sa.select(redis_keys).where(columns.id == key_id)
+        else:
+            later = sa.tuple_(columns.position, columns.id) > (place.position, key_id)
+            query = sa.select(redis_keys).where(columns.stream == self._stream, later)
+        keys = self.database.read(query.order_by(columns.position, columns.id).limit(KEYS_PER_PAGE))
+        if not keys:
+            return {}, place
+        members = self._members_of(keys, place.member_id, MEMBERS_PER_PAGE)
+        while len(members) == MEMBERS_PER_PAGE and len(keys) > 1:
+            keys = keys[: max(1, len(keys) // 8)]
+            members = self._members_of(keys, "", MEMBERS_PER_PAGE)
+        member_id = members[-1].id.hex() if len(members) == MEMBERS_PER_PAGE else ""
+        images = _to_images(keys, members, replaces=not place.member_id)
+        return images, Place(keys[-1].position, keys[-1].id.hex(), member_id)
+
+    def _members_of(
+        self, keys: Sequence[sa.Row[Any]], after: str, limit: int | None
+    ) -> Sequence[sa.Row[Any]]:
+        columns, ids = redis_members.c, [each.id for each in keys if each.value is None]
+        query = sa.select(redis_members).where(columns.key_id.in_(ids), columns.id > bytes.fromhex(after))
+        return self.database.read(query.order_by(columns.key_id, columns.id).limit(limit)) if ids else []
+
+    # ---- Comparing
+
+    def images(self, names: Sequence[str], position: str) -> tuple[dict[str, Image], set[str]]:
+        """Return the images of some keys, and the names of those that were written after `position`."""
+        query = sa.select(redis_keys).where(redis_keys.c.id.in_([self._id_of(each) for each in names]))
+        keys = self.database.read(query)
+        images = _to_images(keys, self._members_of(keys, "", None), replaces=True)
+        keys = self.database.read(query)  # again, because the members may have changed in between
+        return images, {each.name.decode("latin-1") for each in keys if each.position > position}
+
+    def names(self) -> Iterator[list[str]]:
+        """Yield lists with the names of all keys."""
+        columns, last = redis_keys.c, b""
+        query = sa.select(columns.stream, columns.id, columns.name).order_by(columns.id).limit(KEYS_PER_PAGE)
+        while rows := self.database.read(query.where(columns.id > last)):
+            yield [each.name.decode("latin-1") for each in rows if each.stream == self._stream]
+            last = rows[-1].id
 
 
-def _now() -> int:
-    return time.time_ns() // 1_000_000
+def _to_images(
+    keys: Sequence[sa.Row[Any]], members: Sequence[sa.Row[Any]], *, replaces: bool
+) -> dict[str, Image]:
+    images = {}
+    for key in keys:
+        value = None if key.value is None else key.value.decode("latin-1")
+        images[key.id] = Image(value, expires=key.expires, replaces=replaces)
+    for each in members:
+        images[each.key_id].members[each.member.decode("latin-1")] = each.score
+    return {key.name.decode("latin-1"): images[key.id] for key in keys}
 
 
-def _lists_of(items: Iterable[Any]) -> Iterator[list[Any]]:
-    iterator = iter(items)
-    while found := list(itertools.islice(iterator, _CHUNK)):
-        yield found
+def _delete(db: sa.Connection, column: sa.Column[bytes], ids: Sequence[bytes]) -> None:
+    for first in range(0, len(ids), KEYS_PER_PAGE):
+        db.execute(column.table.delete().where(column.in_(ids[first : first + KEYS_PER_PAGE])))
 
 
-@contextlib.contextmanager
-def _refusals() -> Iterator[None]:
-    """Raise RefusedEntryError if the database refuses data, for example because of a trigger of its users."""
-    try:
-        yield
-    except exc.DBAPIError as error:
-        # PostgreSQL: 54 is "program limit exceeded", for example if a name is too long for an index.
-        too_large = str(getattr(error.orig, "sqlstate", "")).startswith("54")
-        if isinstance(error, exc.OperationalError) and not too_large:
-            raise
-        raise RefusedEntryError(str(error.orig).strip()) from None
-
-
-def _make_engine(url: str, timeout: float) -> sa.Engine:
-    if url.startswith("sqlite:"):
-        path = parse_path(url)
-
-        def connect() -> sqlite3.Connection:
-            return sqlite3.connect(path, timeout=timeout, isolation_level=None, check_same_thread=False)
-
-        engine = sa.create_engine("sqlite://", creator=connect, poolclass=sa.QueuePool)
-        # https://docs.sqlalchemy.org/en/20/dialects/sqlite.html#pysqlite-serializable
-        sa.event.listen(engine, "begin", lambda db: db.exec_driver_sql("BEGIN IMMEDIATE"))
-        return engine
-
-    import psycopg
-
-    milliseconds = max(1, int(timeout * 1000))
-    parameters = {
-        "connect_timeout": max(2, int(timeout)),
-        "tcp_user_timeout": milliseconds,
-        "application_name": "redislock relay",
-        "options": f"-c statement_timeout={milliseconds} -c default_transaction_isolation=read\\ committed",
-        **parse_url(url),
-    }
-    return sa.create_engine(
-        "postgresql+psycopg://", creator=lambda: psycopg.connect(**parameters), pool_pre_ping=True
-    )
-
-
-@contextlib.contextmanager
-def _translate_errors() -> Iterator[None]:
-    """Raise the exceptions of redislock."""
-    try:
-        yield
-    except exc.OperationalError as error:
-        raise redislock.ConnectionError(f"the database is not available: {error.orig}".strip()) from None
-    except exc.DBAPIError as error:
-        raise redislock.ServerError(f"the database refused: {error.orig}".strip()) from None
+def _to_text(field: str | None) -> str | None:
+    """Return a field as text that every database accepts, or None if it is empty."""
+    if not field:
+        return None
+    if field.isascii() and "\0" not in field:
+        return field[:_MAX_TEXT]
+    text = field.encode("latin-1").decode(errors="backslashreplace").replace("\0", "\\0")
+    return text.encode()[:_MAX_TEXT].decode(errors="ignore")

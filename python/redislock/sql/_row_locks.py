@@ -38,7 +38,6 @@ WHERE l.pid <> pg_backend_pid()
 ORDER BY l.pid
 """
 _NAME_COLUMNS: Final = {
-    "account_changes": "user_id",
     "accounts": "user_id",
     "history": "user_id",
     "orders": "order_id",

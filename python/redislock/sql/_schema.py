@@ -1,4 +1,4 @@
-"""The tables: accounts, their history, request records, orders, and changes of accounts on Redis.
+"""The tables: accounts, their history, request records and orders.
 
 They are defined with SQLAlchemy Core, for PostgreSQL and SQLite, and users can query them with it. For speed,
 the strategies do not use SQLAlchemy: their statements are plain text in `_statements`.
@@ -32,17 +32,12 @@ if TYPE_CHECKING:
 
 __all__ = [
     "VERSION",
-    "account_changes",
-    "account_results",
-    "account_totals",
     "accounts",
     "check_version",
     "history",
     "make_statements",
     "metadata",
     "orders",
-    "refused_changes",
-    "relay_state",
     "requests",
 ]
 
@@ -109,97 +104,6 @@ orders = Table(
 
 The times are milliseconds since 1970. `returned_at` is NULL unless the order was returned. `created_at` is
 NULL as long as only the return has arrived.
-"""
-
-account_changes = Table(
-    "account_changes",
-    metadata,
-    Column("user_id", Text, nullable=False),
-    Column("stream_id", Text, nullable=False),
-    Column("amount", BigInteger, nullable=False),
-    Column("balance", BigInteger),
-    Column("time_ms", BigInteger, nullable=False),
-    Column("strategy", Text, nullable=False),
-    Column("idempotency_key", Text),
-    Column("epoch", BigInteger, nullable=False),
-    Column("expires_at", BigInteger),
-    PrimaryKeyConstraint("user_id", "stream_id", "strategy"),
-)
-"""One row per change of an account on Redis, if a relay moves the changes here.
-
-`amount` is negative for withdrawals. `stream_id` is the id of the entry in the stream, filled with zeros, so
-that ids can be compared as text. `epoch` counts how often the accounts were restored before the change.
-`expires_at` is the time in milliseconds since 1970 at which the account expires, if this change has set it.
-
-With the option `recovery`, each period of a quota is an account named ``quota:month:BEGIN-END:NAME``. It
-begins at 0.
-"""
-
-account_totals = Table(
-    "account_totals",
-    metadata,
-    Column("user_id", Text, primary_key=True),
-    Column("total", BigInteger),
-    Column("stream", Text, nullable=False),
-    Column("position", Text, nullable=False),
-    Column("expires_at", BigInteger),
-    Index("account_totals_position", "stream", "position"),
-)
-"""The total of each account on Redis: its balance and open reservations. NULL: the account was deleted.
-
-`position` consists of the epoch and the `stream_id` of the last change. Positions can be compared as text. An
-account with `expires_at` (ms since 1970) does not exist after this time.
-"""
-
-account_results = Table(
-    "account_results",
-    metadata,
-    Column("user_id", Text, nullable=False),
-    Column("name", Text, nullable=False),
-    Column("result", Text, nullable=False),
-    Column("expires_ms", BigInteger, nullable=False),
-    Column("reserved", BigInteger, nullable=False),
-    Column("reserved_until", BigInteger, nullable=False),
-    Column("stream", Text, nullable=False),
-    Column("position", Text, nullable=False),
-    PrimaryKeyConstraint("user_id", "name"),
-    Index("account_results_position", "stream", "position"),
-    Index("account_results_expires_ms", "expires_ms"),
-)
-"""The stored results of requests on Redis. `name` is ``once:KEY`` or, for a reservation, ``reservation:ID``.
-
-`reserved` is 0 unless the reservation is open. It expires at `reserved_until`. If a reservation belongs to
-the stored result of another account or to a quota, `result` is empty; in a tuple, the name is then
-``reservation@LAST:ID``.
-"""
-
-refused_changes = Table(
-    "refused_changes",
-    metadata,
-    Column("stream", Text, nullable=False),
-    Column("position", Text, nullable=False),
-    Column("entry", Text, nullable=False),
-    Column("reason", Text, nullable=False),
-    PrimaryKeyConstraint("stream", "position"),
-)
-"""Entries of a change stream that `account_changes` cannot contain. `entry` is a JSON list: name, value, ...
-
-With the reason ``late``, a server accepted the change although another one had already replaced it. These
-changes do not count. The totals contain all others that are valid and whose names are not too long.
-"""
-
-relay_state = Table(
-    "relay_state",
-    metadata,
-    Column("stream", Text, primary_key=True),
-    Column("position", Text, nullable=False),
-    Column("complete_from", Text, nullable=False),
-    Column("url", Text, nullable=False),
-)
-"""For each change stream the position up to which the tables contain it, and the address of its server.
-
-`account_totals` contains all accounts as soon as `position` has reached `complete_from`. Before, nothing is
-restored. ``never`` and ``importing`` are greater than all positions.
 """
 
 schema = Table(

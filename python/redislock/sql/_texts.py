@@ -6,7 +6,6 @@ import re
 from typing import Final
 
 _NUL_OR_SIMILAR: Final = re.compile(r"(\\*)([\0]|(?<=\\)0)")
-_ENCODED: Final = re.compile(r"(\\+)0")
 
 
 def without_nul(text: str) -> str:
@@ -15,13 +14,3 @@ def without_nul(text: str) -> str:
     So that different texts remain different, all backslashes directly before NUL or 0 are doubled.
     """
     return _NUL_OR_SIMILAR.sub(lambda found: found[1] * 2 + found[2].replace("\0", "\\0"), text)
-
-
-def with_nul(text: str) -> str:
-    """Reverse `without_nul`."""
-
-    def decode(found: re.Match[str]) -> str:
-        doubled, is_nul = divmod(len(found[1]), 2)
-        return "\\" * doubled + ("\0" if is_nul else "0")
-
-    return _ENCODED.sub(decode, text)

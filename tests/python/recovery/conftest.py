@@ -1,20 +1,22 @@
-"""A server that can lose its data, and the tables of a relay."""
+"""A server that can lose its data, a database, and relays between them."""
 
 import contextlib
 import threading
 
 import pytest
+import redis
+from command_line import OK, invoke
 
 import redislock
 from redislock._servers.redis import TemporaryServer
-from redislock.recovery.relay import AccountRelay
-from redislock.recovery.tables import AccountTables
+from redislock.recovery.reconcile import trust_redis
+from redislock.recovery.relay import Relay
 
 
-@pytest.fixture(params=["sqlite", pytest.param("postgresql", marks=pytest.mark.ci)])
+@pytest.fixture
 def database(request, tmp_path, user):
-    """The URL of an empty database."""
-    if request.param == "sqlite":
+    """The URL of an empty database: SQLite, unless the test has the parameter "postgresql"."""
+    if getattr(request, "param", "sqlite") == "sqlite":
         return f"sqlite:///{tmp_path}/bank.db"
     import psycopg
 
@@ -32,48 +34,70 @@ def own_server():
 
 
 @pytest.fixture
-def file_url(tmp_path):
-    return f"sqlite:///{tmp_path}/bank.db"
-
-
-class RunningRelay:
-    """A relay in a thread."""
-
-    def __init__(self, url, database, prefix="redislock", change_stream=True, **options):
-        self.client = redislock.Client(url, prefix=prefix, change_stream=change_stream, timeout=5)
-        self.tables = AccountTables(database, self.client._accounts.changes)
-        self.tables.prepare()
-        self.relay = AccountRelay(self.client, self.tables, **options)
-        self.error = None
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._run)
-        self._thread.start()
-
-    def _run(self):
-        try:
-            self.relay.run(self._stop)
-        except redislock.Error as error:
-            self.error = error
-
-    def end(self):
-        """Stop the relay, but leave client and tables open."""
-        self._stop.set()
-        self._thread.join()
-
-    def stop(self):
-        self.end()
-        self.tables.close()
-        self.client.close()
+def raw(own_server):
+    with redis.Redis(unix_socket_path=str(own_server.socket), decode_responses=True) as client:
+        yield client
 
 
 @pytest.fixture
-def start_relay():
-    """Start relays that end with the test."""
+def stack():
     with contextlib.ExitStack() as stack:
+        yield stack
 
-        def start(*arguments, **options):
-            relay = RunningRelay(*arguments, **options)
-            stack.callback(relay.stop)
-            return relay
 
-        yield start
+@pytest.fixture
+def make_relay(request, stack, database):
+    """Make a relay that works only when the test calls it. `switch_on` makes the first copy."""
+
+    def make(url=None, database=database, *, switch_on=False, prefix=None, stream=None, **options):
+        url = url or request.getfixturevalue("own_server").url
+        client = redislock.Client(url, prefix=prefix, change_stream=stream or True, timeout=30)
+        stack.enter_context(client)
+        relay = stack.enter_context(Relay(client, database, stream=stream, **options))
+        if switch_on:
+            trust_redis(relay, client._accounts.layout, lambda _: None)
+        return relay
+
+    return make
+
+
+@pytest.fixture
+def relay(own_server, make_relay):
+    """A relay that works only when the test calls it. Recovery is on."""
+    return make_relay(switch_on=True)
+
+
+@pytest.fixture
+def bank(own_server, relay):
+    with redislock.Client(own_server.url, recovery=True, timeout=30) as client:
+        yield client
+
+
+@pytest.fixture
+def running():
+    """`with running(relay):` lets a relay work in a thread."""
+
+    @contextlib.contextmanager
+    def run(relay):
+        stop = threading.Event()
+        thread = threading.Thread(target=relay.run, args=[stop])
+        thread.start()
+        try:
+            yield relay
+        finally:
+            stop.set()
+            thread.join()
+
+    return run
+
+
+@pytest.fixture
+def cli(own_server):
+    """Run a command on the server of the test. Return its output, with errors, in one line."""
+
+    def run(*arguments, code=OK):
+        result = invoke(*arguments, REDISLOCK_URL=own_server.url)
+        assert result.exit_code == code, result.output
+        return " ".join(result.output.split())
+
+    return run

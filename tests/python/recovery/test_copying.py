@@ -1,230 +1,271 @@
-"""The relay copies the changes of accounts to a database, each of them once. They add up to the balances."""
+"""The relay copies each change to the database once, with or without recovery."""
 
+import json
 import random
 import re
-import threading
 import time
 from pathlib import Path
 
 import pytest
+from relay_steps import (
+    HASH,
+    STREAM,
+    before_next,
+    contents,
+    crash,
+    execute,
+    finish,
+    go_back,
+    on_both_databases,
+    refusal,
+)
 from sql_query import query
-from waiting import wait_until
 
 import redislock
-from redislock._servers.redis import TemporaryServer
-from redislock.recovery.errors import RelayError
-from redislock.recovery.relay import AccountRelay
-from redislock.recovery.scripts import RelayScripts
-from redislock.recovery.tables import AccountTables
+from redislock.recovery.entries import FOREVER
 
 PAGE = (Path(__file__).parents[3] / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8")
-NEVER = threading.Event()  # is never set, so it stops no relay
+HOUR = 3_600_000
 
 
-@pytest.fixture
-def bank(server, user):
-    """A client whose accounts have their own stream of changes, `user:changes`."""
-    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
-        yield client
+@pytest.fixture(params=["recovery", "change_stream"])
+def pair(request, own_server, make_relay):
+    """A client and its relay, with and without recovery."""
+    relay = make_relay(switch_on=request.param == "recovery")
+    with redislock.Client(own_server.url, timeout=30, **{request.param: True}) as client:
+        yield client, relay
 
 
-@pytest.fixture
-def tables(database, user):
-    with AccountTables(database, f"{user}:changes") as tables:
-        tables.prepare()
-        yield tables
+def changes(database, columns):
+    return query(database, f"SELECT {columns} FROM redislock_account_changes ORDER BY entry_id, n")
 
 
-def copy(client, tables, **options):
-    relay = AccountRelay(client, tables, **options)
-    assert relay.drain(NEVER, 10), relay.error
-    return relay
+def documented(start):
+    """Return the statements of the guide that begin like this."""
+    [text] = re.findall(rf"^ *```sql\n *({start}[^`]*)```$", PAGE, re.MULTILINE)
+    return text
 
 
-def documented_totals(url, user):
-    """Run the query of the documentation. Return the totals of accounts whose name contains `user`."""
-    [text] = re.findall(r"^```sql\n([^`]*GROUP BY[^`]*)^```$", PAGE, re.MULTILINE)
-    return {name: int(total) for name, total in query(url, text) if user in name}
+def append_writes(raw, at, *writes):
+    raw.xadd(STREAM, {"at": at, "writes": json.dumps(writes)})
 
 
-def stored_totals(tables):
-    return {each.user: each.total for page in tables.accounts_after("") for each in page}
+def stored_names(database):
+    return {bytes(name).decode() for (name,) in query(database, "SELECT name FROM redislock_redis_keys")}
 
 
-@pytest.mark.parametrize("database", ["sqlite", "postgresql"], indirect=True)
-def test_changes_are_copied_once_and_removed_from_the_stream(bank, raw, database, tables, user):
+@on_both_databases
+def test_changes_are_copied_once_and_removed_from_the_stream(pair, raw, database):
+    client, relay = pair
     before = time.time_ns() // 1_000_000
-    bank.init(user, 100)
-    assert bank.withdraw_lua(user, 30, idempotency_key="a\0b")
-    assert bank.deposit(user, 5)
-    assert copy(bank, tables, batch=2).moved == 3
-    assert raw.xlen(f"{user}:changes") == 0
-    columns = "amount, balance, strategy, idempotency_key, time_ms"
-    text = f"SELECT {columns} FROM account_changes WHERE user_id = '{user}' ORDER BY stream_id"
-    rows = query(database, text)
-    assert [row[:4] for row in rows] == [
-        (100, 100, "init", None),
-        (-30, 70, "lua", "a\\0b"),
-        (5, 75, "deposit", None),
+    client.init("ann", 100)
+    assert client.withdraw_lua("ann", 30, idempotency_key="a\0b")
+    assert client.move({"ann": -5}, idempotency_key="ü")
+    relay.batch = 2
+    finish(relay)
+    assert raw.xlen(STREAM) == 0
+    assert changes(database, "kind, account, amount, balance, action, request") == [
+        ("account", "ann", 100, 100, "init", None),
+        ("account", "ann", -30, 70, "lua", "a\\0b"),
+        ("account", "ann", -5, 65, "move", "ü"),
     ]
-    assert all(before - 1000 <= row[4] <= time.time_ns() // 1_000_000 + 1000 for row in rows)
+    assert all(before - 1000 <= at <= time.time() * 1000 + 1000 for (at,) in changes(database, "at"))
 
 
-def test_similar_names_have_rows_of_their_own(bank, tables, user):
-    names = [f"{user}{end}" for end in ("\0x", "\\0x", "\\\\0x", "\\\0x", "\\x", "0x")]
-    for balance, name in enumerate(names):
-        bank.init(name, balance)
-    copy(bank, tables)
-    assert stored_totals(tables) == {name: balance for balance, name in enumerate(names)}
+def test_relay_without_recovery_needs_no_info_and_switches_nothing_on(own_server, raw, make_relay, database):
+    raw.execute_command("ACL", "SETUSER", "default", "-info")
+    with redislock.Client(own_server.url, change_stream=True) as client:
+        client.init("ann", 100)
+        finish(make_relay())
+        assert client.withdraw("ann", 1)
+    assert changes(database, "amount") == [(100,)]
+    assert not raw.exists(HASH)
+    assert query(database, "SELECT * FROM redislock_relay_state") == []
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("recovery", [False, True])
-def test_documented_query_reconciles_balances(server, database, tables, user, recovery):
-    ann, bob, eve = (f"{user}-{each}" for each in ("ann", "bob", "eve"))
-    relay, stop = AccountRelay(redislock.Client(server.url, prefix=user), tables), threading.Event()
-    thread = threading.Thread(target=relay.run, args=[stop])
-    thread.start()
-    with redislock.Client(server.url, prefix=user, change_stream=True, recovery=recovery) as bank:
-        for name in (ann, bob, eve):
-            bank.init(name, 50)
-            assert bank.withdraw_watch(name, 1)
-        bank.init(ann, 100)  # begins a new sum
-        assert bank.withdraw_lock(ann, 2)
-        assert bank.reserve(ann, 30, "open")
-        assert bank.reserve(ann, 20, "confirmed")
-        assert bank.confirm(ann, "confirmed", 15)
-        assert bank.transfer(ann, bob, 9)
-        assert bank.delete(eve)
-        stop.set()
-        thread.join()
-        copy(bank, tables)
-        expected = {name: bank.balance(name) + bank.reservations(name).total for name in (ann, bob)}
-    relay._client.close()
-    assert expected == {ann: 74, bob: 58}
-    assert documented_totals(database, user) == {**expected, eve: 0}
-    assert stored_totals(tables) == {**expected, eve: None}
+@on_both_databases
+def test_entries_are_stored_once_if_the_relay_crashes_before_it_trims(pair, database, make_relay, monkeypatch):
+    client, relay = pair
+    client.init("ann", 100)
+    for _ in range(60):
+        assert client.withdraw("ann", 1)
+    before_next(monkeypatch, relay.stream, "trim", lambda: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        relay.step()
+    assert client.withdraw("ann", 1)
+    finish(make_relay())
+    assert changes(database, "balance") == [(each,) for each in range(100, 38, -1)]
 
 
-def test_streams_of_a_cluster(cluster, database, user):
-    """Accounts with a common hash tag share a stream. The streams are on different nodes."""
-    accounts = {f"{{{tag}}}": f"{{{tag}}}:{user}" for tag in ("eu", "us", "asia")}
-    for tag, name in accounts.items():
-        with redislock.Client(cluster.url, prefix=user, change_stream=tag) as client:
-            client.init(name, 100)
-            for strategy in ("lua", "lock", "watch"):
-                assert client.withdraw(name, 10, strategy=strategy)
-            assert client.reserve(name, 5, "r").confirm()
-            assert list(client.accounts(tag)) == [name]
-            with AccountTables(database, client._accounts.changes) as tables:
-                tables.prepare()
-                copy(client, tables)
-            with pytest.raises(ValueError, match="common hash tag"):
-                client.deposit(user, 1)
-    assert documented_totals(database, user) == dict.fromkeys(accounts.values(), 65)
+@on_both_databases
+def test_slow_relay_does_not_overwrite_newer_keys(bank, relay, make_relay, raw, monkeypatch):
+    def overtake():
+        assert bank.withdraw("ann", 60)
+        finish(make_relay())
+
+    bank.init("ann", 100)
+    before_next(monkeypatch, relay.tables, "copy", overtake)
+    relay.step()
+    raw.flushall()
+    finish(relay)
+    assert bank.balance("ann") == 40
 
 
-@pytest.mark.ci
-def test_entries_are_stored_once_if_the_relay_crashes_before_it_deletes_them(bank, database, tables, user):
-    bank.init(user, 100)
-    for _ in range(6):
-        assert bank.withdraw_lua(user, 1)
+def test_another_entry_with_the_same_id_is_not_trimmed(own_server, raw, make_relay, database, monkeypatch):
+    """Without recovery, a new master can use an id again."""
 
-    class CrashingScripts(RelayScripts):
-        def clear(self, *_, **__):
-            raise KeyboardInterrupt
+    def fail_over():
+        raw.delete(STREAM)
+        raw.xadd(STREAM, {"user": "bob", "amount": 2}, id="5-0")
 
-    relay = AccountRelay(bank, tables)
-    relay._scripts = CrashingScripts(bank, tables.stream)
-    with pytest.raises(KeyboardInterrupt):
-        relay.drain(NEVER, 10)
-    copy(bank, tables)
-    assert documented_totals(database, user) == {user: 94}
-    assert stored_totals(tables) == {user: 94}
+    relay = make_relay()
+    raw.xadd(STREAM, {"user": "ann", "amount": 1}, id="5-0")
+    before_next(monkeypatch, relay.stream, "trim", fail_over)
+    finish(relay)
+    assert sorted(changes(database, "account")) == [("ann",), ("bob",)]
 
 
-@pytest.mark.ci
-def test_second_relay_waits_until_the_first_one_has_ended(bank, tables, database, user):
-    bank.init(user, 100)
-    first, second = (AccountRelay(bank, tables) for _ in range(2))
-    assert first.drain(NEVER, 10)
-    assert bank.withdraw(user, 1)
-    assert second.step() == 0
-    assert second.standby
-    wait_until(second.step)  # the first one does not work any more
-    assert first.step() == 0
-    assert first.standby
-    assert stored_totals(tables) == {user: 99}
+def test_relay_without_recovery_does_not_trim_after_it_was_switched_on(raw, make_relay, monkeypatch):
+    relay = make_relay()
+    raw.xadd(STREAM, {"user": "ann", "amount": 1})
+    before_next(monkeypatch, relay.stream, "trim", lambda: raw.hset(HASH, "guard", "open:1:2"))
+    relay.step()
+    assert raw.xlen(STREAM) == 1
 
 
-INVALID_CHANGES = [
-    {"user": "", "amount": "1", "balance": "1", "strategy": "init", "id": "", "at": "5"},
-    {"strategy": "init", "id": "", "at": "5", "user": "x", "amount": "1.5", "balance": "1"},
-    {"strategy": "init", "id": "", "at": "5", "user": "x", "amount": "1", "balance": str(2**63)},
-    {"id": "", "at": "5", "user": "x", "amount": "1", "balance": "1"},
-    {"strategy": "init", "id": "", "at": "-5", "user": "x", "amount": "1", "balance": "1"},
-    {"order_id": "x", "sku": "x", "qty": "1", "user": "x", "at": "5"},
-    {"strategy": "init", "id": "", "at": "5"},
-]
+def test_running_server_that_reuses_numbers_is_noticed(bank, relay, raw, database):
+    """Only the digest shows that its entry is not the one that the database contains."""
+    bank.init("ann", 100)
+    finish(relay)
+    earlier = contents(raw)
+    assert bank.withdraw("ann", 60)
+    finish(relay)
+    go_back(raw, earlier)
+    assert bank.withdraw("ann", 70)
+    finish(relay)
+    assert bank.balance("ann") == 40
+    assert query(database, "SELECT amount FROM redislock_late_changes") == [(-70,)]
 
 
-def test_invalid_entries_do_not_stop_the_relay(bank, raw, database, tables, user):
-    for each in INVALID_CHANGES:
-        raw.xadd(f"{user}:changes", each)
-    bank.init(user, 100)
-    copy(bank, tables)
-    text = f"SELECT reason FROM refused_changes WHERE stream = '{user}:changes'"
-    assert query(database, text) == [("not a valid change",)] * len(INVALID_CHANGES)
-    assert stored_totals(tables) == {user: 100}
+@on_both_databases
+def test_no_entry_can_be_refused(pair, raw, database):
+    client, relay = pair
+    for _ in range(10):  # enough for COPY
+        raw.xadd(STREAM, {"user": "", "amount": "1.5", "balance": 2**63, "at": "noon"})
+        raw.xadd(STREAM, {"id": "\0" * 3000, "user": b"\xff" * 3000, "amount": -(2**63)})
+        raw.xadd(STREAM, {"id": "€" * 3000, "user": "x" * 3000})
+        raw.xadd(STREAM, {"order_id": "x"})
+    names = [f"ann{end}" for end in ("\0x", "\\0x", "\\x", "\x7f/\"", "é€")]
+    names.append("".join(chr(random.randrange(0x20, 0x7B)) + "\0" for _ in range(512)))
+    for name in names * 4:
+        client.init(name, 1)
+    finish(relay)
+    rows = changes(database, "account, request")
+    assert len(rows) == 30 + 4 * len(names)
+    assert max(len((text or "").encode()) for row in rows for text in row) == 2000
 
 
-def test_entries_that_the_database_refuses_are_part_of_the_totals(bank, file_url, user):
-    """Here, a trigger of the user refuses a row."""
-    with AccountTables(file_url, f"{user}:changes") as tables:
-        tables.prepare()
-        query(
-            file_url,
-            "CREATE TRIGGER no_large_changes BEFORE INSERT ON account_changes WHEN new.amount < -50 "
-            "BEGIN SELECT raise(ABORT, 'too large'); END",
-        )
-        bank.init(user, 100)
-        for amount in (10, 60, 10):
-            assert bank.withdraw(user, amount)
-        copy(bank, tables)
-        assert query(file_url, "SELECT reason FROM refused_changes") == [("too large",)]
-        assert query(file_url, "SELECT sum(amount) FROM account_changes") == [(80,)]
-        assert stored_totals(tables) == {user: 20}
+def test_unreadable_writes_stop_the_relay(bank, relay, raw):
+    append_writes(raw, 1, ["rename", "a", "", "b"])
+    assert "--trust redis" in refusal(relay)
+    assert raw.xlen(STREAM) == 1
 
 
-def test_names_that_the_database_refuses_do_not_stop_the_relay(bank, tables, user):
-    """PostgreSQL cannot index long names. NUL characters make them longer."""
-    with pytest.raises(ValueError, match="user must be at most 1024 bytes"):
-        bank.init("x" * 1025, 1)
-    long_name = "".join(chr(random.randrange(0x20, 0x7F)) + "\0" for _ in range(512))
-    bank.init(long_name, 1)
-    bank.deposit(long_name, 1, idempotency_key=long_name)
-    bank.init(user, 100)
-    copy(bank, tables)
-    assert stored_totals(tables)[user] == 100
+def test_database_error_stops_copying_until_it_is_gone(bank, relay, raw, database):
+    """A skipped entry would be acknowledged, but could not be restored."""
+    execute(
+        database,
+        "CREATE TRIGGER small BEFORE INSERT ON redislock_account_changes WHEN new.amount < -50 "
+        "BEGIN SELECT raise(ABORT, 'too large'); END",
+    )
+    bank.init("ann", 100)
+    assert bank.withdraw("ann", 60)
+    with pytest.raises(redislock.ServerError, match="too large"):
+        relay.step()
+    assert (raw.xlen(STREAM), stored_names(database)) == (2, set())
+    execute(database, "DROP TRIGGER small")
+    finish(relay)
+    assert changes(database, "amount") == [(100,), (-60,)]
 
 
-def test_largest_balance_can_be_copied(bank, tables, user):
-    bank.init(user, 2**63 - 1)
-    bank.reserve(user, 10, "open")
-    bank.deposit(user, 10)
-    copy(bank, tables)
-    assert stored_totals(tables) == {user: 2**63 - 1}
+def test_batch_is_limited_in_bytes(relay, raw):
+    for number in range(5):
+        append_writes(raw, 1, ["set", f"key-{number}", "", "x" * 900_000])
+    relay.step()
+    assert raw.xlen(STREAM) == 2
 
 
-@pytest.mark.ci
-def test_relay_refuses_the_database_of_another_server(own_server, user, tables):
-    with TemporaryServer() as first, redislock.Client(first.url, prefix=user, change_stream=True) as bank:
-        copy(bank, tables)
-        bank.init(user, 100)
-        copy(bank, tables)
-    with redislock.Client(own_server.url, prefix=user) as other:
-        with pytest.raises(RelayError, match="--moved"):
-            AccountRelay(other, tables).drain(NEVER, 10)
-        assert other.balance(user) is None
-        copy(other, tables, moved=True)
-        assert other.balance(user) == 100
+def test_full_server_is_trimmed_and_restored(bank, relay, raw):
+    bank.init("ann", 100)
+    raw.config_set("maxmemory", 1)
+    finish(relay)
+    raw.flushall()
+    finish(relay)
+    raw.config_set("maxmemory", 0)
+    assert bank.balance("ann") == 100
+
+
+@on_both_databases
+def test_rows_remain_an_hour_after_their_latest_expiry_by_the_time_of_entries(relay, raw, database):
+    append_writes(
+        raw,
+        1,
+        ["set", "short", "1000", "a"],
+        ["set", "shortened", str(5 * HOUR), "reserved"],
+        ["set", "deleted", "", "b"],
+        ["delete", "set", "0"],
+        ["add", "set", "1000", "member", "1"],
+    )
+    finish(relay)  # by the clock, these keys have expired decades ago
+    append_writes(raw, HOUR + 1000, ["set", "shortened", "1000", "confirmed"], ["delete", "deleted", "0"])
+    finish(relay)
+    assert stored_names(database) == {"short", "shortened", "deleted", "set"}
+    append_writes(raw, HOUR + 1001)
+    finish(relay)
+    assert stored_names(database) == {"shortened", "deleted"}
+    assert query(database, "SELECT * FROM redislock_redis_members") == []
+    append_writes(raw, 6 * HOUR + 1)
+    finish(relay)
+    assert query(database, "SELECT keep FROM redislock_redis_keys") == [(FOREVER,)]
+
+
+def test_expired_rows_are_deleted_in_small_steps(relay, raw, database):
+    """Otherwise, millions of them would stall all calls that wait for the database."""
+    append_writes(raw, 1, *(["set", f"key-{number}", "1000", ""] for number in range(500)))
+    finish(relay)
+    append_writes(raw, 2 * HOUR, ["set", "new", "", ""])
+    finish(relay)
+    assert len(stored_names(database)) == 500 - (2 + 100) + 1
+
+
+@on_both_databases
+def test_documented_query_finds_a_past_balance(pair, database):
+    client, relay = pair
+    client.init("ann", 100)
+    for amount in range(1, 12):
+        assert client.withdraw("ann", amount)
+    finish(relay)
+    [*_, (at,)] = changes(database, "at")
+    time.sleep(0.002)
+    assert client.withdraw("ann", 5)
+    finish(relay)
+    assert query(database, re.sub(r"\d{13}", str(at), documented("SELECT balance"))) == [(34,)]
+
+
+@on_both_databases
+def test_documented_deletion_leaves_only_what_keeps_a_backup_from_undoing_it(
+    bank, relay, raw, own_server, database
+):
+    for name in ("ann", "bob"):
+        bank.init(name, 100)
+        bank.reserve(name, 5, "open", hold=100)
+    finish(relay)
+    raw.save()
+    bank.delete("ann")
+    finish(relay)
+    execute(database, *documented("DELETE FROM").split(";"))
+    assert {name for (name,) in changes(database, "account")} == {"bob"}
+    crash(own_server)
+    finish(relay)
+    assert (bank.balance("ann"), bank.balance("bob")) == (None, 95)
+    assert not raw.exists(bank.keys("ann")["history"], bank.keys("ann")["reservations"])

@@ -1,372 +1,278 @@
-"""`redislock reconcile` compares Redis with the database, and corrects one of them."""
+"""The commands: `reconcile` compares Redis with the database or replaces one of them; others adapt."""
 
 import contextlib
 import json
+import os
 import sqlite3
 import threading
 
 import pytest
-import redis
-from command_line import FAULT, OK, REFUSED, USAGE, error_message, invoke
+from command_line import FAULT, REFUSED, USAGE, error_message, invoke
+from programs import redislock_command, start
+from relay_steps import HASH, STREAM, contents, crash, execute, finish, on_both_databases
 from sql_query import query
-from waiting import wait_until
+from waiting import in_background, wait_until
 
 import redislock
-from redislock.recovery.entries import IMPORTING, START
-from redislock.recovery.errors import ChangedError
-from redislock.recovery.importing import AccountReader, import_accounts
-from redislock.recovery.ledger import Ledger, Total
-from redislock.recovery.reconcile import Reconciliation
-from redislock.recovery.tables import AccountTables
+
+NAMES = ("ann", "bob", "eve")
 
 
 @pytest.fixture
-def relay(own_server, database, start_relay, user):
-    return start_relay(own_server.url, database, prefix=user)
+def bank(bank, relay):
+    for number, name in enumerate(NAMES, 1):
+        bank.init(name, 100 * number)
+    bank.reserve("bob", 20, "open", hold=100)
+    finish(relay)
+    return bank
 
 
 @pytest.fixture
-def bank(own_server, relay, user):
-    with redislock.Client(own_server.url, prefix=user, recovery=True) as client:
-        for name, balance in (("ann", 100), ("bob", 200), ("eve", 300)):
-            client.init(name, balance, acks="database")
-        client.reserve("bob", 20, "open", hold=100, acks="database")
-        yield client
+def reconcile(cli, database):
+    return lambda *arguments, **options: cli("reconcile", "--database", database, *arguments, **options)
 
 
-@pytest.fixture
-def raw(own_server):
-    with redis.Redis(unix_socket_path=str(own_server.socket), decode_responses=True) as client:
-        yield client
+def balances(client):
+    return [client.balance(each) for each in NAMES]
 
 
-@pytest.fixture
-def cli(own_server, user):
-    """Run a command for the accounts of the test."""
-
-    def run(*arguments, code=OK):
-        result = invoke(*arguments, REDISLOCK_URL=own_server.url, REDISLOCK_PREFIX=user)
-        assert result.exit_code == code, result.output
-        return result.stdout
-
-    return run
+def damage(bank, raw):
+    raw.incrby(bank.keys("ann")["balance"], 5)
+    raw.delete(bank.keys("eve")["balance"])
+    raw.set(bank.keys("new")["balance"], 1)
+    raw.zadd(bank.keys("bob")["reservations"], dict.fromkeys(raw.zrange(bank.keys("bob")["reservations"], 0, -1), 9e12))
 
 
-def keys(client, user):
-    return client.keys(user)["balance"]
+@contextlib.contextmanager
+def transfers(client, names):
+    """Move money between accounts during the `with` block."""
+    stop = threading.Event()
+
+    def pay():
+        number = 0
+        while not stop.wait(0.001):
+            number += 1
+            source, target = names[number * 7 % len(names)], names[(number * 7 + 1) % len(names)]
+            client.transfer(source, target, 1, idempotency_key=f"t{number}")
+
+    payer = in_background(pay)
+    try:
+        yield
+    finally:
+        stop.set()
+        payer.result()
 
 
-def test_differences_are_printed(cli, bank, raw, database, user):
-    assert "all accounts agree" in cli("reconcile", "--database", database)
-    raw.incrby(keys(bank, "ann"), 5)
-    raw.delete(keys(bank, "eve"))
-    with redislock.Client(bank.url, prefix=user) as other:
-        other.init("new", 1)
-    output = cli("reconcile", "--database", database, "--json", code=REFUSED)
-    assert sorted(json.loads(output), key=lambda each: each["user"]) == [
-        {"user": "ann", "redis": 105, "database": 100},
-        {"user": "eve", "redis": None, "database": 300},
-        {"user": "new", "redis": 1, "database": None},
+@on_both_databases
+def test_differences_are_printed(reconcile, bank, raw):
+    assert bank.withdraw("eve", 1)  # waits in the stream
+    assert "all accounts agree" in reconcile()
+    damage(bank, raw)
+    found = json.loads(reconcile("--json", code=REFUSED))
+    assert [(each["account"], each["redis"], each["database"]) for each in found] == [
+        ("ann", "105", "100"),
+        ("bob", "1 members", "1 members"),
+        ("eve", None, "299"),
+        ("new", "1", None),
     ]
-    assert "no account" in cli("reconcile", "--database", database, code=REFUSED)
-    cli("reconcile", "bob", "--database", database)
+    assert "ann redislock:{ann}:balance 105 100" in reconcile(code=REFUSED)
 
 
-def test_redis_is_right(cli, bank, raw, relay, database):
-    raw.incrby(keys(bank, "ann"), 5)
-    raw.delete(keys(bank, "eve"))
-    assert "wrote 2 accounts" in cli("reconcile", "--trust", "redis", "--database", database)
-    cli("reconcile", "--database", database)
+def test_comparison_needs_a_restored_server(reconcile, bank, raw):
     raw.flushall()
-    assert [bank.balance(each) for each in ("ann", "bob", "eve")] == [105, 180, None]
-    assert bank.reservations("bob").total == 20
+    assert "relay --accounts" in reconcile(code=FAULT)
+    assert raw.keys() == []
+
+
+@on_both_databases
+def test_redis_is_right(reconcile, bank, raw, relay, database):
+    assert bank.withdraw("bob", 7)  # waits in the stream
+    damage(bank, raw)
+    reconcile("--trust", "redis", "--yes")
+    reconcile()
+    raw.flushall()
+    finish(relay)
+    assert (balances(bank), bank.reservations("bob").total) == ([105, 173, None], 20)
+    assert query(database, "SELECT account FROM redislock_account_changes WHERE amount = -7") == [("bob",)]
+
+
+@on_both_databases
+def test_database_is_right(reconcile, bank, raw):
+    assert bank.withdraw("bob", 7)  # waits in the stream, and is not undone
+    damage(bank, raw)
+    raw.set("redislock:unrelated", 1)
+    raw.lpush(bank.keys("list")["balance"], "no balance")
+    reconcile("--trust", "database", "--yes")
+    assert (balances(bank), bank.balance("new")) == ([100, 173, 300], None)
+    assert raw.exists("redislock:unrelated", bank.keys("list")["balance"]) == 2
+    reconcile()
+
+
+def test_changes_that_trusting_the_database_undoes_are_reported(reconcile, bank, raw, database, cli, relay):
+    assert bank.withdraw("ann", 1)
+    assert bank.withdraw("ann", 2)
+    raw.xtrim(STREAM, 1, approximate=False)
+    reconcile("--trust", "database", "--yes")
+    assert bank.balance("ann") == 100
+    assert query(database, "SELECT amount FROM redislock_late_changes") == [(-2,)]
+    assert relay.drain(30)
+    assert "1 changes came too late" in cli("health")
+
+
+@pytest.mark.parametrize("side", ["redis", "database"])
+def test_nothing_is_replaced_without_confirmation(reconcile, bank, raw, relay, side):
+    raw.flushall()
+    output = reconcile("--trust", side, code=REFUSED)
+    assert "--yes" in output
+    assert ("may have lost changes" in output) == (side == "redis")
+    assert raw.keys() == []
+    finish(relay)
+    assert balances(bank) == [100, 180, 300]
 
 
 @pytest.mark.ci
-def test_empty_server_does_not_overwrite_the_database(
-    cli, bank, raw, relay, database, own_server, start_relay, user
-):
-    relay.stop()
-    raw.flushall()
-    cli("reconcile", "--trust", "redis", "--database", database, code=FAULT)
-    start_relay(own_server.url, database, prefix=user)
-    assert [bank.balance(each) for each in ("ann", "bob", "eve")] == [100, 180, 300]
+@pytest.mark.parametrize(("answer", "code", "balance"), [(b"\n", REFUSED, 105), (b"y\n", 0, 100)])
+def test_question_on_a_terminal(bank, raw, own_server, database, answer, code, balance):
+    damage(bank, raw)
+    keyboard, terminal = os.openpty()
+    command = redislock_command("reconcile", "--trust", "database", "--database", database, "--url", own_server.url)
+    program = start(command, stdin=terminal)
+    os.write(keyboard, answer)
+    _, errors = program.communicate(timeout=60)
+    os.close(keyboard)
+    os.close(terminal)
+    assert (program.returncode, "Continue?" in errors, bank.balance("ann")) == (code, True, balance)
 
 
-def test_database_is_right(cli, bank, raw, database):
-    raw.incrby(keys(bank, "ann"), 5)
-    raw.delete(keys(bank, "eve"), bank.keys("bob")["reservations"])
-    cli("reconcile", "ann", "--trust", "database", "--database", database)
-    assert [bank.balance(each) for each in ("ann", "bob", "eve")] == [100, 180, None]
-    cli("reconcile", "--trust", "database", "--database", database)
-    assert [bank.balance(each) for each in ("ann", "bob", "eve")] == [100, 180, 300]
-    assert bank.reservations("bob").total == 20
-    cli("reconcile", "--database", database)
+def test_wrong_database_deletes_nothing(cli, bank, tmp_path):
+    for trust, code in ((), FAULT), (("--trust", "database", "--yes"), FAULT), (("--trust", "redis"), REFUSED):
+        cli("reconcile", *trust, "--database", f"sqlite:///{tmp_path}/typo.db", code=code)
+    assert bank.balance("ann") == 100
 
 
-def test_existing_accounts_are_restored_after_their_import(own_server, start_relay, cli, database, user, raw):
-    with redislock.Client(own_server.url, prefix=user) as old:
-        old.init("ann", 100)
+@on_both_databases
+def test_existing_accounts_are_restored_after_the_first_copy(own_server, reconcile, make_relay, raw):
+    with redislock.Client(own_server.url) as old:
+        old.init("ann", 2000)
         old.withdraw("ann", 1, idempotency_key="key")
         old.reserve("ann", 9, "open", hold=100)
-    start_relay(own_server.url, database, prefix=user)
-    with redislock.Client(own_server.url, prefix=user, recovery=True) as client:
-        stop = threading.Event()
-
-        def pay():
-            while not stop.is_set():
-                assert client.withdraw("ann", 1, acks="database")
-                assert client.deposit("ann", 1, acks="database")
-
-        payer = threading.Thread(target=pay)
-        payer.start()
-        try:
-            cli("reconcile", "--trust", "redis", "--database", database)
-        finally:
-            stop.set()
-            payer.join()
-        wait_until(lambda: raw.xlen(f"{user}:changes") == 0)
-        cli("reconcile", "--database", database)
-        raw.flushall()
-        assert client.balance("ann") == 90
-        assert client.reservations("ann").total == 9
-        assert client.outcome("ann", "key").balance == 99
-
-
-def test_wrong_database_deletes_nothing(cli, bank, tmp_path, user):
-    """Its tables are empty."""
-    for trust in ((), ("--trust", "database")):
-        cli("reconcile", *trust, "--database", f"sqlite:///{tmp_path}/typo.db", code=FAULT)
-    assert bank.balance("ann") == 100
-
-
-@pytest.mark.ci
-def test_changes_that_no_relay_has_copied_are_not_undone(cli, bank, relay, database):
-    relay.stop()
-    assert bank.withdraw("ann", 60)
-    bank.init("new", 7)
-    cli("reconcile", "--trust", "database", "--database", database, code=FAULT)
-    assert (bank.balance("ann"), bank.balance("new")) == (40, 7)
-
-
-@pytest.mark.ci
-def test_changes_that_no_relay_has_copied_survive_a_restart(
-    cli, bank, raw, relay, database, start_relay, own_server, user
-):
-    relay.stop()
-    assert bank.withdraw("ann", 60, idempotency_key="key")
-    raw.set(f"{user}:changes:guard", "1 restarted")
-    cli("reconcile", "--trust", "database", "--database", database, code=FAULT)
-    start_relay(own_server.url, database, prefix=user)
-    assert bank.withdraw("ann", 60, idempotency_key="key").replayed
-    assert bank.balance("ann") == 40
-
-
-@pytest.mark.ci
-def test_one_side_of_a_transfer_is_not_written_alone(cli, bank, relay, database):
-    relay.stop()
-    assert bank.transfer("ann", "bob", 10)
-    cli("reconcile", "ann", "--trust", "redis", "--database", database, code=FAULT)
-    assert "100" in cli("reconcile", "ann", "--database", database, code=REFUSED)
-
-
-def test_change_during_the_correction_is_kept(bank, raw, relay, database, user):
-    """The balance remains the same, but the reservation has ended."""
-
-    class Interrupted(Reconciliation):
-        def _correct(self, difference):
-            assert bank.confirm("bob", "open")
-            return super()._correct(difference)
-
-    raw.incrby(keys(bank, "bob"), 5)
-    relay.stop()
-    with (
-        redislock.Client(bank.url, prefix=user, change_stream=True) as client,
-        AccountTables(database, client._accounts.changes) as tables,
-    ):
-        assert Interrupted(client, tables).trust_database() == (0, 1)
-    assert bank.balance("bob") == 185
-    assert bank.reservations("bob").total == 0
-
-
-def test_accounts_of_another_stream_are_left_alone(cli, own_server, bank, database, start_relay, user):
-    """Without a cluster, accounts with any name can use the default stream."""
-    start_relay(own_server.url, database, prefix=user, change_stream="{eu}")
-    with redislock.Client(own_server.url, prefix=user, change_stream="{eu}", recovery=True) as european:
-        european.init("{eu}:zoe", 7, acks="database")
-        cli("reconcile", "--database", database)
-        cli("reconcile", "--trust", "database", "--database", database)
-        assert european.balance("{eu}:zoe") == 7
-
-
-def test_accounts_that_now_use_another_stream_belong_to_it(
-    cli, own_server, bank, raw, database, user, start_relay
-):
-    bank.init("{eu}:zoe", 7, acks="database")
-    cli("reconcile", "--trust", "redis", "--stream", "{eu}", "--database", database)
-    start_relay(own_server.url, database, prefix=user, change_stream="{eu}")
-    with redislock.Client(own_server.url, prefix=user, change_stream="{eu}", recovery=True) as european:
-        assert european.balance("{eu}:zoe") == 7
-        raw.flushall()
-        assert european.balance("{eu}:zoe") == 7
-
-
-def test_standby_for_a_move_leaves_the_working_relay_alone(
-    own_server, relay, bank, database, user, start_relay
-):
-    """The same server can have several addresses."""
-    other_url = own_server.url.replace("/tmp/", "/tmp/../tmp/")
-    standby = start_relay(other_url, database, prefix=user, moved=True)
-    wait_until(lambda: standby.relay.standby)
-    assert bank.withdraw("ann", 1, acks="database")
-    assert (relay.error, standby.error) == (None, None)
-
-
-@pytest.mark.ci
-def test_keys_that_are_no_balances(cli, bank, raw, relay, database, user):
-    raw.set(keys(bank, "gold"), "gold")
-    raw.lpush(keys(bank, "list"), "1")
-    raw.set(keys(bank, "ann"), "broken")
-    relay.tables.change_state(complete_from=IMPORTING)
-    wait_until(lambda: relay.tables.state().restorable)
-    cli("reconcile", "--trust", "database", "--database", database)
-    assert bank.balance("ann") == 100
-    raw.delete(f"{user}:changes:guard", f"{user}:changes:copied", keys(bank, "ann"))
-    assert bank.balance("ann") == 100
-    assert raw.get(keys(bank, "gold")) == "gold"
-    assert raw.lrange(keys(bank, "list"), 0, -1) == ["1"]
-
-
-@pytest.mark.ci
-def test_standby_with_another_database(own_server, bank, relay, start_relay, tmp_path, user):
-    """It can see the accounts on Redis, but could not restore them."""
-    standby = start_relay(own_server.url, f"sqlite:///{tmp_path}/other.db", prefix=user)
-    wait_until(lambda: "same database" in standby.relay.error)
-    relay.stop()
-    wait_until(lambda: standby.error is not None)
-    assert "reconcile --trust redis" in str(standby.error)
-
-
-@pytest.mark.parametrize("database", ["sqlite"], indirect=True)
-def test_health_warns_while_a_recovery_waits_for_the_database(cli, bank, raw, relay, database):
-    with contextlib.closing(sqlite3.connect(database.removeprefix("sqlite:///"))) as file:
-        file.execute("BEGIN EXCLUSIVE")
-        raw.flushall()
-        wait_until(lambda: "accounts wait" in cli("health").replace("\n", " "))
-        assert json.loads(cli("health", "--json"))["relay"]["complete"] is False
-    assert bank.balance("ann") == 100
-
-
-@pytest.mark.ci
-def test_accounts_imported_before_the_first_relay_are_restored(
-    cli, own_server, database, user, raw, start_relay
-):
-    with redislock.Client(own_server.url, prefix=user) as client:
-        client.init("ann", 100)
-        client.withdraw("ann", 1, idempotency_key="key")
-    cli("reconcile", "--trust", "redis", "--database", database)
-    start_relay(own_server.url, database, prefix=user)
-    with redislock.Client(own_server.url, prefix=user, recovery=True) as client:
-        assert client.balance("ann") == 99
-        raw.flushall()
-        assert client.balance("ann") == 99
-        assert client.outcome("ann", "key").balance == 99
-
-
-@pytest.mark.ci
-def test_loss_directly_after_trusting_redis(cli, bank, raw, relay, database, start_relay, own_server, user):
-    relay.stop()
-    assert bank.withdraw("ann", 10)
-    cli("reconcile", "--trust", "redis", "--database", database)
+        old.quota("calls", 10).acquire(3)
+        raw.zadd(old.keys("large")["reservations"], {f"1 r{each}": each for each in range(12_000)})
+    before = {key for key in contents(raw) if not key.endswith(":history")}
+    assert "recovery is on" in reconcile("--trust", "redis")
     raw.flushall()
-    start_relay(own_server.url, database, prefix=user)
-    assert [bank.balance(each) for each in ("ann", "bob", "eve")] == [90, 180, 300]
+    finish(make_relay())
+    assert set(contents(raw)) == before | {STREAM, HASH}
+    with redislock.Client(own_server.url, recovery=True) as client:
+        assert (client.balance("ann"), client.reservations("ann").total) == (1990, 9)
+        assert client.outcome("ann", "key").balance == 1999
+        assert client.quota("calls", 10).peek().remaining == 7
+        assert raw.zcard(client.keys("large")["reservations"]) == 12_000
 
 
 @pytest.mark.ci
-def test_database_is_right_while_all_calls_wait(
-    cli, bank, raw, relay, database, start_relay, own_server, user
-):
-    """The relay would refuse to start, because the database lacks changes that were copied."""
-    relay.stop()
-    raw.set(f"{user}:changes:copied", "0000000009 9999999999999-0000000000")
-    raw.set(f"{user}:changes:guard", "9 restarted")
-    raw.set(keys(bank, "ann"), 5)
-    assert "corrected 1" in cli("reconcile", "--trust", "database", "--database", database)
-    start_relay(own_server.url, database, prefix=user)
-    assert [bank.balance(each) for each in ("ann", "bob", "eve")] == [100, 180, 300]
+@on_both_databases
+@pytest.mark.parametrize("with_relay", [False, True])
+def test_2000_accounts_during_transfers(reconcile, bank, raw, relay, running, own_server, with_relay):
+    names = [f"user-{number}" for number in range(2000)]
+    raw.mset({bank.keys(name)["balance"]: 10 for name in names})
+    with running(relay) if with_relay else contextlib.nullcontext(), transfers(bank, names):
+        reconcile("--trust", "redis", "--yes")
+        assert "all accounts agree" in reconcile()
+    crash(own_server)  # without a relay, the last transfers are lost, but both sides of each
+    finish(relay)
+    assert sum(map(int, raw.mget(bank.keys(name)["balance"] for name in names))) == 20_000
 
 
-@pytest.mark.ci
-def test_commands_behave_like_the_clients_of_the_accounts(cli, bank, relay, database, user, raw):
+def test_relay_needs_no_balance_key(own_server, reconcile, cli, database, raw):
+    raw.set("credit:ann", 100)
+    reconcile("--trust", "redis", "--balance-key", "credit:{user}")
+    relay = ("relay", "--accounts", "--once", "--database", database)
+    with redislock.Client(own_server.url, recovery=True, balance_key="credit:{user}", timeout=30) as client:
+        raw.save()
+        assert client.withdraw("ann", 100)
+        cli(*relay)
+        crash(own_server)
+        cli(*relay)
+        assert client.withdraw("ann", 100).status == "insufficient"
+    assert "--balance-key" in reconcile("--trust", "redis", code=REFUSED)
+
+
+def test_streams_with_hash_tags_leave_each_other_alone(own_server, reconcile, make_relay, raw):
+    with redislock.Client(own_server.url) as client:
+        for name in ("{eu}:ann", "{us}{eu}:bob", "eve"):
+            client.init(name, 7)
+    for tag in ("{eu}", "{us}"):
+        reconcile("--trust", "redis", "--stream", tag)
+    assert "with --stream" in reconcile("--trust", "redis", "--yes", code=FAULT)
+    before = contents(raw)
+    reconcile("--trust", "database", "--yes", "--stream", "{eu}")
+    assert contents(raw).keys() == before.keys()
+    raw.flushall()
+    finish(make_relay(stream="{eu}"))
+    assert raw.keys("*:balance") == ["redislock:[{eu}:ann]:balance"]
+
+
+def test_hash_tag_cannot_be_added_to_the_default_stream(reconcile, bank):
+    assert "without --stream" in reconcile("--trust", "redis", "--stream", "{eu}", code=FAULT)
+
+
+def test_recovery_can_be_switched_off_as_documented(bank, raw, own_server, database, make_relay):
+    raw.delete(HASH, STREAM)
+    with redislock.Client(own_server.url, change_stream=True) as client:
+        assert client.withdraw("ann", 1).balance == 99
+    execute(database, "DELETE FROM redislock_relay_state")
+    finish(make_relay())
+    assert query(database, "SELECT account FROM redislock_account_changes WHERE amount = -1") == [("ann",)]
+
+
+def test_commands_behave_like_the_clients_of_the_accounts(cli, bank, relay, database, raw):
     cli("deposit", "ann", "7")
-    assert "relay for accounts: running" in cli("health")
-    wait_until(lambda: raw.xlen(f"{user}:changes") == 0)
-    text = "SELECT amount FROM account_changes WHERE strategy = 'deposit' AND user_id = 'ann'"
-    assert (7,) in query(database, text)
-    relay.stop()
-    wait_until(lambda: not raw.exists(f"{user}:changes:relay"))
-    assert "no relay runs" in cli("health").replace("\n", " ")
+    assert "not running, 1 changes behind" in cli("health")
+    assert relay.drain(30)
+    assert query(database, "SELECT action FROM redislock_account_changes WHERE amount = 7") == [("deposit",)]
+    output = cli("health", "--features")
+    assert "1 running, up to date, recovery is on" in output
+    assert "recovery works" in output
+    assert raw.xlen(STREAM) == 0
 
 
-def test_invalid_options(cli, own_server):
-    for arguments in (["reconcile"], ["reconcile", "--database", "mysql://x"], ["relay", "--moved"]):
-        error_message(invoke(*arguments, "--url", own_server.url), USAGE)
+def test_commands_wait_after_a_loss_if_a_relay_runs(cli, bank, relay, database, raw, running):
+    with contextlib.closing(sqlite3.connect(database.removeprefix("sqlite:///"))) as file:
+        raw.flushall()
+        relay._report()
+        assert "relay --accounts" in cli("init", "ann", "5", "--timeout", "0.6", code=FAULT)
+        file.execute("BEGIN EXCLUSIVE")
+        with running(relay):
+            wait_until(lambda: raw.exists(HASH))
+            assert "all calls wait" in cli("health")
+            assert json.loads(cli("health", "--json"))["relay"]["waiting"]
+            file.rollback()
+            assert bank.balance("ann") == 100
 
 
-def test_quotas_of_clients_without_recovery_are_ignored(own_server, file_url, start_relay):
-    relay = start_relay(own_server.url, file_url)
-    wait_until(relay.tables.state)
-    with redislock.Client(own_server.url, change_stream=True) as client:
-        quota = client.quota("calls", 100)
-        client.init("ann", 100)
-        client.reserve({"ann": 10, quota: 30}, "r").confirm()
-        redislock.Client(own_server.url).init("quota:ann", 5)
-        reconciliation = Reconciliation(relay.client, relay.tables)
-        assert reconciliation.trust_database() == (0, 0)
-        import_accounts(relay.client, relay.tables)  # as after a loss of the database
-        quota.acquire(10)
-        assert reconciliation.trust_database() == (0, 0)
-        assert (client.balance("ann"), quota.peek().remaining) == (90, 60)
-        with pytest.raises(ValueError, match="must not begin with 'quota:'"):
-            client.init("quota:ann", 5)
+def test_commands_record_changes_for_a_relay_without_recovery(cli, make_relay, database, raw):
+    assert "relay" not in json.loads(cli("health", "--json"))
+    relay = make_relay()
+    assert relay.drain(30)
+    cli("init", "ann", "5")
+    assert "recovery is off" in cli("health")
+    finish(relay)
+    assert query(database, "SELECT amount FROM redislock_account_changes") == [(5,)]
 
 
-@pytest.mark.timing
-def test_running_relay_notes_its_position_after_the_commit(bank, relay, raw):
-    relay.end()
-    stream = relay.tables.stream
-    position = raw.getset(f"{stream}:copied", "0-0")
-    raw.delete(f"{stream}:guard")
-    timer = threading.Timer(0.3, raw.set, [f"{stream}:copied", position])
-    timer.start()
-    assert Reconciliation(relay.client, relay.tables).compare() == []
-    timer.join()
-
-
-def test_results_of_other_data_are_not_imported(own_server, raw):
-    """After a loss, Redis can contain older results, which must not replace those in the database."""
-    with redislock.Client(own_server.url, change_stream=True) as client:
-        client.init("ann", 5)
-        client.withdraw("ann", 9, idempotency_key="k")
-        reader = AccountReader(client, "redislock:changes")
-        [(*_, text, _)] = reader.results([("ann", "once:k")])
-        assert "insufficient" in text
-        raw.set("redislock:changes:guard", "7 another server")
-        with pytest.raises(ChangedError):
-            list(reader.results([("ann", "once:k")]))
-
-
-def test_relay_that_was_replaced_cannot_continue_an_import(file_url):
-    """Its data would be newer than what the other relay has read."""
-    with AccountTables(file_url, "redislock:changes") as tables:
-        tables.prepare()
-        tables.begin_stream("redis://shop", complete_from=f"{IMPORTING} first")
-        ledger = Ledger({"ann": Total(5, START)}, {}, complete=False)
-        tables.write(ledger, importing=f"{IMPORTING} first")
-        tables.change_state(complete_from=f"{IMPORTING} second")
-        with pytest.raises(ChangedError):
-            tables.write(ledger, importing=f"{IMPORTING} first")
-        with pytest.raises(ChangedError):
-            tables.finish_import(START, START, importing=f"{IMPORTING} first")
-        assert tables.state().importing
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "reconcile",
+        "reconcile --database mysql://x",
+        "reconcile --database sqlite://",
+        "reconcile --database postgresql://ann:s3/cret@host/db",
+        "reconcile --database postgresql://ann:s3@cret@host/db",
+        "reconcile --database sqlite:///x.db --yes",
+        "reconcile --database sqlite:///x.db --url memory://",
+        "relay --moved",
+    ],
+)
+def test_invalid_options(arguments):
+    assert "cret" not in error_message(invoke(*arguments.split()), USAGE)

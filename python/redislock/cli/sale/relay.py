@@ -13,8 +13,8 @@ import typer
 import redislock
 from redislock.cli._common import (
     DEFAULT_TIMEOUT,
-    BalanceKey,
     Database,
+    Moved,
     Prefix,
     StockKey,
     Stream,
@@ -28,10 +28,10 @@ from redislock.cli._common import (
     open_client,
 )
 from redislock.cli._group import FAULT, UsageError, end_on_signals, print_error, print_text, print_warnings
-from redislock.cli.recovery import open_tables
+from redislock.cli.recovery import open_relay
 
 if TYPE_CHECKING:
-    from redislock.recovery.relay import AccountRelay
+    from redislock.recovery.relay import Relay
     from redislock.scenarios.relay import OutboxRelay
 
 _INTERVAL: Final = 1.0  # seconds between two lines
@@ -46,14 +46,16 @@ def relay(
     accounts: Annotated[bool, flag("Instead of orders, copy the changes of accounts.", "--accounts")] = False,
     database: Database = None,
     stream: Stream = None,
-    balance_key: BalanceKey = None,
-    moved: Annotated[
-        bool, flag("With --accounts: the accounts have moved to this server from another one.", "--moved")
-    ] = False,
+    moved: Moved = False,
     stock_key: StockKey = None,
     url: Url = None,
     prefix: Prefix = None,
-    batch: Annotated[int, number("Maximum number of entries per transaction.", 1, 100_000)] = 500,
+    batch: Annotated[
+        int | None,
+        number(
+            "Maximum number of entries per transaction. Default: 500 orders, or 5,000 changes.", 1, 100_000
+        ),
+    ] = None,
     idle: Annotated[
         float | None,
         duration(
@@ -72,7 +74,8 @@ def relay(
     change_stream or recovery. If Redis loses data, the relay restores the accounts of clients with recovery.
 
     Each entry arrives exactly once. Several relay processes can run at the same time, and each can be killed
-    at any time: another one continues. While the database or Redis is down, the command waits.
+    at any time: another one continues. While the database or Redis is down, the command waits. If
+    they contradict each other, it says what to do, and waits, too.
 
     Exit codes: 0 for success, even after Ctrl-C; 1 if an order was invalid; 3 if the command ends with a
     database or Redis error, or if --once leaves entries behind.
@@ -85,7 +88,7 @@ def relay(
     """
     if accounts and sku is not None:
         invalid("--accounts", "cannot be combined with an item")
-    for name, given in (("--stream", stream), ("--balance-key", balance_key), ("--moved", moved or None)):
+    for name, given in (("--stream", stream), ("--moved", moved or None)):
         if given is not None and not accounts:
             invalid(name, "needs --accounts")
     for name, order_option in (("--stock-key", stock_key), ("--idle", idle)):
@@ -96,41 +99,32 @@ def relay(
     if database is None:
         raise UsageError("missing option '--database': a URL, e.g. sqlite:///orders.db")
     if sku is None:
-        options = {"balance_key": balance_key, "change_stream": stream or True}
-        with open_client(url, prefix, timeout, **options) as client:
-            _copy_accounts(client, database, timeout, batch=batch, moved=moved, once=once)
+        with (
+            open_client(url, prefix, timeout, change_stream=stream or True) as client,
+            open_relay(
+                client, database, stream=stream, batch=batch or 5000, moved=moved, timeout=timeout
+            ) as copying,
+        ):
+            _copy_accounts(copying, timeout, once=once)
         return
     with open_client(url, prefix, timeout, stock_key=stock_key) as client:
         _move_orders(
-            client, sku, database, timeout, batch=batch, idle=5.0 if idle is None else idle, once=once
+            client, sku, database, timeout, batch=batch or 500, idle=5.0 if idle is None else idle, once=once
         )
 
 
-def _copy_accounts(
-    client: redislock.Client, database: str, timeout: float, *, batch: int, moved: bool, once: bool
-) -> None:
-    with (
-        open_tables(client, database, timeout) as tables,
-        print_warnings(logging.getLogger("redislock.relay")),
-    ):
-        from redislock.recovery.relay import AccountRelay
-
-        copying = AccountRelay(client, tables, batch=batch, moved=moved)
-        _announce("changes of accounts", client.url, tables.url)
-        drained = True
+def _copy_accounts(copying: Relay, timeout: float, *, once: bool) -> None:
+    _announce("changes of accounts", copying.stream.client.url, copying.tables.url)
+    drained = True
+    with print_warnings(logging.getLogger("redislock.relay")):
         if once:
-            drained = copying.drain(threading.Event(), timeout)
+            drained = copying.drain(timeout)
         else:
             with end_on_signals():
                 copying.run(threading.Event(), _Printer(copying).print)
-        typer.echo(f"total: {copying.moved:,} moved")
-        if copying.error or not drained:
-            reason = (
-                "another relay is copying"
-                if copying.standby
-                else "--timeout ended before the relay had copied"
-            )
-            fail(copying.error or f"{reason} the entries; run the command again", FAULT)
+    typer.echo(f"total: {copying.moved:,} moved")
+    if copying.error or not drained:
+        fail(copying.error or "--timeout ended before the relay had finished; run the command again", FAULT)
 
 
 def _move_orders(
@@ -177,7 +171,7 @@ def _announce(what: str, source: str, target: str) -> None:
 class _Printer:
     """Prints a line per second while entries are moved, and a line for each new error."""
 
-    def __init__(self, relay: OutboxRelay | AccountRelay) -> None:
+    def __init__(self, relay: OutboxRelay | Relay) -> None:
         self._relay = relay
         self._next = 0.0
         self._printed = (0, "")

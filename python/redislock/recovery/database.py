@@ -1,0 +1,181 @@
+"""Connections to the relay's database: everything that differs between PostgreSQL and SQLite."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import sqlite3
+import urllib.parse
+from typing import TYPE_CHECKING, Any, Final
+
+import psycopg
+import sqlalchemy as sa
+from psycopg.conninfo import conninfo_to_dict
+from sqlalchemy.dialects import postgresql, sqlite
+
+import redislock
+from redislock.recovery.errors import BusyError
+from redislock.recovery.schema import metadata
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+_ROWS_FOR_COPY: Final = 50  # for fewer rows, INSERT is faster
+_COPY_TYPES: Final = {str: "text", int: "int8", bytes: "bytea"}
+_SETTINGS: Final = """
+SET application_name = 'redislock relay';
+SET default_transaction_isolation = 'read committed';
+SET lock_timeout = '1s';
+SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
+"""
+# PostgreSQL's own timeouts do not end a COPY whose client is frozen.
+_END_FROZEN_RELAYS: Final = """
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE application_name = 'redislock relay' AND datname = current_database() AND usename = session_user
+  AND xact_start IS NOT NULL AND wait_event_type = 'Client' AND state_change < now() - interval '2 s'
+"""
+
+
+class Database:
+    """Connects when it is used, and then creates missing tables.
+
+    Args:
+        url: ``postgresql://...`` or ``sqlite:///file``.
+        timeout: seconds to wait for a connection, or for SQLite's lock.
+    """
+
+    def __init__(self, url: str, timeout: float) -> None:
+        self._is_sqlite = url.startswith("sqlite:")
+        self._engine, self.url = (_open_sqlite if self._is_sqlite else _open_postgres)(url, timeout)
+        self._has_tables = False
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._engine.dispose()
+
+    def read(self, query: sa.Select[Any]) -> Sequence[sa.Row[Any]]:
+        """Return the rows of a query. It blocks no other relay."""
+        with self._connect() as connection:
+            return connection.execute(query).all()
+
+    @contextlib.contextmanager
+    def transaction(self) -> Iterator[sa.Connection]:
+        """Commit what the `with` block writes, unless it raises an exception."""
+        with self._connect() as connection:
+            connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else "BEGIN")
+            yield connection
+            connection.commit()
+
+    def upsert(
+        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]], *update: str
+    ) -> None:
+        """Insert rows with all columns. If a row exists, only `update` these columns; `keep` only grows."""
+        if not rows:
+            return
+        insert: Any = (sqlite.insert if self._is_sqlite else postgresql.insert)(table)
+        values = {name: insert.excluded[name] for name in update}
+        if "keep" in values:
+            values["keep"] = sa.case((values["keep"] > table.c.keep, values["keep"]), else_=table.c.keep)
+        if values:
+            insert = insert.on_conflict_do_update(index_elements=table.primary_key, set_=values)
+        else:
+            insert = insert.on_conflict_do_nothing()
+        names = table.c.keys()
+        if self._is_sqlite or len(rows) < _ROWS_FOR_COPY:
+            connection.execute(insert, [dict(zip(names, row, strict=True)) for row in rows])
+        else:
+            connection.execute(insert.from_select(names, _copy(connection, table, rows)))
+
+    @contextlib.contextmanager
+    def _connect(self) -> Iterator[sa.Connection]:
+        try:
+            with self._engine.connect() as connection:
+                if not self._has_tables:
+                    self._create_tables(connection)
+                yield connection
+        except (sa.exc.DBAPIError, psycopg.Error) as error:
+            self._has_tables = False  # somebody may have replaced the database
+            raise self._explain(getattr(error, "orig", error)) from None
+
+    def _create_tables(self, connection: sa.Connection) -> None:
+        if not all(map(sa.inspect(connection).has_table, metadata.tables)):
+            lock = "BEGIN; SELECT pg_advisory_xact_lock(hashtext('redislock relay'))"
+            connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else lock)
+            metadata.create_all(connection)
+            connection.commit()
+        self._has_tables = True
+
+    def _explain(self, error: Exception) -> redislock.Error:
+        reason, _, _ = str(error).strip().partition("\n")  # further lines can contain the data of rows
+        if isinstance(error, psycopg.errors.LockNotAvailable):
+            with contextlib.suppress(sa.exc.DBAPIError), self._engine.connect() as connection:
+                connection.exec_driver_sql(_END_FROZEN_RELAYS)
+        elif "database is locked" not in reason:
+            if isinstance(error, psycopg.OperationalError | sqlite3.OperationalError):
+                return redislock.ConnectionError(f"the database {self.url} is not available: {reason}")
+            return redislock.ServerError(f"the database {self.url} has refused a statement: {reason}")
+        return BusyError(f"another transaction holds a lock in the database {self.url}")
+
+
+def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> sa.Select[Any]:
+    """Copy rows to a temporary table, and return a query for them. COPY itself cannot update rows."""
+    name = f"{table.name}_batch"
+    connection.exec_driver_sql(
+        f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} (LIKE {table.name}); TRUNCATE pg_temp.{name}"
+    )
+    driver: Any = connection.connection.driver_connection
+    statement = f"COPY pg_temp.{name} ({', '.join(table.c.keys())}) FROM STDIN (FORMAT binary)"
+    with driver.cursor() as cursor, cursor.copy(statement) as copy:
+        copy.set_types([_COPY_TYPES[column.type.python_type] for column in table.c])
+        for row in rows:
+            copy.write_row(row)
+    return sa.select(sa.table(name, *map(sa.column, table.c.keys()), schema="pg_temp"))
+
+
+def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
+    """Return an engine and the URL for messages."""
+    if not re.fullmatch(r"sqlite:///[^?#\0]+", url) or url.endswith("/:memory:"):
+        raise redislock.ConfigurationError(
+            "an SQLite URL names a file: sqlite:///bank.db in this folder, sqlite:////var/bank.db anywhere"
+        )
+    path = urllib.parse.unquote(url.removeprefix("sqlite:///"))
+
+    def connect() -> sqlite3.Connection:
+        connection = sqlite3.connect(path, timeout=timeout, isolation_level=None, check_same_thread=False)
+        try:  # in this mode, readers and the writer do not block each other
+            connection.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL")
+        except sqlite3.Error:
+            connection.close()
+            raise
+        return connection
+
+    return sa.create_engine("sqlite://", creator=connect, poolclass=sa.QueuePool), url
+
+
+def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
+    """Return an engine and the URL for messages, which has no password."""
+    try:
+        # If a password contains / or @, libpq would take parts of it for the host or database, and show them.
+        if not re.fullmatch(r"postgres(ql)?://([^/@?]*@)?[^/@?]*(/[^@?]*)?(\?[^\0]*)?", url):
+            raise ValueError  # noqa: TRY301 - handled like libpq's errors
+        given: dict[str, Any] = conninfo_to_dict(url)
+        if not re.fullmatch(r"[\d,]*", given.get("port", "")):
+            raise ValueError  # noqa: TRY301
+    except (psycopg.Error, ValueError):
+        raise redislock.ConfigurationError(
+            "the URL must look like sqlite:///file or postgresql://user:password@host:5432/database, "
+            "with / @ : ? # and % in a password written as %2F %40 %3A %3F %23 %25"
+        ) from None
+    seconds = max(2, int(timeout))
+    limits = {"connect_timeout": seconds, "keepalives_idle": seconds, "tcp_user_timeout": 1000 * seconds}
+
+    def connect() -> psycopg.Connection[Any]:
+        # Prepared statements would keep plans that were made while the tables were small.
+        parameters = {**limits, **given, "client_encoding": "UTF8"}
+        connection = psycopg.connect(**parameters, autocommit=True, prepare_threshold=None)
+        connection.execute(_SETTINGS)
+        return connection
+
+    host = ":".join(given[each] for each in ("host", "port") if each in given)
+    shown = f"postgresql://{host}/{given.get('dbname', '')}"
+    return sa.create_engine("postgresql+psycopg://", creator=connect), shown

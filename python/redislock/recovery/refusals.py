@@ -1,0 +1,95 @@
+"""The cases in which the relay cannot know which side is right. Then it changes neither of them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from redislock.recovery.entries import ZERO, advance, to_position
+from redislock.recovery.errors import RefusedError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from redislock.recovery.stream import Stream, View
+    from redislock.recovery.tables import State, Tables
+
+TRUST_REDIS: Final = "redislock reconcile --trust redis"
+TRUST_DATABASE: Final = "redislock reconcile --trust database"
+_CHOOSE: Final = f"if Redis is right, run `{TRUST_REDIS}`; if the database is right, `{TRUST_DATABASE}`"
+
+
+def follows(state: State, view: View) -> bool:
+    """Return whether Redis has had all entries that the database contains."""
+    has_last_entry = view.copied == state.position or (view.digest != "" and view.digest == state.digest)
+    return view.token == state.token and has_last_entry
+
+
+def is_in_use(state: State, view: View) -> bool:
+    """Return whether clients can use Redis, and nothing must be restored."""
+    return view.has_guard("open") and follows(state, view)
+
+
+def has_gap(view: View) -> bool:
+    """Return whether entries are missing that no relay has copied."""
+    if not view.token:
+        return False  # everything is restored anyway
+    phase, _, handled = view.cursor.partition(" ")
+    before = to_position(handled) if phase == "entries" else view.copied
+    if not view.entries:
+        return not view.has_stream
+    first, last = view.entries[0].position, view.entries[-1].position
+    return first != advance(before, 1) or last != advance(before, len(view.entries))
+
+
+def check_owner(stream: Stream, tables: Tables, states: Mapping[str, State], *, moved: bool) -> None:
+    """Refuse a database that belongs to another prefix or, unless `moved`, to another server."""
+    for state in states.values():
+        if state.prefix != stream.prefix:
+            raise RefusedError(
+                f"{tables.url} belongs to the prefix {state.prefix!r}, not {stream.prefix!r}; check --prefix "
+                "and --database: each prefix needs its own database"
+            )
+        if state.stream == stream.key and state.address != stream.address and not moved:
+            raise RefusedError(
+                f"{tables.url} belongs to Redis at {state.address}, not {stream.address}; check --url and "
+                "--database, or add --moved if the accounts have moved to this server"
+            )
+
+
+def check(stream: Stream, tables: Tables, state: State | None, view: View) -> None:
+    """Raise `RefusedError` if the relay must neither copy nor restore."""
+    if view.guard.mode == "manual":
+        raise RefusedError("`redislock reconcile --trust` is running; if it was interrupted, run it again")
+    if state is None:
+        if view.has_hash:
+            raise RefusedError(
+                f"recovery is switched on for {stream.key}, but {tables.url} has no copy of it; check "
+                f"--database and --stream; only if the copy is lost, run `{TRUST_REDIS}`"
+            )
+        return
+    if not is_in_use(state, view):
+        _check_restore(stream, tables, state, view)
+    if has_gap(view):
+        raise RefusedError(
+            f"entries of {stream.key} were deleted before a relay had copied them; run `{TRUST_REDIS}`"
+        )
+
+
+def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> None:
+    ends = tables.epoch_ends(state)
+    if (view.token and view.copied > ends.get(view.token, ZERO)) or view.restoring not in ("", *ends):
+        raise RefusedError(
+            f"{tables.url} lacks changes that a relay has copied from this Redis; all relays must use the "
+            f"same database: check --database, or restore a newer backup; otherwise, {_CHOOSE}"
+        )
+    if not state.complete:
+        raise RefusedError(
+            f"Redis was restarted or replaced before the first copy was complete; make sure that it has its "
+            f"data, if necessary from a backup, and run `{TRUST_REDIS}` again"
+        )
+    if not view.copied and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
+        raise RefusedError(
+            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}"
+        )
+    if view.token and view.copied < state.complete and not follows(state, view):
+        raise RefusedError(f"Redis has old data from the time of the first copy; run `{TRUST_DATABASE}`")

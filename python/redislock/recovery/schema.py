@@ -1,0 +1,89 @@
+"""The tables of the relay, for PostgreSQL and SQLite. Times are milliseconds since 1970."""
+
+from __future__ import annotations
+
+from sqlalchemy import BigInteger, Column, Index, LargeBinary, MetaData, PrimaryKeyConstraint, Table, Text
+
+metadata = MetaData()
+_Ascii = Text().with_variant(Text(collation="C"), "postgresql")  # is compared byte by byte
+
+relay_state = Table(
+    "redislock_relay_state",
+    metadata,
+    Column("stream", Text, primary_key=True),
+    Column("prefix", Text, nullable=False),
+    Column("address", Text, nullable=False),
+    Column("layout", Text, nullable=False),
+    Column("token", Text, nullable=False),
+    Column("position", Text, nullable=False),
+    Column("digest", Text, nullable=False),
+    Column("complete", Text, nullable=False),
+)
+"""One row for each stream with recovery, see `tables.State`."""
+
+relay_epochs = Table(
+    "redislock_relay_epochs",
+    metadata,
+    Column("stream", Text, nullable=False),
+    Column("token", Text, primary_key=True),
+    Column("position", Text, nullable=False),
+)
+"""Where each earlier epoch has ended."""
+
+redis_keys = Table(
+    "redislock_redis_keys",
+    metadata,
+    Column("stream", _Ascii, nullable=False),
+    Column("id", LargeBinary, primary_key=True),
+    Column("name", LargeBinary, nullable=False),
+    Column("value", LargeBinary),
+    Column("expires", BigInteger),
+    Column("keep", BigInteger, nullable=False),
+    Column("position", _Ascii, nullable=False),
+    Index("redislock_redis_keys_position", "stream", "position", "id"),
+    Index("redislock_redis_keys_keep", "stream", "keep"),
+)
+"""The last image of each key. `id` is the SHA-256 of stream and name, so that every name fits the index.
+
+A sorted set or a deleted key has no value. `keep` is the latest expiry that the key has ever had: until then,
+a snapshot of Redis can contain the key. `position` is the end of the last batch that has written the key.
+"""
+
+redis_members = Table(
+    "redislock_redis_members",
+    metadata,
+    Column("stream", Text, nullable=False),
+    Column("key_id", LargeBinary, primary_key=True),
+    Column("id", LargeBinary, primary_key=True),
+    Column("member", LargeBinary, nullable=False),
+    Column("score", Text, nullable=False),
+)
+"""The members of sorted sets. `id` is the SHA-256 of the member."""
+
+
+def _table_of_changes(name: str) -> Table:
+    return Table(
+        name,
+        metadata,
+        Column("stream", _Ascii),
+        Column("entry_id", _Ascii),
+        Column("digest", _Ascii),
+        Column("n", BigInteger),
+        Column("at", BigInteger),
+        Column("kind", Text),
+        Column("account", Text),
+        Column("amount", BigInteger),
+        Column("balance", BigInteger),
+        Column("expires_at", BigInteger),
+        Column("action", Text),
+        Column("request", Text),
+        Column("memo", Text),
+        PrimaryKeyConstraint("stream", "entry_id", "digest", "n"),
+    )
+
+
+account_changes = _table_of_changes("redislock_account_changes")
+"""For people: one row for the `n`th account of each entry. Nothing is restored from this table."""
+
+late_changes = _table_of_changes("redislock_late_changes")
+"""The same for entries that do not count, because their server had been replaced."""

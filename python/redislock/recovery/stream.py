@@ -1,0 +1,202 @@
+"""The relay's access to Redis. Each method calls an operation of `src/recovery/relay.lua`."""
+
+from __future__ import annotations
+
+import json
+import re
+import urllib.parse
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import redislock
+from redislock import _core
+from redislock.recovery.entries import ZERO, Image, apply_writes, parse_entry, to_id, to_position
+from redislock.recovery.errors import ConflictError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from redislock.recovery.entries import Entry
+
+
+class Guard(NamedTuple):
+    """Says whether clients may use a server."""
+
+    mode: str = ""
+    """``open``, ``closed``, ``manual``, or empty if there is no guard."""
+    token: str = ""
+    server: str = ""
+    """The `master_replid` of the server for which it was written."""
+
+
+class View(NamedTuple):
+    """What Redis contained at one moment."""
+
+    server: str
+    """The `master_replid`. Empty without recovery."""
+    has_hash: bool
+    has_stream: bool
+    guard: Guard
+    token: str
+    """The token in `copied`."""
+    copied: str
+    """The position in `copied`. Empty if this field is missing."""
+    cursor: str
+    restoring: str
+    digest: str
+    """Of the entry at the database's position. Empty if there is none."""
+    entries: list[Entry]
+    """The oldest ones; during a restore, those after the cursor."""
+
+    def has_guard(self, mode: str) -> bool:
+        """Return whether the guard has this mode, and was written for this server."""
+        return self.guard.mode == mode and self.guard.server == self.server
+
+
+class Stream:
+    """A change stream and its recovery hash.
+
+    Methods that get a `View` raise `ConflictError` if the server, the guard or the cursor has changed since.
+
+    Args:
+        client: its options say how to connect, and contain the prefix.
+        name: what the clients pass as `change_stream`.
+    """
+
+    def __init__(self, client: redislock.Client, name: str | None = None) -> None:
+        self.client = client
+        self.prefix: str = client._stock_options["prefix"]  # noqa: SLF001
+        options = client._options  # noqa: SLF001
+        names = _core.Accounts(options, prefix=self.prefix, change_stream=name or True)
+        self.key, self.hash = names.changes, names.recovery_key
+        self.tag = _hash_tag(self.key.encode().decode("latin-1"))
+        self.address = _address_of(client.url)
+        self._make = _core.Relay(options)
+        self._run: Any = client._run  # noqa: SLF001 - runs operations
+
+    def call(self, operation: str, view: View | None = None, keys: Iterable[str] = (), **request: Any) -> Any:
+        """Call an operation of the script, and return its result."""
+        request["operation"] = operation
+        if view is not None:
+            guard = ":".join(view.guard) if view.guard.mode else ""
+            request["expected"] = {"server": view.server, "guard": guard, "cursor": view.cursor}
+        names = [each.encode() for each in (self.key, self.hash, f"{self.key}:status")]
+        names += [each.encode("latin-1") for each in keys]
+        call = self._make.call(names, json.dumps(request, ensure_ascii=False).encode("latin-1"))
+        try:
+            reply = self._run(call)
+        except ValueError:  # the keys are in different slots
+            raise redislock.ConfigurationError(
+                "on a cluster, each stream has a hash tag; pass it with --stream, e.g. --stream '{eu}'"
+            ) from None
+        result = json.loads(reply.decode("latin-1"))
+        if result is None:
+            raise ConflictError
+        return result
+
+    def read(self, position: str, count: int, expected: View | None = None) -> View:
+        """Return the hash and at most `count` entries. `position` is the database's; empty if it has none."""
+        found = self.call("read", expected, id=position and to_id(position), count=count)
+        if (position or found["has_hash"]) and not found["server"]:
+            raise redislock.ConfigurationError(
+                f"recovery needs INFO replication in scripts, which {self.client.url} does not allow; allow "
+                "+info in its ACL, or use change_stream=True without recovery"
+            )
+        if found["is_replica"]:
+            raise redislock.ServerError(f"{self.client.url} is a replica; use the URL of its master")
+        token, _, copied = found["copied"].partition(":")
+        return View(
+            server=found["server"],
+            has_hash=found["has_hash"],
+            has_stream=found["has_stream"],
+            guard=Guard(*found["guard"].split(":", 2)),
+            token=token,
+            copied=copied and to_position(copied),
+            cursor=found["cursor"],
+            restoring=found["restoring"],
+            digest=found["digest"],
+            entries=[parse_entry(*each) for each in found["entries"]],
+        )
+
+    def trim(self, view: View, position: str, digest: str, token: str = "") -> None:
+        """Delete the entries up to the one with this position and digest. With a token, set `copied`."""
+        last = to_id(position)
+        self.call("trim", view, id=last, digest=digest, copied=token and f"{token}:{last}")
+
+    def close(self, view: View, mode: str, token: str) -> Guard:
+        """Let all clients wait. Return the new guard."""
+        guard = Guard(mode, token, view.server)
+        self.call("close", view, guard=":".join(guard))
+        return guard
+
+    def restore(self, view: View, images: Mapping[str, Image], cursor: str) -> None:
+        """Write keys, and store how far the restore has come."""
+        page = [
+            {
+                "value": each.value,
+                "members": each.members,
+                "expires": None if each.expires is None else str(each.expires),
+                "replaces": each.replaces,
+            }
+            for each in images.values()
+        ]
+        self.call("restore", view, images, images=page, cursor=cursor, restoring=view.guard.token)
+
+    def open(self, view: View, position: str, layout: str) -> Guard:
+        """Begin an empty stream at this position, and let the clients continue. Return the new guard."""
+        guard, first = view.guard._replace(mode="open"), to_id(position)
+        layout = layout.encode().decode("latin-1")
+        self.call(
+            "open", view, id=first, copied=f"{guard.token}:{first}", layout=layout, guard=":".join(guard)
+        )
+        return guard
+
+    def check_master(self, view: View) -> None:
+        """Raise an error unless the Sentinels or the cluster call the server of this view the master."""
+        if not self._run(self._make.is_master(self.key)):
+            raise redislock.ServerError(
+                f"waiting until most Sentinels or nodes of {self.client.url} agree on the master"
+            )
+        self.progress(view)  # checks that requests still go to the server of the view
+
+    def progress(self, view: View) -> tuple[str, str]:
+        """Return the position in `copied`, and that of the last entry that was appended."""
+        found = self.call("progress", view)
+        _, _, copied = found["copied"].partition(":")
+        copied = to_position(copied) if copied else ZERO
+        return copied, to_position(found["last"]) if found["last"] else copied
+
+    def scan(self, view: View, layout: str) -> Iterator[list[str]]:
+        """Yield lists of the keys that match a layout and belong to this stream. A key can appear twice."""
+        for encoded in layout.split(","):
+            pattern, cursor = urllib.parse.unquote_to_bytes(encoded).decode("latin-1"), ""
+            while cursor != "0":
+                found = self.call("scan", view, cursor=cursor or "0", pattern=pattern)
+                cursor = found["cursor"]
+                if keys := [each for each in found["keys"] if not self.tag or _hash_tag(each) == self.tag]:
+                    yield keys
+
+    def images(self, view: View, keys: Iterable[str], *, append: bool = False) -> dict[str, Image]:
+        """Return those of the keys that are strings or sorted sets, or `append` them to the stream."""
+        images: dict[str, Image] = {}
+        cursors = dict.fromkeys(keys, "")
+        while cursors:
+            found = self.call("describe", view, cursors, cursors=cursors, append=append)
+            apply_writes(images, found["writes"])
+            cursors = found["cursors"]
+        return images
+
+
+def _hash_tag(key: str) -> str:
+    """Return the part of a key that decides its slot in a cluster, or an empty string."""
+    found = re.match(r"[^{]*\{([^}]*)\}", key)
+    return found.group(1) if found else ""
+
+
+def _address_of(url: str) -> str:
+    """Return what identifies a server in the URL of a client, which shows a password as ``***``."""
+    scheme, _, rest = url.partition("://")
+    _, _, rest = rest.rpartition("***@")
+    if scheme.endswith("+sentinel"):  # the Sentinels can change
+        _, _, service = rest.partition("/")
+        return f"service {service}"
+    return ",".join(sorted(rest.split(",")))

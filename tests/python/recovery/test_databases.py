@@ -1,0 +1,158 @@
+"""The relay with a database that is slow, large, down, or blocked by another relay."""
+
+import json
+import os
+import signal
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from programs import finish as finish_program
+from programs import redislock_command, start, start_python
+from relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
+from sql_query import query
+from waiting import wait_until
+
+import redislock
+from redislock.recovery.errors import BusyError
+from redislock.testing import TemporaryPostgres
+
+# Stops itself inside its transaction: between two statements, or in the middle of COPY.
+FREEZING_RELAY = """
+import os, signal, sys
+import psycopg, redislock
+from redislock.recovery.relay import Relay
+from redislock.recovery.tables import Tables
+
+url, database, place = sys.argv[1:]
+owner, name = (psycopg.Copy, "write_row") if place == "copy" else (Tables, "_clean")
+original = getattr(owner, name)
+
+def freeze(*arguments, **options):
+    setattr(owner, name, original)
+    os.kill(os.getpid(), signal.SIGSTOP)
+    return original(*arguments, **options)
+
+setattr(owner, name, freeze)
+with redislock.Client(url) as client, Relay(client, database) as relay:
+    assert relay.drain(60), relay.error
+"""
+
+
+@on_postgres
+@pytest.mark.parametrize("place", ["statement", "copy"])
+def test_second_relay_takes_over_from_a_frozen_one(bank, relay, own_server, database, place):
+    for number in range(100):
+        bank.init(f"user-{number}", 1)
+    frozen = start_python(FREEZING_RELAY, own_server.url, database, place)
+    os.waitid(os.P_PID, frozen.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+    attempts = 0  # each waits one second for the lock
+    while True:
+        try:
+            finish(relay)
+            break
+        except BusyError:
+            attempts += 1
+            assert attempts <= 3
+    assert attempts > 0
+    frozen.send_signal(signal.SIGCONT)
+    finish_program(frozen)
+    assert query(database, "SELECT count(*) FROM redislock_account_changes") == [(100,)]
+
+
+@on_postgres
+def test_two_relays_restore_although_a_statement_takes_three_seconds(
+    bank, relay, make_relay, running, raw, database
+):
+    bank.init("ann", 100)
+    finish(relay)
+    execute(
+        database,
+        "CREATE FUNCTION slow() RETURNS trigger AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END' LANGUAGE plpgsql",
+        "CREATE TRIGGER slow AFTER INSERT ON redislock_relay_epochs EXECUTE FUNCTION slow()",
+    )
+    raw.flushall()
+    with running(relay), running(make_relay()):
+        assert bank.balance("ann") == 100
+    assert query(database, "SELECT count(*) FROM redislock_relay_epochs") == [(1,)]
+
+
+@on_postgres
+def test_transactions_of_other_programs_are_not_ended(bank, relay, database):
+    bank.init("ann", 100)
+    with psycopg.connect(database) as other:
+        other.execute("LOCK redislock_relay_state IN EXCLUSIVE MODE")
+        for _ in range(3):
+            with pytest.raises(BusyError):
+                relay.step()
+        other.execute("SELECT 1")
+    finish(relay)
+
+
+@on_postgres
+def test_change_is_not_acknowledged_if_the_relay_may_not_update_a_table(
+    bank, relay, make_relay, running, own_server, database, user
+):
+    bank.init("ann", 100)
+    finish(relay)
+    execute(
+        database,
+        f'CREATE ROLE "{user}" LOGIN',
+        f'GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO "{user}"',
+    )
+    with running(make_relay(database=database.replace("postgres@", f"{user}@"))) as limited:
+        assert bank.withdraw("ann", 1, acks="database")
+        execute(database, f'REVOKE UPDATE ON redislock_redis_keys FROM "{user}"')
+        with pytest.raises(redislock.NotReplicatedError):
+            bank.withdraw("ann", 60, acks="database", timeout=1)
+        wait_until(lambda: "permission denied" in limited.error)
+    crash(own_server)
+    finish(relay)
+    assert bank.balance("ann") == 99
+
+
+@pytest.mark.ci
+def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
+    with TemporaryPostgres() as server, redislock.Client(own_server.url, change_stream=True) as client:
+        server.kill()
+        relay = start(redislock_command("relay", "--accounts", "--url", own_server.url, "--database", server.url))
+        assert "not available" in relay.stderr.readline()
+        for _ in range(2):
+            server.kill()
+            client.deposit("ann", 1) if client.balance("ann") else client.init("ann", 1)
+            server.start()
+            wait_until(lambda: raw.xlen(STREAM) == 0)
+        relay.terminate()
+        finish_program(relay)
+
+
+@on_both_databases
+def test_no_step_reads_a_whole_table(bank, relay, raw, database):
+    """So a million stored results make neither copying nor a small restore slower."""
+    writes = [["set", f"result-{each}", "9000000000000", "ok"] for each in range(20_000)]
+    writes += [["add", f"set-{each % 100}", "", f"member-{each}", "1"] for each in range(20_000)]
+    raw.xadd(STREAM, {"writes": json.dumps(writes)})
+    finish(relay)
+    plans = []
+
+    @sa.event.listens_for(relay.tables.database._engine, "before_cursor_execute")
+    def explain(connection, cursor, statement, parameters, _context, many):
+        if statement.startswith(("SELECT", "DELETE")) and "redislock_redis_" in statement:
+            start = "EXPLAIN QUERY PLAN" if database.startswith("sqlite") else "EXPLAIN"
+            cursor.execute(f"{start} {statement}", parameters[0] if many else parameters)
+            plans.append(str(cursor.fetchall()))
+
+    bank.init("ann", 100)
+    for name in ("confirmed", "open"):
+        bank.reserve("ann", 1, name, hold=100)
+        finish(relay)
+    bank.confirm("ann", "confirmed")
+    copied = raw.hget(f"{STREAM}:recovery", "copied")
+    finish(relay)
+    raw.hset(f"{STREAM}:recovery", "copied", copied)
+    finish(relay)
+    assert len(plans) > 5
+    for plan in plans:
+        assert "Seq Scan" not in plan
+        assert "SCAN redislock" not in plan
+        assert "Filter" not in plan

@@ -1,0 +1,84 @@
+"""Drive a relay step by step, and take data away from its server."""
+
+import contextlib
+import sqlite3
+
+import pytest
+
+from redislock.recovery.errors import RefusedError
+
+STREAM = "redislock:changes"
+HASH = f"{STREAM}:recovery"
+
+on_both_databases = pytest.mark.parametrize(
+    "database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.ci)], indirect=True
+)
+
+
+def on_postgres(test):
+    return pytest.mark.ci(pytest.mark.parametrize("database", ["postgresql"], indirect=True)(test))
+
+
+def finish(relay):
+    """Let a relay work until it has nothing to do."""
+    step_until(relay, lambda: False, may_finish=True)
+
+
+def step_until(relay, condition, *, may_finish=False):
+    for _ in range(1000):
+        if condition():
+            return
+        if not relay.step():
+            assert may_finish, "the relay has finished"
+            return
+    pytest.fail("the relay makes no progress")
+
+
+def refusal(relay):
+    """Return why a relay refuses to work."""
+    with pytest.raises(RefusedError) as caught:
+        finish(relay)
+    return str(caught.value)
+
+
+def crash(server):
+    """Restart a server from its last snapshot, or empty."""
+    server.kill()
+    server.start()
+
+
+def contents(raw):
+    """Return all keys with their values and times to live, except for the reports of relays."""
+    return {key: (raw.dump(key), raw.pttl(key) > 0) for key in raw.keys() if not key.endswith(":status")}  # noqa: SIM118
+
+
+def go_back(raw, earlier):
+    """Give a running server the `contents` that it had earlier, as the snapshot of a virtual machine does."""
+    raw.flushall()
+    for key, (value, expires) in earlier.items():
+        raw.restore(key, 3_600_000 if expires else 0, value)
+
+
+def execute(url, *statements):
+    """Run statements on PostgreSQL or SQLite, and commit each of them."""
+    if url.startswith("sqlite:///"):
+        connection = sqlite3.connect(url.removeprefix("sqlite:///"), isolation_level=None)
+    else:
+        import psycopg
+
+        connection = psycopg.connect(url, autocommit=True)
+    with contextlib.closing(connection):
+        for each in statements:
+            connection.execute(each)
+
+
+def before_next(monkeypatch, owner, method, action):
+    """Call `action` before the next call of a method, as if the caller froze there."""
+    original = getattr(owner, method)
+
+    def delayed(*arguments, **options):
+        monkeypatch.setattr(owner, method, original)
+        action()
+        return original(*arguments, **options)
+
+    monkeypatch.setattr(owner, method, delayed)
