@@ -1,8 +1,9 @@
-"""What the option `recovery` costs, and how long calls wait after Redis has lost its data."""
+"""What the option `recovery` costs, how fast the relay copies, and how long calls wait after a loss."""
 
 from __future__ import annotations
 
 import contextlib
+import json
 import tempfile
 import threading
 import time
@@ -14,10 +15,9 @@ from bench import loops
 from bench.work import AMOUNT, BALANCE, user_name
 from redislock import Client
 from redislock import asyncio as redislock_asyncio
-from redislock.recovery.entries import START, position_of
-from redislock.recovery.ledger import Ledger, StoredResult, Total
-from redislock.recovery.relay import AccountRelay
-from redislock.recovery.tables import AccountTables
+from redislock.recovery.reconcile import trust_redis
+from redislock.recovery.relay import Relay
+from redislock.testing import TemporaryPostgres
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
@@ -25,61 +25,91 @@ if TYPE_CHECKING:
     from bench.job import Job, Sample
 
 STREAM: Final = "redislock:changes"
+HASH: Final = f"{STREAM}:recovery"
 DAY_MS: Final = 86_400_000
-CHUNK: Final = 10_000
+CHUNK: Final = 1000
 TIMEOUT: Final = 100.0
 
 
 @contextlib.contextmanager
-def _running_relay(url: str, accounts: int = 0, results: int = 0) -> Iterator[None]:
-    """Empty the server, and run a relay whose SQLite file contains these accounts and stored results."""
+def _open_relay(url: str, *, postgres: bool = False, recovery: bool = True) -> Iterator[Relay]:
+    """Empty the server, and return a relay with an empty database."""
     with redis.Redis.from_url(url) as raw:
         raw.flushall()
+    with contextlib.ExitStack() as stack:
+        if postgres:
+            database = stack.enter_context(TemporaryPostgres(durable=True)).url
+        else:
+            database = f"sqlite:///{stack.enter_context(tempfile.TemporaryDirectory())}/bank.db"
+        client = stack.enter_context(Client(url, change_stream=True, timeout=TIMEOUT))
+        relay = stack.enter_context(Relay(client, database))
+        if recovery:
+            trust_redis(relay, client._accounts.layout, print)  # noqa: SLF001
+        yield relay
+
+
+@contextlib.contextmanager
+def _running(relay: Relay) -> Iterator[None]:
     stop = threading.Event()
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        AccountTables(f"sqlite:///{folder}/bank.db", STREAM) as tables,
-        Client(url) as client,
-    ):
-        tables.prepare()
-        tables.begin_stream(client.url, complete_from=START)
-        _fill(tables, accounts, results)
-        relay = threading.Thread(target=AccountRelay(client, tables).run, args=[stop])
-        relay.start()
-        try:
-            yield
-        finally:
-            stop.set()
-            relay.join()
+    thread = threading.Thread(target=relay.run, args=[stop])
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
 
 
-def _fill(tables: AccountTables, accounts: int, results: int) -> None:
-    position, expires_ms = position_of(0, "1-1"), time.time_ns() // 1_000_000 + DAY_MS
-    for first in range(0, max(accounts, results), CHUNK):
-        ledger = Ledger({}, {}, complete=True)
-        for number in range(first, first + CHUNK):
-            if number < accounts:
-                ledger.totals[user_name(number)] = Total(1, position)
-            if number < results:
-                key = user_name(number % accounts), f"once:order-{number}"
-                ledger.results[key] = StoredResult("-3 ok 97", expires_ms, 0, 0, position)
-        tables.write(ledger)
+def _drain(relay: Relay) -> None:
+    if not relay.drain(TIMEOUT):
+        raise RuntimeError(f"the relay has not finished: {relay.error}")
+
+
+def _fill(relay: Relay, raw: redis.Redis, accounts: int, results: int) -> None:
+    """Put accounts and stored results into the database. Real calls would take longer than the benchmark."""
+    with Client(relay.stream.client.url, recovery=True, timeout=TIMEOUT) as client:
+        client.init(user_name(0), 1 + AMOUNT)
+        client.withdraw(user_name(0), AMOUNT, idempotency_key="order")
+        [result] = raw.keys("*order")
+        value, expires = raw.get(result).decode(), str(time.time_ns() // 1_000_000 + DAY_MS)
+        writes = [["set", client.keys(user_name(number))["balance"], "", "1"] for number in range(accounts)]
+    writes += (["set", f"{result.decode()}-{number}", expires, value] for number in range(results))
+    for first in range(0, len(writes), CHUNK):
+        raw.xadd(STREAM, {"writes": json.dumps(writes[first : first + CHUNK])})
+    _drain(relay)
 
 
 def run_wait(job: Job) -> Sample:
     """Return how many seconds a call waits after the server was emptied, or restarted with all its data."""
+    with _open_relay(job.url) as relay, redis.Redis.from_url(job.url) as raw:
+        _fill(relay, raw, job.accounts, job.options["results"])
+        with _running(relay):
+            started = time.perf_counter()
+            if job.options["keeps_data"]:  # a restarted server has another `master_replid`
+                raw.hset(HASH, "guard", raw.hget(HASH, "guard")[:-40] + b"0" * 40)
+            else:
+                raw.flushall(asynchronous=True)
+            _read_balance(job.url)
+            return {"wait": time.perf_counter() - started, "ok": 1}
+
+
+def run_copy(job: Job) -> Sample:
+    """Return how many withdrawals with idempotency keys a relay copies per second, after they were made."""
     with (
-        _running_relay(job.url, job.accounts, job.options["results"]),
-        redis.Redis.from_url(job.url) as raw,
+        _open_relay(job.url, postgres=job.options["postgres"]) as relay,
+        Client(job.url, recovery=True, timeout=TIMEOUT) as client,
     ):
-        _read_balance(job.url)
-        started = time.perf_counter()
-        if job.options["keeps_data"]:
-            raw.set(f"{STREAM}:guard", f"1 {'0' * 40}")  # a restarted server has another `master_replid`
-        else:
-            raw.flushall()
-        _read_balance(job.url)
-        return {"wait": time.perf_counter() - started, "ok": 1}
+        for number in range(job.accounts):
+            client.init(user_name(number), BALANCE)
+        _drain(relay)
+        count, end = 0, time.perf_counter() + 2 * job.duration
+        while time.perf_counter() < end:
+            client.withdraw(user_name(count % job.accounts), AMOUNT, idempotency_key=f"order-{count}")
+            count += 1
+        started, cpu = time.perf_counter(), time.process_time()
+        _drain(relay)
+        seconds, cpu = time.perf_counter() - started, time.process_time() - cpu
+    return {"rate": count / seconds, "cpu": 1e6 * cpu / count, "ok": count}
 
 
 def _read_balance(url: str) -> None:
@@ -99,9 +129,8 @@ def run_cost(job: Job) -> Sample:
             await client.init(user_name(0), BALANCE)
             yield lambda _: lambda: client.withdraw(user_name(0), AMOUNT)
 
-    with _running_relay(job.url):
-        with Client(job.url, recovery=True, timeout=TIMEOUT) as client:
-            client.balance(user_name(0))  # waits until the accounts can be used
-        if "acks" in options:
-            return loops.run_asyncio(connect, bool, job)
-    return loops.run_asyncio(connect, bool, job)
+    with (
+        _open_relay(job.url, recovery="recovery" in options) as relay,
+        _running(relay) if "acks" in options else contextlib.nullcontext(),
+    ):
+        return loops.run_asyncio(connect, bool, job)

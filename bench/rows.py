@@ -128,6 +128,16 @@ def _wait_for_recovery(title: str, accounts: int, results: int = 0) -> Row:
     return Row(title, tuple(clients), users=1, accounts=accounts, check_balance=False)
 
 
+def _speed_of_relay() -> Row:
+    clients = (
+        Client(name, "recovery", "copy", {"postgres": name == "PostgreSQL"}, needs=("psycopg",))
+        for name in ("PostgreSQL", "SQLite")
+    )
+    return Row(
+        "withdrawals that one relay copies", tuple(clients), users=1, accounts=1000, check_balance=False
+    )
+
+
 def _cost_of_recovery() -> Row:
     options = {
         "`change_stream=True`": {"change_stream": True},
@@ -236,6 +246,7 @@ ROWS: Final = {
     "naive-accounts": _strategies("64 users, 1,000 accounts, no protection", "naive", accounts=1000),
     "open": _strategies("20,000 withdrawals due per second", users=256, rate=20_000),
     "recovery": _cost_of_recovery(),
+    "recovery-copy": _speed_of_relay(),
     "recovery-1k": _wait_for_recovery("1,000 accounts", 1000),
     "recovery-100k": _wait_for_recovery("100,000 accounts", 100_000),
     "recovery-results": _wait_for_recovery("... and 1,000,000 stored results", 100_000, 1_000_000),

@@ -1,6 +1,7 @@
 """Moves 1,000 credits from ann to bob, one by one, and kills Redis meanwhile.
 
-The argument is the process id of `redislock serve`. docs/how-to/recovery.md shows how to run it.
+The argument is the process id of `redislock serve`. Recovery must be switched on, and a relay must run:
+docs/how-to/recovery.md shows how.
 """
 
 import os

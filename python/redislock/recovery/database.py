@@ -26,6 +26,8 @@ _SETTINGS: Final = """
 SET application_name = 'redislock relay';
 SET default_transaction_isolation = 'read committed';
 SET lock_timeout = '1s';
+-- Each query has an index. While the statistics are older than the rows, PostgreSQL would not always use it.
+SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_sort = off; SET jit = off;
 SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
 """
 # PostgreSQL's own timeouts do not end a COPY whose client is frozen.

@@ -189,7 +189,8 @@ class Tables:
         return hashlib.sha256(self._stream.encode() + b"\0" + name.encode("latin-1")).digest()
 
     def _by_id(self, images: Mapping[str, Image]) -> dict[bytes, tuple[str, Image]]:
-        return {self._id_of(name): (name, image) for name, image in images.items()}
+        """Return the names and images by id, sorted, because indexes take sorted rows faster."""
+        return dict(sorted((self._id_of(name), (name, image)) for name, image in images.items()))
 
     def _change_rows(self, entries: Sequence[Entry]) -> list[tuple[Any, ...]]:
         """Return the rows for a table of changes. The database can store them whatever the fields contain."""

@@ -13,7 +13,7 @@ from hypothesis.stateful import invariant
 from reservation_machine import ReservationMachine
 
 import redislock
-from redislock.recovery.entries import parse, position_of
+from redislock.recovery.entries import parse_entry
 
 CORRECT_STRATEGIES = ["lua", "lock", "watch"]
 
@@ -57,11 +57,12 @@ class StreamMachine(ReservationMachine):
         script = "return redis.call('XRANGE', KEYS[1], ARGV[1], '+')"  # redis-py would return a dict
         for entry_id, fields in self.raw.eval(script, 1, self.stream, f"({self.last_id}"):
             self.last_id = entry_id
-            entry = parse(position_of(0, entry_id), fields)
+            entry = parse_entry(entry_id, [each.encode().decode("latin-1") for each in fields])
             for each in entry.changes:
-                if entry.strategy in ("init", "delete"):
-                    self.sums[each.user] = 0
-                self.sums[each.user] += each.amount
+                user = each["user"].encode("latin-1").decode()
+                if entry.fields["strategy"] in ("init", "delete"):
+                    self.sums[user] = 0
+                self.sums[user] += int(each["amount"])
         for user, account in self.accounts.items():
             assert self.sums[self.full_name(user)] == (account.money or 0)
 

@@ -29,6 +29,7 @@ def run_benchmarks(*arguments):
         (["cluster-asyncio", "acks-16"], "3 masters"),
         (["accounts", "open"], "64 users, 1,000 accounts"),
         (["databases"], "16 callers"),
+        (["recovery", "recovery-copy"], "one relay copies"),
     ],
     ids=str,
 )

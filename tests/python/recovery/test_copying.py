@@ -84,7 +84,9 @@ def test_relay_without_recovery_needs_no_info_and_switches_nothing_on(own_server
 
 
 @on_both_databases
-def test_entries_are_stored_once_if_the_relay_crashes_before_it_trims(pair, database, make_relay, monkeypatch):
+def test_entries_are_stored_once_if_the_relay_crashes_before_it_trims(
+    pair, database, make_relay, monkeypatch
+):
     client, relay = pair
     client.init("ann", 100)
     for _ in range(60):
@@ -155,7 +157,7 @@ def test_no_entry_can_be_refused(pair, raw, database):
         raw.xadd(STREAM, {"id": "\0" * 3000, "user": b"\xff" * 3000, "amount": -(2**63)})
         raw.xadd(STREAM, {"id": "€" * 3000, "user": "x" * 3000})
         raw.xadd(STREAM, {"order_id": "x"})
-    names = [f"ann{end}" for end in ("\0x", "\\0x", "\\x", "\x7f/\"", "é€")]
+    names = [f"ann{end}" for end in ("\0x", "\\0x", "\\x", '\x7f/"', "é€")]
     names.append("".join(chr(random.randrange(0x20, 0x7B)) + "\0" for _ in range(512)))
     for name in names * 4:
         client.init(name, 1)

@@ -88,7 +88,9 @@ def test_replica_that_lacks_changes_is_corrected_before_it_pays(make_relay, runn
             with pytest.raises(redislock.ServerError, match="is a replica"):
                 make_relay(replica.url, moved=True).step()
             raw.replicaof("NO", "ONE")
-            assert client.withdraw("ann", 60, idempotency_key="key", acks="database")  # the replica lacks this
+            assert client.withdraw(
+                "ann", 60, idempotency_key="key", acks="database"
+            )  # the replica lacks this
         finish(make_relay(replica.url, moved=True))
         assert later.withdraw("ann", 60).status == "insufficient"
         assert later.balance("ann") == 40

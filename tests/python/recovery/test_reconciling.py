@@ -40,7 +40,10 @@ def damage(bank, raw):
     raw.incrby(bank.keys("ann")["balance"], 5)
     raw.delete(bank.keys("eve")["balance"])
     raw.set(bank.keys("new")["balance"], 1)
-    raw.zadd(bank.keys("bob")["reservations"], dict.fromkeys(raw.zrange(bank.keys("bob")["reservations"], 0, -1), 9e12))
+    raw.zadd(
+        bank.keys("bob")["reservations"],
+        dict.fromkeys(raw.zrange(bank.keys("bob")["reservations"], 0, -1), 9e12),
+    )
 
 
 @contextlib.contextmanager
@@ -135,7 +138,9 @@ def test_nothing_is_replaced_without_confirmation(reconcile, bank, raw, relay, s
 def test_question_on_a_terminal(bank, raw, own_server, database, answer, code, balance):
     damage(bank, raw)
     keyboard, terminal = os.openpty()
-    command = redislock_command("reconcile", "--trust", "database", "--database", database, "--url", own_server.url)
+    command = redislock_command(
+        "reconcile", "--trust", "database", "--database", database, "--url", own_server.url
+    )
     program = start(command, stdin=terminal)
     os.write(keyboard, answer)
     _, errors = program.communicate(timeout=60)
@@ -145,7 +150,11 @@ def test_question_on_a_terminal(bank, raw, own_server, database, answer, code, b
 
 
 def test_wrong_database_deletes_nothing(cli, bank, tmp_path):
-    for trust, code in ((), FAULT), (("--trust", "database", "--yes"), FAULT), (("--trust", "redis"), REFUSED):
+    for trust, code in (
+        ((), FAULT),
+        (("--trust", "database", "--yes"), FAULT),
+        (("--trust", "redis"), REFUSED),
+    ):
         cli("reconcile", *trust, "--database", f"sqlite:///{tmp_path}/typo.db", code=code)
     assert bank.balance("ann") == 100
 

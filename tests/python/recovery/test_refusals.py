@@ -22,7 +22,9 @@ def bank(bank, relay):
 
 @pytest.fixture
 def trust(cli, database):
-    return lambda side, **options: cli("reconcile", "--trust", side, "--yes", "--database", database, **options)
+    return lambda side, **options: cli(
+        "reconcile", "--trust", side, "--yes", "--database", database, **options
+    )
 
 
 @pytest.fixture
@@ -97,7 +99,9 @@ def test_another_user_is_the_same_server_and_its_password_is_never_shown(
     assert not failing.drain(0)
     assert "127.0.0.1:1/shop" in failing.error
     make_relay(url, switch_on=True)
-    assert "s3cret" not in repr((raw.hgetall(f"{STREAM}:status"), query(database, "SELECT * FROM redislock_relay_state")))
+    assert "s3cret" not in repr(
+        (raw.hgetall(f"{STREAM}:status"), query(database, "SELECT * FROM redislock_relay_state"))
+    )
 
 
 def test_database_of_another_first_copy(bank, relay, make_relay, refuses, tmp_path):
@@ -106,7 +110,9 @@ def test_database_of_another_first_copy(bank, relay, make_relay, refuses, tmp_pa
 
 
 @pytest.mark.parametrize(("side", "balance"), [("redis", 40), ("database", 100)])
-def test_database_that_has_lost_commits(bank, relay, make_relay, refuses, cli, database, tmp_path, side, balance):
+def test_database_that_has_lost_commits(
+    bank, relay, make_relay, refuses, cli, database, tmp_path, side, balance
+):
     backup = back_up(database, tmp_path / "backup.db")
     assert bank.withdraw("ann", 60)
     finish(relay)
@@ -208,5 +214,7 @@ def test_server_that_forbids_info(bank, relay, raw, cli, database, tmp_path):
     with pytest.raises(redislock.ConfigurationError, match="INFO"):
         relay.drain(30)
     raw.flushall()
-    assert "INFO" in cli("reconcile", "--trust", "redis", "--database", f"sqlite:///{tmp_path}/new.db", code=2)
+    assert "INFO" in cli(
+        "reconcile", "--trust", "redis", "--database", f"sqlite:///{tmp_path}/new.db", code=2
+    )
     assert raw.keys() == []

@@ -160,7 +160,9 @@ def test_slow_relay_does_not_empty_a_set_that_another_one_has_filled(
     finish(relay)
     raw.flushall()
     other = make_relay()
-    before_next(monkeypatch, relay.stream, "restore", lambda: step_until(other, lambda: raw.zcard("set") == 10))
+    before_next(
+        monkeypatch, relay.stream, "restore", lambda: step_until(other, lambda: raw.zcard("set") == 10)
+    )
     step_until(relay, lambda: cursor(raw))
     assert raw.zcard("set") == 10
 
@@ -207,7 +209,9 @@ def test_guard_is_closed_again_if_its_epoch_has_been_used(bank, relay, raw, late
     assert bank.balance("ann") == 100
 
 
-def test_relay_that_has_read_an_old_state_neither_refuses_nor_closes(bank, relay, make_relay, raw, monkeypatch):
+def test_relay_that_has_read_an_old_state_neither_refuses_nor_closes(
+    bank, relay, make_relay, raw, monkeypatch
+):
     bank.init("ann", 100)
     guard = raw.hget(HASH, "guard")
     before_next(monkeypatch, relay.stream, "read", lambda: finish(make_relay()))

@@ -572,7 +572,7 @@ def test_command_moves_changes_of_accounts(server, raw, tmp_path, user):
     )
     assert result.exit_code == 0, result.output
     assert result.stdout.splitlines()[-1] == "total: 1 moved"
-    assert query(database, "SELECT user_id, amount FROM account_changes") == [(user, 5)]
+    assert query(database, "SELECT account, amount FROM redislock_account_changes") == [(user, 5)]
 
 
 @pytest.mark.ci
