@@ -75,7 +75,7 @@ class Tables:
 
     def states(self) -> dict[str, State]:
         """Return the states of all streams."""
-        return {row.stream: State(*row) for row in self.database.read(_ALL_STATES)}
+        return {row.stream: State._make(row) for row in self.database.read(_ALL_STATES)}
 
     def state(self) -> State | None:
         """Return the state, or None if this database has no copy of the stream's keys."""
@@ -151,7 +151,8 @@ class Tables:
     def _write_keys(
         self, db: sa.Connection, images: Mapping[bytes, tuple[str, Image]], position: str
     ) -> None:
-        replaced, changed = [], []
+        replaced: list[tuple[Any, ...]] = []
+        changed: list[tuple[Any, ...]] = []
         for key_id, (name, image) in images.items():
             value = None if image.value is None else image.value.encode("latin-1")
             row = (self._stream, key_id, name.encode("latin-1"), value, image.expires, image.keep, position)

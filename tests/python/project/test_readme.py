@@ -19,7 +19,7 @@ from command_line import invoke
 from doc_snippets import OTHER_PROGRAMS
 from nested_pytest import run_pytest
 from programs import finish, run, run_python, start
-from waiting import wait_until
+from waiting import in_background, wait_until
 
 import redislock
 from redislock import Client, load
@@ -353,22 +353,25 @@ def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
 
         relay = ("relay", "--accounts", "--once", "--database", database)
         invoke_as("monitor", "health")
-        invoke_as("relay", *relay)
+        invoke_as("relay", "reconcile", "--trust", "redis", "--database", database)
         monkeypatch.setenv("REDISLOCK_URL", server.url.replace("://", "://shop:secret@"))
         with Client(recovery=True) as client:
             client.init("ann", 100)
             client.reserve("ann", 5, "open")
             assert client.withdraw("ann", 1, idempotency_key="key")
             invoke_as("relay", *relay)
-            assert client.withdraw("ann", 1, idempotency_key="key", acks="database")
-            redis_client.delete(
-                "redislock:changes:guard", "redislock:changes:copied", "redislock:{ann}:balance"
+            repeated = in_background(
+                lambda: client.withdraw("ann", 1, idempotency_key="key", acks="database")
             )
+            wait_until(lambda: invoke_as("relay", *relay) and repeated.done())
+            assert repeated.result()
+            redis_client.flushall()
             invoke_as("relay", *relay)
             assert client.balance("ann") == 94
             redis_client.incrby("redislock:{ann}:balance", 7)
-            invoke_as("relay", "reconcile", "--trust", "database", "--database", database)
-            invoke_as("relay", "reconcile", "--trust", "redis", "--database", database)
+            for side in ("database", "redis"):
+                invoke_as("relay", "reconcile", "--trust", side, "--yes", "--database", database)
+            invoke_as("relay", "reconcile", "--database", database)
             assert client.balance("ann") == 94
         assert "up to date" in invoke_as("monitor", "health")
 

@@ -68,7 +68,8 @@ def test_two_relays_restore_although_a_statement_takes_three_seconds(
     finish(relay)
     execute(
         database,
-        "CREATE FUNCTION slow() RETURNS trigger AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END' LANGUAGE plpgsql",
+        "CREATE FUNCTION slow() RETURNS trigger AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END' "
+        "LANGUAGE plpgsql",
         "CREATE TRIGGER slow AFTER INSERT ON redislock_relay_epochs EXECUTE FUNCTION slow()",
     )
     raw.flushall()
