@@ -4,6 +4,7 @@
 #pragma once
 
 #include <concepts>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -35,10 +36,14 @@ engine::task<result<bool>> wait_until_copied(engine::context& ctx, const setting
 /// errc::not_replicated, with this reason.
 error not_in_database(std::string reason);
 
+/// Starts an operation, and may be called again.
+template <class T>
+using attempt_of = std::function<engine::task<result<T>>()>;
+
 /// Runs `attempt()`. If the server refuses the default recovery hash because it is in another slot, runs it
 /// again without this key. Recovery does not work with the default stream on such a server anyway.
-template <class T, class Attempt>
-engine::task<result<T>> in_one_slot(const settings& settings, const Attempt& attempt) {
+template <class T>
+engine::task<result<T>> in_one_slot(const settings& settings, attempt_of<T> attempt) {
     const bool had_shards = settings.client->has_shards;
     result<T> ended = co_await attempt();
     if (ended || ended.error().code != errc::cross_slot || had_shards) co_return ended;
@@ -48,8 +53,8 @@ engine::task<result<T>> in_one_slot(const settings& settings, const Attempt& att
 
 /// Runs `attempt()` until the database contains its result. Once an attempt may have been applied, the only
 /// error is not_replicated.
-template <class Receipt, class Attempt>
-engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings, const Attempt& attempt) {
+template <class Receipt>
+engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings, attempt_of<Receipt> attempt) {
     for (bool is_repeated = false;; is_repeated = true) {
         result<Receipt> ended = co_await in_one_slot<Receipt>(settings, attempt);
         if (!ended || ended->entry.id.empty()) {
@@ -63,9 +68,9 @@ engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings&
     }
 }
 
-/// Runs an operation. `attempt()` returns its task, and may be called again.
-template <class T, class Attempt>
-engine::task<result<T>> complete(engine::context& ctx, const settings& settings, Attempt attempt) {
+/// Runs an operation with all of the above.
+template <class T>
+engine::task<result<T>> complete(engine::context& ctx, const settings& settings, attempt_of<T> attempt) {
     if constexpr (std::derived_from<T, receipt>) {
         auto running = settings.waits_for_database && settings.client->check
                            ? until_copied<T>(ctx, settings, attempt)

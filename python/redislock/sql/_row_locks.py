@@ -38,7 +38,6 @@ WHERE l.pid <> pg_backend_pid()
 ORDER BY l.pid
 """
 _NAME_COLUMNS: Final = {
-    "account_changes": "user_id",
     "redislock_accounts": "user_id",
     "redislock_history": "user_id",
     "redislock_orders": "order_id",
