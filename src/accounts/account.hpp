@@ -24,7 +24,8 @@ struct client_state {
     key_scheme scheme;
     std::string stream;        ///< the key of the change stream; empty if it is not used
     std::string recovery_key;  ///< the hash of this stream; empty without `recovery`, and on memory://
-    /// The hash of the default stream. If it exists and is not the client's own, the ledger refuses the client.
+    /// The hash of the default stream. If it exists and is not the client's own, the ledger refuses the
+    /// client.
     std::string default_recovery_key;
     std::shared_ptr<const engine::connection_check> check;  ///< compares the guard with the server
     std::string unchecked;  ///< the last argument of a call, if its connection has no result of `check`
@@ -48,7 +49,7 @@ struct settings {
     std::uint32_t max_retries = defaults::max_retries;
     nanos lock_wait = defaults::lock_wait;
     nanos lock_lease = defaults::lock_lease;
-    amount floor = 0;           ///< lowest balance that withdrawals may leave; at most 0
+    amount floor = 0;                          ///< lowest balance that withdrawals may leave; at most 0
     std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
     bool waits_for_database = false;           ///< acks="database"
 };
@@ -62,8 +63,8 @@ struct change {
 
 /// An entry of the change stream, for which a caller with acks="database" waits.
 struct stream_entry {
-    std::string id;     ///< empty: there is none
-    std::string guard;  ///< under which it was appended
+    std::string id;              ///< empty: there is none
+    std::string guard;           ///< under which it was appended
     bool is_repeatable = false;  ///< whether the request may be sent again if the entry is lost
 };
 

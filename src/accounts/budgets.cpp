@@ -53,7 +53,8 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
 // Calls a script that needs all budgets of a stored request. If the caller has not named them all, the script
 // names them, and is called again.
 budget_outcome call_stored(engine::context& ctx, const settings& settings, request current,
-                           const engine::script& script, engine::resend policy, const charges* charges = nullptr) {
+                           const engine::script& script, engine::resend policy,
+                           const charges* charges = nullptr) {
     for (bool is_stored = false;; is_stored = true) {
         call calling = reservation_call(script, settings, current);
         calling.policy = policy;
@@ -77,7 +78,8 @@ budget_outcome call_stored(engine::context& ctx, const settings& settings, reque
 }
 
 // The period of `quota` in a record, if its request was charged.
-std::optional<quota_period> find_period(std::string_view record, const key_scheme& scheme, const source& quota) {
+std::optional<quota_period> find_period(std::string_view record, const key_scheme& scheme,
+                                        const source& quota) {
     const bool has_moved = field(record, "operation") == "move" && field(record, "status") == "ok";
     const auto budgets = parse_budgets(scheme, field(record, "budgets"));
     if (!budgets || (!has_moved && field(record, "state") != "confirmed")) return std::nullopt;
@@ -95,8 +97,9 @@ std::optional<quota_period> find_period(std::string_view record, const key_schem
 result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
     for (auto& each : budgets) each.amount = charges.all;
     for (const auto& [name, amount] : charges.by_budget) {
-        const auto found = std::find_if(budgets.begin(), budgets.end(),
-                                        [&name = name](const budget& each) { return identity_of(each) == name; });
+        const auto found = std::find_if(budgets.begin(), budgets.end(), [&name = name](const budget& each) {
+            return identity_of(each) == name;
+        });
         if (found == budgets.end()) {
             return {errc::invalid_argument,
                     "amount names the budget '" + decode_name(name).value_or(name) +
@@ -122,7 +125,8 @@ budget_outcome reserve(engine::context& ctx, const settings& settings, const req
         const auto repeated = co_await reserve_once(ctx, settings, *stored);
         if (!repeated) co_return repeated.error();
         const auto status = field(repeated->text, "status");
-        if (status != "ended" && status != "other_budgets") co_return decode_budgets(*repeated, settings, request);
+        if (status != "ended" && status != "other_budgets")
+            co_return decode_budgets(*repeated, settings, request);
     }
 }
 
@@ -153,13 +157,15 @@ budget_outcome move(engine::context& ctx, const settings& settings, const reques
     co_return decode_budgets(*reply, settings, request);
 }
 
-engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx, const settings& settings,
+engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx,
+                                                                      const settings& settings,
                                                                       const account_keys& keys) {
     const call listing{.script = &scripts::list, .action = "reservations", .policy = engine::resend::read};
     const request account = request_of(keys);
     const auto reply = co_await run_call(ctx, settings, account, listing);
     if (!reply) co_return reply.error();
-    if (reply->type != wire::reply::kind::array || reply->items.size() % 2 != 0) co_return script_error(*reply);
+    if (reply->type != wire::reply::kind::array || reply->items.size() % 2 != 0)
+        co_return script_error(*reply);
     std::vector<open_reservation> reservations;
     for (std::size_t i = 0; i < reply->items.size(); i += 2) {
         std::string_view id = reply->items[i].text;  // 'AMOUNT ID' or 'AMOUNT@LAST ID'
@@ -183,21 +189,25 @@ budget_outcome change_quota(engine::context& ctx, const settings& settings, cons
     const auto reply = co_await run_call(ctx, settings, request, changing);
     if (!reply) co_return reply.error();
     auto receipt = decode_budgets(*reply, settings, request);
-    if (receipt && (receipt->server_ms == 0 || receipt->balances.empty()) && receipt->status != status::overflow)
+    if (receipt && (receipt->server_ms == 0 || receipt->balances.empty()) &&
+        receipt->status != status::overflow)
         co_return wire::unexpected_reply(*reply);
     co_return receipt;
 }
 
-engine::task<result<std::optional<quota_period>>> charged_period(engine::context& ctx, const settings& settings,
+engine::task<result<std::optional<quota_period>>> charged_period(engine::context& ctx,
+                                                                 const settings& settings,
                                                                  const request& request) {
     static constexpr std::array<record_key, 3> keys{&account_keys::reservation, &account_keys::record,
                                                     &account_keys::period};
     for (const record_key key : keys) {
-        const call reading{.script = &scripts::outcome, .action = "outcome", .policy = engine::resend::read, .record = key};
+        const call reading{
+            .script = &scripts::outcome, .action = "outcome", .policy = engine::resend::read, .record = key};
         const auto reply = co_await run_call(ctx, settings, request, reading);
         if (!reply) co_return reply.error();
         if (!parse_status(field(reply->text, "status"))) co_return script_error(*reply);
-        auto period = find_period(reply->text, settings.client->scheme, request.budgets.front().sources.front());
+        auto period =
+            find_period(reply->text, settings.client->scheme, request.budgets.front().sources.front());
         if (period) co_return period;
     }
     co_return std::optional<quota_period>{};

@@ -50,7 +50,8 @@ budget_outcome find(engine::context& ctx, const settings& settings, const reques
 budget_outcome move(engine::context& ctx, const settings& settings, const request& request);
 
 /// The reservations of an account that have not expired, the first to expire first.
-engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx, const settings& settings,
+engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx,
+                                                                      const settings& settings,
                                                                       const account_keys& keys);
 
 /// Uses the only quota of the request, or corrects its usage; `mode` is described in quota.lua. The request
@@ -60,7 +61,8 @@ budget_outcome change_quota(engine::context& ctx, const settings& settings, cons
 
 /// The period in which a request has charged its only quota; empty if the request is not known, or has
 /// charged nothing. Its id is a reservation id, or the idempotency key of a move.
-engine::task<result<std::optional<quota_period>>> charged_period(engine::context& ctx, const settings& settings,
+engine::task<result<std::optional<quota_period>>> charged_period(engine::context& ctx,
+                                                                 const settings& settings,
                                                                  const request& request);
 
 }  // namespace redislock::accounts

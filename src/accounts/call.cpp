@@ -71,7 +71,8 @@ void add_item(std::string& list, std::optional<amount> number) {
 
 }  // namespace
 
-result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream, bool recovery) {
+result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream,
+                                                        bool recovery) {
     auto client = std::make_shared<client_state>();
     client->default_recovery_key = recovery_key_of(scheme.changes());
     if (recovery) {
@@ -101,8 +102,8 @@ std::vector<std::string> foreign_keys(const engine::context& ctx, const settings
     return found;
 }
 
-void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings, const request& request,
-              const call& call) {
+void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings,
+              const request& request, const call& call) {
     std::string amounts;
     std::string floors;
     for (const auto& budget : request.budgets) {
@@ -115,8 +116,16 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
     const digits history_limit(settings.history_limit);
     const digits ttl(call.ttl / millisecond);
     const bool needs_ttl = !request.id.empty() || !call.lock_token.empty() || !options.empty();
-    std::vector<std::string_view> arguments{call.action, names, amounts, floors, history_limit.view(), request.id,
-                                            needs_ttl ? ttl.view() : "", call.lock_token, options, client.unchecked};
+    std::vector<std::string_view> arguments{call.action,
+                                            names,
+                                            amounts,
+                                            floors,
+                                            history_limit.view(),
+                                            request.id,
+                                            needs_ttl ? ttl.view() : "",
+                                            call.lock_token,
+                                            options,
+                                            client.unchecked};
     while (arguments.back().empty()) arguments.pop_back();
     batch.policy = call.policy;
     batch.evalsha(*call.script, keys_of_call(ctx, settings, request, call), arguments);

@@ -28,8 +28,8 @@ struct call {
 };
 
 /// Appends the call to a batch, and sets the resend policy.
-void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings, const request& request,
-              const call& call);
+void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings,
+              const request& request, const call& call);
 
 /// Sends the call. The arguments need not outlive this function.
 engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,

@@ -9,9 +9,10 @@ namespace redislock::accounts {
 namespace {
 
 error corrupt(std::string_view key) {
-    return {errc::corrupt_balance, "key '" + std::string(key) +
-                                       "' does not hold a balance, which must be an integer from -(2^53-1) to "
-                                       "2^53-1 without leading zeros; nothing was changed"};
+    return {errc::corrupt_balance,
+            "key '" + std::string(key) +
+                "' does not hold a balance, which must be an integer from -(2^53-1) to "
+                "2^53-1 without leading zeros; nothing was changed"};
 }
 
 // Parses "4,-,7". False if an item is no number, or if the list is neither empty nor has `size` items.
@@ -50,8 +51,8 @@ bool read_lists(std::string_view text, const std::vector<budget>& budgets, budge
 }  // namespace
 
 error wrong_type_error(std::string_view key) {
-    return {errc::wrong_type,
-            "key '" + std::string(key) + "' holds another type or format than it should; nothing was changed"};
+    return {errc::wrong_type, "key '" + std::string(key) +
+                                  "' holds another type or format than it should; nothing was changed"};
 }
 
 error needs_recovery_error() {
@@ -78,9 +79,10 @@ error script_error(const wire::reply& reply, std::string_view id) {
                 "{tokens: 900}; nothing was changed"};
     }
     if (status == "no_info") {
-        return {errc::configuration,
-                "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; allow "
-                "it, or use only change_stream=True; nothing was changed"};
+        return {
+            errc::configuration,
+            "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; allow "
+            "it, or use only change_stream=True; nothing was changed"};
     }
     if (status == "other_layout") {
         return {errc::configuration,
@@ -90,13 +92,15 @@ error script_error(const wire::reply& reply, std::string_view id) {
     return wire::unexpected_reply(reply);
 }
 
-result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& settings, const request& request) {
+result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& settings,
+                                      const request& request) {
     if (!reply.is_text()) return script_error(reply);
     const std::string_view text = reply.text;
     budget_receipt receipt;
     receipt.has_other_period = field(text, "status") == "other_period";
     receipt.server_ms = parse_canonical(field(text, "now")).value_or(0);
-    if (!read_common_fields(text, request.id, receipt) && !(receipt.has_other_period && receipt.server_ms > 0))
+    if (!read_common_fields(text, request.id, receipt) &&
+        !(receipt.has_other_period && receipt.server_ms > 0))
         return script_error(reply, request.id);
     const auto stored = field(text, "budgets");
     if (receipt.replayed && !stored.empty() && stored != names_of(request.budgets)) {

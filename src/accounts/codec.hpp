@@ -12,7 +12,8 @@
 namespace redislock::accounts {
 
 /// Decodes the reply to a request with budgets.
-result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& settings, const request& request);
+result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& settings,
+                                      const request& request);
 
 /// Decodes the reply to a request for one account. `id` is its idempotency key, if any.
 result<receipt> decode_outcome(const wire::reply& reply, std::string_view id = {});

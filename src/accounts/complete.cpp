@@ -53,8 +53,8 @@ engine::task<result<bool>> wait_until_copied(engine::context& ctx, const setting
     for (nanos pause = first_pause;; pause = std::min(2 * pause, longest_pause)) {
         auto slept = co_await ctx.sleep(pause);
         if (!slept) co_return std::move(slept.error());
-        auto reply =
-            co_await ctx.execute(engine::resend::read, "HMGET", settings.client->recovery_key, "guard", "copied");
+        auto reply = co_await ctx.execute(engine::resend::read, "HMGET", settings.client->recovery_key,
+                                          "guard", "copied");
         if (!reply) co_return std::move(reply.error());
         if (reply->items.size() != 2) co_return wire::unexpected_reply(*reply);
         if (reply->items.front().text != entry.guard) co_return false;
@@ -65,9 +65,10 @@ engine::task<result<bool>> wait_until_copied(engine::context& ctx, const setting
 error not_in_database(std::string reason) {
     constexpr std::string_view unchanged = "; nothing was applied";  // true only of the last attempt
     if (reason.ends_with(unchanged)) reason.resize(reason.size() - unchanged.size());
-    return {errc::not_replicated,
-            "the server may have applied the request, but the database has not acknowledged it (" + reason +
-                "); repeat the call with the same idempotency_key, or else check the balance and the history"};
+    return {
+        errc::not_replicated,
+        "the server may have applied the request, but the database has not acknowledged it (" + reason +
+            "); repeat the call with the same idempotency_key, or else check the balance and the history"};
 }
 
 }  // namespace redislock::accounts

@@ -54,11 +54,13 @@ engine::task<result<T>> in_one_slot(const settings& settings, attempt_of<T> atte
 /// Runs `attempt()` until the database contains its result. Once an attempt may have been applied, the only
 /// error is not_replicated.
 template <class Receipt>
-engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings, attempt_of<Receipt> attempt) {
+engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings,
+                                           attempt_of<Receipt> attempt) {
     for (bool is_repeated = false;; is_repeated = true) {
         result<Receipt> ended = co_await in_one_slot<Receipt>(settings, attempt);
         if (!ended || ended->entry.id.empty()) {
-            if (!is_repeated && !ctx.in_doubt && (ended || !is_unknown_outcome(ended.error().code))) co_return ended;
+            if (!is_repeated && !ctx.in_doubt && (ended || !is_unknown_outcome(ended.error().code)))
+                co_return ended;
             co_return not_in_database(ended ? "the next attempt was refused" : ended.error().message);
         }
         const auto copied = co_await wait_until_copied(ctx, settings, ended->entry);

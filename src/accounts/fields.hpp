@@ -1,5 +1,5 @@
-// Text with named fields, the format of records, options and replies: "status=ok budgets=ann;team balances=4,4".
-// ledger/fields.lua reads and writes the same format. Values contain no spaces.
+// Text with named fields, the format of records, options and replies: "status=ok budgets=ann;team
+// balances=4,4". ledger/fields.lua reads and writes the same format. Values contain no spaces.
 #pragma once
 
 #include <string>

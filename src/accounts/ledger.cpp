@@ -24,7 +24,8 @@ engine::task<result<wire::reply>> read_history(engine::context& ctx, const setti
         co_return co_await run_call(ctx, settings, account, listing);
     }
     const auto foreign = foreign_keys(ctx, settings, keys);
-    auto sent = ctx.make_request(engine::resend::read, "LRANGE", keys.history(), 0, settings.history_limit - 1);
+    auto sent =
+        ctx.make_request(engine::resend::read, "LRANGE", keys.history(), 0, settings.history_limit - 1);
     if (!foreign.empty()) sent->batch.commands.add("EXISTS", foreign);
     auto replies = co_await ctx.send(std::move(sent));
     if (!replies) co_return std::move(replies.error());
@@ -73,7 +74,8 @@ outcome deposit(engine::context& ctx, const settings& settings, const change& ch
 }
 
 outcome remove(engine::context& ctx, const settings& settings, const request& request) {
-    const call removing{.script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .replaces = true};
+    const call removing{
+        .script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .replaces = true};
     const auto reply = co_await run_call(ctx, settings, request, removing);
     if (!reply) co_return reply.error();
     co_return decode_outcome(*reply);

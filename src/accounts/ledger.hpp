@@ -33,7 +33,8 @@ engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, c
                                                          const account_keys& keys);
 
 /// The stored result of the request with this idempotency key. It is `replayed` if there is one. If the
-/// operation has `acks`, replicas must acknowledge it, so that no failover can undo what the caller relies on.
+/// operation has `acks`, replicas must acknowledge it, so that no failover can undo what the caller relies
+/// on.
 outcome recorded(engine::context& ctx, const settings& settings, const change& change);
 
 /// Never fails: the report also describes a server that is not reachable.

@@ -15,8 +15,9 @@ struct key_page {
     std::string cursor;  ///< for the next page; empty after the last one
 };
 
-/// Reads the next accounts whose name may begin with `start`, on all masters of a cluster one after the other. `cursor` is
-/// empty for the first page. As with SCAN, a key can appear twice.
-engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start, const std::string& cursor);
+/// Reads the next accounts whose name may begin with `start`, on all masters of a cluster one after the
+/// other. `cursor` is empty for the first page. As with SCAN, a key can appear twice.
+engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start,
+                                    const std::string& cursor);
 
 }  // namespace redislock::accounts

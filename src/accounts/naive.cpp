@@ -17,7 +17,8 @@ struct snapshot {
 engine::task<result<snapshot>> read(engine::context& ctx, const settings& settings, const change& change) {
     auto request = ctx.make_request(engine::resend::read, "GET", change.keys.balance);
     request->batch.commands.add("TIME");
-    request->batch.commands.add("EXISTS", change.keys.reservations(), foreign_keys(ctx, settings, change.keys));
+    request->batch.commands.add("EXISTS", change.keys.reservations(),
+                                foreign_keys(ctx, settings, change.keys));
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
     auto balance = decode_balance((*replies)[0], change.keys);

@@ -27,8 +27,8 @@ std::optional<source> parse_source(const key_scheme& scheme, std::string_view te
 
 }  // namespace
 
-result<source> make_source(const key_scheme& scheme, std::string_view name, std::optional<quota_period> period,
-                           amount floor) {
+result<source> make_source(const key_scheme& scheme, std::string_view name,
+                           std::optional<quota_period> period, amount floor) {
     auto keys = period ? scheme.quota_of(name, period->per,
                                          std::to_string(period->begin) + "-" + std::to_string(period->end))
                        : scheme.keys_of(name);

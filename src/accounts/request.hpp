@@ -38,10 +38,11 @@ struct budget {
 };
 
 struct request {
-    std::vector<budget> budgets;  ///< sorted, so that the order in which the caller names them does not matter
-    std::string id = {};          ///< of the reservation, or the idempotency key
-    std::string token = {};       ///< random; identifies a call of `reserve`
-    nanos hold = 0;               ///< how long a new or extended reservation lasts
+    std::vector<budget>
+        budgets;             ///< sorted, so that the order in which the caller names them does not matter
+    std::string id = {};     ///< of the reservation, or the idempotency key
+    std::string token = {};  ///< random; identifies a call of `reserve`
+    nanos hold = 0;          ///< how long a new or extended reservation lasts
 };
 
 enum class reservation_state : std::uint8_t { none, reserved, confirmed, cancelled, expired };
@@ -61,11 +62,12 @@ struct budget_receipt : receipt {
     bool has_other_period = false;  ///< nothing was changed, because a quota has another period at that time
 };
 
-result<source> make_source(const key_scheme& scheme, std::string_view name, std::optional<quota_period> period,
-                           amount floor);
+result<source> make_source(const key_scheme& scheme, std::string_view name,
+                           std::optional<quota_period> period, amount floor);
 
 /// A request for one account.
-request request_of(const account_keys& keys, amount amount = 0, std::string id = {}, redislock::amount floor = 0);
+request request_of(const account_keys& keys, amount amount = 0, std::string id = {},
+                   redislock::amount floor = 0);
 
 /// Sorts the budgets by their names. Returns the former position of each, or an error if one is named twice.
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets);

@@ -29,7 +29,8 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     // The bound is always 0: a missing key counts as 0, and a lower bound would create it.
     auto request = ctx.make_request(engine::resend::never, "INCREX", change.keys.balance, "BYINT",
                                     -change.amount, "LBOUND", 0);
-    request->batch.commands.add("EXISTS", change.keys.reservations(), foreign_keys(ctx, settings, change.keys));
+    request->batch.commands.add("EXISTS", change.keys.reservations(),
+                                foreign_keys(ctx, settings, change.keys));
     const auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return replies.error();
     const wire::reply& reply = (*replies)[0];

@@ -27,7 +27,8 @@ public:
         call committing = change_call(settings_, "lock", change_.idempotency_key);
         committing.lock_token = token;
         add_call(ctx_, out, settings_,
-                 request_of(change_.keys, -change_.amount, change_.idempotency_key, settings_.floor), committing);
+                 request_of(change_.keys, -change_.amount, change_.idempotency_key, settings_.floor),
+                 committing);
     }
     result<receipt> on_commit(const wire::reply& reply) const {
         return decode_outcome(reply, change_.idempotency_key);

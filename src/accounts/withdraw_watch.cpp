@@ -9,8 +9,8 @@
 namespace redislock::accounts {
 namespace {
 
-// The client decides only the usual case. It leaves all others to the ledger: reservations, refusals, repeated
-// requests, and accounts that need recovery.
+// The client decides only the usual case. It leaves all others to the ledger: reservations, refusals,
+// repeated requests, and accounts that need recovery.
 class optimistic_withdrawal {
 public:
     optimistic_withdrawal(const engine::context& ctx, const settings& settings, const change& change) noexcept
@@ -64,13 +64,15 @@ public:
         committing.is_in_transaction = true;
         batch.policy = committing.policy;
         if (has_stream()) {
-            add_call(ctx_, batch, settings_, request_of(keys, -change_.amount, id, settings_.floor), committing);
+            add_call(ctx_, batch, settings_, request_of(keys, -change_.amount, id, settings_.floor),
+                     committing);
             return;
         }
         auto& out = batch.commands;
         out.add("DECRBY", keys.balance, change_.amount);
         if (settings_.history_limit > 0) {
-            out.add("LPUSH", keys.history(), encode_entry({-change_.amount, new_balance_, time_ms_, "watch", id}));
+            out.add("LPUSH", keys.history(),
+                    encode_entry({-change_.amount, new_balance_, time_ms_, "watch", id}));
             if (history_full_) out.add("LTRIM", keys.history(), 0, settings_.history_limit - 1);
         }
         if (has_key()) {

@@ -148,8 +148,8 @@ public:
     operation_ptr init(const py::object& user, const py::object& balance, bool if_missing,
                        std::int64_t expires_at_ms, const py::object& timeout) const {
         return make(timeout, accounts::init, settings_,
-                    change{keys_of(user), to_money(balance, "balance", -max_balance, max_balance), {}}, if_missing,
-                    expires_at_ms);
+                    change{keys_of(user), to_money(balance, "balance", -max_balance, max_balance), {}},
+                    if_missing, expires_at_ms);
     }
 
     operation_ptr remove(const py::object& user, const py::object& timeout) const {
@@ -176,8 +176,9 @@ public:
         if (is_mapping(amount)) {
             for (const auto& [budget, value] : py::dict(amount)) {
                 const auto named = to_budget(py::reinterpret_borrow<py::object>(budget), 0);
-                charges.by_budget.emplace_back(accounts::identity_of(named),
-                                               to_money(py::reinterpret_borrow<py::object>(value), "amount", 0));
+                charges.by_budget.emplace_back(
+                    accounts::identity_of(named),
+                    to_money(py::reinterpret_borrow<py::object>(value), "amount", 0));
             }
         } else if (!amount.is_none()) {
             charges.all = to_money(amount, "amount", 0);
@@ -206,7 +207,8 @@ public:
     }
 
     operation_ptr reservations(const py::object& user, const py::object& timeout) const {
-        return make<reservations_as_tuples>(timeout, accounts::open_reservations, without_acks(), keys_of(user));
+        return make<reservations_as_tuples>(timeout, accounts::open_reservations, without_acks(),
+                                            keys_of(user));
     }
 
     py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& floor,
@@ -299,7 +301,9 @@ public:
     }
 
     const std::string& changes() const noexcept { return settings_.client->stream; }
-    std::string recovery_key() const { return recovery_key_of(changes().empty() ? scheme().changes() : changes()); }
+    std::string recovery_key() const {
+        return recovery_key_of(changes().empty() ? scheme().changes() : changes());
+    }
     std::string layout() const { return unwrap(scheme().layout(changes())); }
     py::object owner_of(const py::bytes& key) const {
         const auto found = scheme().identify(std::string(key));
@@ -319,7 +323,8 @@ private:
         return settings;
     }
 
-    // The key of the change stream, or "". With recovery, the ledger must find it by the hash tag of an account.
+    // The key of the change stream, or "". With recovery, the ledger must find it by the hash tag of an
+    // account.
     static std::string to_stream(const key_scheme& scheme, const py::object& option, bool recovery) {
         if (!py::isinstance<py::str>(option)) return recovery || option.cast<bool>() ? scheme.changes() : "";
         const std::string name = to_user(option, "change_stream");
@@ -357,13 +362,14 @@ private:
     // An entry of the change stream is written together with the account, so both must be in one slot.
     void check_stream(const account_keys& keys) const {
         if (changes().empty()) return;
-        if (keys.name.size() > 1024) throw py::value_error("user must be at most 1024 bytes long with change_stream");
+        if (keys.name.size() > 1024)
+            throw py::value_error("user must be at most 1024 bytes long with change_stream");
         const auto tag = hash_tag(changes());
         const auto& own = settings_.client->recovery_key;
         if (tag.empty() || (hash_tag(keys.balance) == tag && (own.empty() || keys.recovery == own))) return;
         const std::string name = "{" + std::string(tag) + "}";
-        throw py::value_error("with change_stream='" + name + "', all names need this common hash tag, e.g. '" +
-                              name + ":ann'");
+        throw py::value_error("with change_stream='" + name +
+                              "', all names need this common hash tag, e.g. '" + name + ":ann'");
     }
 
     account_keys keys_of(const py::object& user, const char* label = "user") const {
@@ -386,10 +392,12 @@ private:
             !py::hasattr(object, "_source"))
             return {keys_of(object, "budget"), {}, floor};
         const py::object quota = object.attr("_source");  // a `QuotaSource`
-        accounts::quota_period period{to_text(quota.attr("per"), "per"), quota.attr("begin").cast<std::int64_t>(),
+        accounts::quota_period period{to_text(quota.attr("per"), "per"),
+                                      quota.attr("begin").cast<std::int64_t>(),
                                       quota.attr("end").cast<std::int64_t>()};
-        auto source = unwrap(accounts::make_source(scheme(), to_name(quota.attr("name"), "the name of a quota"),
-                                                   std::move(period), -quota.attr("limit").cast<amount>()));
+        auto source =
+            unwrap(accounts::make_source(scheme(), to_name(quota.attr("name"), "the name of a quota"),
+                                         std::move(period), -quota.attr("limit").cast<amount>()));
         if (settings_.client->check) check_stream(source.keys);  // otherwise, quotas have no entries
         return source;
     }
@@ -507,9 +515,13 @@ void define_reply(py::module_& m) {
         .def_property_readonly("replayed", [](const reply& self) { return self.replayed; })
         .def_property_readonly("elapsed", [](const reply& self) { return seconds(self.elapsed); })
         .def_property_readonly("expires_in", [](const reply& self) { return seconds(self.expires_in); })
-        .def_property_readonly("state", [](const reply& self) {
-            return accounts::reservation_state_names[static_cast<std::size_t>(self.state)]; })
-        .def_property_readonly("stored_budgets", [](const reply& self) { return budgets_as_lists(self.budgets); })
+        .def_property_readonly(
+            "state",
+            [](const reply& self) {
+                return accounts::reservation_state_names[static_cast<std::size_t>(self.state)];
+            })
+        .def_property_readonly("stored_budgets",
+                               [](const reply& self) { return budgets_as_lists(self.budgets); })
         .def_readonly("balances", &reply::balances)
         .def_readonly("amounts", &reply::amounts)
         .def_readonly("shortfalls", &reply::shortfalls)
@@ -560,7 +572,8 @@ void define_reservations(factory_class<accounts_factory, 0>& type) {
              "List the open reservations as tuples: id, amount, seconds until it expires.")
         .def("quota", &accounts_factory::quota, "quota"_a, "amount"_a = 1, "mode"_a = "use",
              "idempotency_key"_a = none, "idempotency_ttl"_a = none, "timeout"_a = none,
-             "Add to the usage of a quota. `mode` is 'use', 'adjust' to exceed the limit or subtract, or 'peek'\n"
+             "Add to the usage of a quota. `mode` is 'use', 'adjust' to exceed the limit or subtract, or "
+             "'peek'\n"
              "to change nothing. The result is a BudgetReply.")
         .def("charged_period", &accounts_factory::charged_period, "quota"_a, "id"_a, "timeout"_a = none,
              "Find the period, (begin, end), in which a request has charged the quota. The result is None if "
@@ -568,10 +581,9 @@ void define_reservations(factory_class<accounts_factory, 0>& type) {
              "not known.")
         .def("reset_quota", &accounts_factory::reset_quota, "quota"_a, "timeout"_a = none,
              "Set the usage in the period to 0, and end the reservations.")
-        .def(
-            "read_for_rule", &accounts_factory::read_for_rule, "user"_a, "idempotency_key"_a = none,
-            "timeout"_a = none,
-            "Read the balance for a custom rule. The result is None if the rule must not run.")
+        .def("read_for_rule", &accounts_factory::read_for_rule, "user"_a, "idempotency_key"_a = none,
+             "timeout"_a = none,
+             "Read the balance for a custom rule. The result is None if the rule must not run.")
         .def<1>(
             "commit_rule", &accounts_factory::commit_rule, "strategy"_a, "user"_a, "amount"_a, "expected"_a,
             "token"_a, "idempotency_key"_a = none, "floor"_a = none, "idempotency_ttl"_a = none,
@@ -619,7 +631,8 @@ void register_accounts(py::module_& m) {
         .def_property_readonly("changes", &accounts_factory::changes, "The key of the change stream, or ''.")
         .def_property_readonly("recovery_key", &accounts_factory::recovery_key, "The hash of this stream.")
         .def_property_readonly("layout", &accounts_factory::layout, "The patterns of the keys to restore.")
-        .def("owner_of", &accounts_factory::owner_of, "key"_a, "Return the account or quota of a key, or None.")
+        .def("owner_of", &accounts_factory::owner_of, "key"_a,
+             "Return the account or quota of a key, or None.")
         .def_property_readonly("max_retries", &accounts_factory::max_retries)
         .def_property_readonly("lock_wait", &accounts_factory::lock_wait)
         .def_property_readonly("lock_lease", &accounts_factory::lock_lease)

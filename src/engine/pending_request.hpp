@@ -31,8 +31,8 @@ enum class resend : std::uint8_t {
 struct batch {
     wire::commands commands;
     resend policy = resend::never;
-    const script* fallback = nullptr;     ///< the script that the batch calls by EVALSHA, if any
-    std::size_t script_at = 0;            ///< where the call begins in `commands`
+    const script* fallback = nullptr;               ///< the script that the batch calls by EVALSHA, if any
+    std::size_t script_at = 0;                      ///< where the call begins in `commands`
     std::shared_ptr<const connection_check> check;  ///< see `require`
     std::size_t last_argument_size = 0;             ///< of its encoded form
 

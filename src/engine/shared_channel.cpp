@@ -172,7 +172,8 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         repeat(std::move(request));
         return;
     }
-    if (request->batch.check && request->is_refused_by(*request->batch.check) && !request->delivery.abandoned) {
+    if (request->batch.check && request->is_refused_by(*request->batch.check) &&
+        !request->delivery.abandoned) {
         not_ready_.add(std::move(request));
         return;
     }
@@ -361,7 +362,8 @@ void shared_channel::replace_if_unresponsive(bool timed_out) {
 std::string shared_channel::condition(const pending_request& request) const {
     if (not_ready_.contains(request)) {
         const std::string_view effect = request.delivery.in_doubt ? "" : "; nothing was applied";
-        return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for + std::string(effect);
+        return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for +
+               std::string(effect);
     }
     const bool ready = connection_ && connection_->ready();
     const bool reached = ready || failovers_ > 0;  // a server that is loading its data is reached, too

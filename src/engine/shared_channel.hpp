@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "engine/channel.hpp"
+#include "engine/check_wait.hpp"
 #include "engine/connection.hpp"
 #include "engine/loop.hpp"
-#include "engine/check_wait.hpp"
 
 namespace redislock::engine {
 
@@ -68,7 +68,7 @@ private:
     std::deque<request_ptr> resend_queue_;       // to be sent again, before `pending_`
     std::deque<request_ptr> pending_;            // not sent yet
     std::vector<request_ptr> refused_cleanups_;  // refused by a busy server; sent again by the timer
-    check_wait not_ready_;                   // refused until a check passes
+    check_wait not_ready_;                       // refused until a check passes
     std::unique_ptr<connection> connection_;
     std::vector<std::unique_ptr<connection>> retired_;
     std::uint32_t losses_ = 0;     // connections lost in a row

@@ -123,10 +123,11 @@ engine::task<result<done>> generator::run_user(engine::context& ctx, generator& 
         if (!run.begin_withdrawal(user)) break;
         user.withdrawal_ctx.begin(run.settings_.timeout, run.reactor_->server().default_acks());
         const auto withdraw = [&] {
-            return accounts::function_of(run.settings_.strategy)(user.withdrawal_ctx, run.settings_.rules, user.change);
+            return accounts::function_of(run.settings_.strategy)(user.withdrawal_ctx, run.settings_.rules,
+                                                                 user.change);
         };
-        const auto settled_outcome =
-            co_await accounts::complete<accounts::receipt>(user.withdrawal_ctx, run.settings_.rules, withdraw);
+        const auto settled_outcome = co_await accounts::complete<accounts::receipt>(
+            user.withdrawal_ctx, run.settings_.rules, withdraw);
         user.withdrawal_ctx.end();
         const nanos pause = run.end_withdrawal(user, settled_outcome);
         if (pause > 0) {

@@ -28,7 +28,9 @@ public:
     static bool is_final(const draft_receipt& draft) noexcept {
         return draft.next == draft_receipt::step::none;
     }
-    draft_receipt on_commit(const wire::reply& /*first*/) const { return {decision_.on_commit(), draft_receipt::step::none}; }
+    draft_receipt on_commit(const wire::reply& /*first*/) const {
+        return {decision_.on_commit(), draft_receipt::step::none};
+    }
     static draft_receipt conflict() {
         draft_receipt receipt;
         receipt.status = status::retry_later;

@@ -194,11 +194,13 @@ result<account_keys> key_scheme::keys_of(std::string_view user) const {
     if (user.empty()) return {errc::invalid_argument, "user must not be empty"};
     if (balance_.empty()) {
         std::string stem = stem_of(user);
-        return account_keys{join(stem, ":balance"), std::move(stem), std::string(user), recovery_of_tag(user)};
+        return account_keys{join(stem, ":balance"), std::move(stem), std::string(user),
+                            recovery_of_tag(user)};
     }
     auto found = balance_.apply(user);
     if (!found) return std::move(found.error());
-    return account_keys{std::move(found->key), std::move(found->stem), std::string(user), recovery_of_tag(balance_.start())};
+    return account_keys{std::move(found->key), std::move(found->stem), std::string(user),
+                        recovery_of_tag(balance_.start())};
 }
 
 result<account_keys> key_scheme::quota_of(std::string_view name, std::string_view per,

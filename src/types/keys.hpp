@@ -13,8 +13,8 @@ namespace redislock {
 /// The keys of one account.
 struct account_keys {
     std::string balance;
-    std::string stem;     ///< the names of the other keys begin like this
-    std::string name;     ///< of the account or quota
+    std::string stem;  ///< the names of the other keys begin like this
+    std::string name;  ///< of the account or quota
     /// If the name or the template gives several accounts a common hash tag: the recovery hash of this tag.
     std::string recovery;
 

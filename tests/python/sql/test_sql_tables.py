@@ -11,8 +11,6 @@ from redislock import sql
 from redislock.scenarios.relay_tables import OrderTable
 
 APPLICATION_TABLES = ("accounts", "history", "orders")
-RECOVERY_TABLES = {"account_changes", "account_results", "account_totals", "refused_changes", "relay_state"}
-
 # The name and the table of each table, index, sequence, view and constraint.
 POSTGRES_OBJECTS = """
 SELECT relname, coalesce(indrelid, oid)::regclass::text
@@ -72,6 +70,6 @@ def test_redislock_uses_only_names_with_its_prefix(application_url):
     assert {(name, table) for name, table in after if table in APPLICATION_TABLES} == before
     for table in APPLICATION_TABLES:
         assert query(application_url, f"SELECT * FROM {table}") == [(1, "chair")]
-    created = {name for name, table in after - before if table not in RECOVERY_TABLES}
+    created = {name for name, _ in after - before}
     assert {"redislock_accounts", "redislock_history", "redislock_orders"} <= created
     assert {name for name in created if not name.startswith("redislock_")} == set()
