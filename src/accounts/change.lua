@@ -5,7 +5,7 @@
 -- the lock stays held.
 
 -- The fast path, for the usual withdrawal or deposit: one account with a positive balance, no reservations, no change
--- stream, and a new idempotency key, if any. It replies with the new balance, or with nil if the general code must decide.
+-- stream, and a new idempotency key, if any. It returns the reply, or nil if the general code must decide.
 -- It stands first, because Lua needs time to create each function that it passes.
 local function change_quickly()
   local action, name, amount, floor, history_limit, id, ttl, lock_token, options = unpack(ARGV)
@@ -35,12 +35,13 @@ local function change_quickly()
     is_refused = redis.pcall('SET', record_key, record .. ' amounts=' .. amount, 'PX', ttl).err
   end
   if is_refused then  -- undo the writes; the general code reports the error
-    if time and type(length) == 'number' and redis.pcall('LTRIM', history_key, 1, -1).err then redis.pcall('LPOP', history_key) end
+    local is_pushed = time and type(length) == 'number'
+    if is_pushed and redis.pcall('LTRIM', history_key, 1, -1).err then redis.pcall('LPOP', history_key) end
     redis.pcall('INCRBY', balance_key, -amount)
     return nil
   end
   if lock_key then redis.pcall('DEL', lock_key) end
-  return balance
+  return 'status=ok balances=' .. text
 end
 
 local quick_reply = change_quickly()

@@ -119,7 +119,6 @@ result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& 
 }
 
 result<receipt> decode_outcome(const wire::reply& reply, std::string_view id) {
-    if (reply.type == wire::reply::kind::integer) return receipt{status::ok, reply.integer};  // the fast path
     receipt receipt;
     if (!reply.is_text() || !read_common_fields(reply.text, id, receipt)) return script_error(reply, id);
     const auto balance = field(reply.text, "balances");

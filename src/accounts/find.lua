@@ -7,7 +7,8 @@ local function find(request)
   if refusal then return refusal end
   if record.state == 'confirmed' then return {status = 'ok', state = 'confirmed', amounts = record.amounts} end
   if is_open(request) then
-    return {status = 'ok', state = 'reserved', amounts = record.reserved, expires_in = digits(request.reserved_until - request.now)}
+    local expires_in = digits(request.reserved_until - request.now)
+    return {status = 'ok', state = 'reserved', amounts = record.reserved, expires_in = expires_in}
   end
   local was_cancelled = record.state == 'cancelled' and record.status == 'ok'
   return {status = 'ok', state = was_cancelled and 'cancelled' or 'expired', amounts = record.reserved}

@@ -202,7 +202,7 @@ std::unique_ptr<load_generator> make_load_generator(
     settings.users = to_count(users, "users", 1, max_users);
     settings.accounts = to_accounts(prefix, accounts);
     settings.keys = to_distribution(keys);
-    settings.amount = to_amount(amount, "amount", 1);
+    settings.amount = to_money(amount, "amount", 1);
     settings.jitter = to_amount(jitter, "jitter", 0);
     settings.warmup = to_nanos(warmup, "warmup", true);
     settings.duration = to_nanos(duration, "duration", false);

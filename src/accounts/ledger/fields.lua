@@ -26,6 +26,8 @@ end
 
 -- '4,-,7' becomes {4, false, 7}.
 local function split(text)
+  local only = tonumber(text)
+  if only then return {only} end
   local numbers = {}
   for item in string.gmatch(text, '[^,]+') do numbers[#numbers + 1] = tonumber(item) or false end
   return numbers

@@ -29,9 +29,8 @@ end
 local function read_account(request, name, floor)
   local first = request.used_keys + 1
   request.used_keys = first + (request.id and 3 or 2)
-  local begins_at, ends_at = string.match(name, '~(%d+)~(%d+)$')
-  return {
-    name = name, floor = floor, is_quota = ends_at ~= nil, begins_at = begins_at, ends_at = ends_at,
+  local account = {
+    name = name, floor = floor,
     balance_key = KEYS[first], history_key = KEYS[first + 1], reservations_key = KEYS[first + 2],
     record_key = request.id and KEYS[first + 3],
     record_text = nil,     -- what `record_key` contains
@@ -41,19 +40,30 @@ local function read_account(request, name, floor)
     reserved = 0,          -- what is reserved for this request
     member = nil,          -- this reservation in the sorted set
     reserved_until = nil,  -- its score there
+    new_until = nil,       -- its score after the request, if that is another one
+    removed = nil,         -- members that the request removes, each with its `score`
   }
+  if string.find(name, '~', 1, true) then
+    account.is_quota, account.begins_at, account.ends_at = true, string.match(name, '~(%d+)~(%d+)$')
+  end
+  return account
 end
 
 -- The names are 'ann', 'ann;team' (two budgets) or 'free,paid' (a tuple). A tuple with one member is ',ann'.
 local function read_budgets(request)
   local amounts, floors, accounts = split(request.amounts), split(request.floors), request.accounts
-  for names in string.gmatch(request.names, '[^;]+') do
-    local budget = {amount = amounts[#request.budgets + 1], is_tuple = string.find(names, ',', 1, true), accounts = {}}
-    for name in string.gmatch(names, '[^,]+') do
-      budget.last = read_account(request, name, floors[#accounts + 1])
-      budget.accounts[#budget.accounts + 1], accounts[#accounts + 1] = budget.last, budget.last
+  local budget
+  for comma, name, separator in string.gmatch(request.names, '(,?)([^,;]+)(;?)') do
+    local account = read_account(request, name, floors[#accounts + 1])
+    accounts[#accounts + 1] = account
+    if budget then
+      budget.accounts[#budget.accounts + 1] = account
+    else
+      budget = {amount = amounts[#request.budgets + 1], accounts = {account}, last = nil, is_tuple = nil, balance = nil}
+      request.budgets[#request.budgets + 1] = budget
     end
-    request.budgets[#request.budgets + 1] = budget
+    budget.last, budget.is_tuple = account, comma == ','
+    if separator == ';' then budget = nil end
   end
 end
 
@@ -66,26 +76,28 @@ local function read_request()
     floors = floors,    -- one for each account
     history_limit = tonumber(history_limit),
     id = id ~= '' and id,  -- the idempotency key or reservation id
-    ttl = tonumber(ttl or 0),  -- of the record, in ms
+    ttl = ttl,             -- of the record, in ms
     lock_token = lock_token ~= '' and lock_token,
-    options = decode(options or ''),  -- see each script; for all: `stream`, `backlog`, `acks`, `replaces`
+    options = options and decode(options) or {},  -- see each script; for all: `stream`, `backlog`, `acks`, `replaces`
     check = check and decode(check),  -- only with recovery, see `load_guard`
-    used_keys = 0, may_return = MAX_EXPIRED, writes = {}, undo = {},
+    record = nil, new_record = nil,   -- before and after the request, with named fields
+    used_keys = 0, last_key = #KEYS, may_return = MAX_EXPIRED, writes = {}, undo = {},
   }
   read_budgets(request)
-  local last = #KEYS
+  local last = request.last_key
   if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
   if request.options.stream then request.stream_key, last = KEYS[last], last - 1 end
   if request.check then request.recovery_key, last = KEYS[last], last - 1 end
   if request.options.replaces then request.unused_key, last = KEYS[last], last - 1 end
-  request.foreign_keys = {unpack(KEYS, request.used_keys + 1, last)}
+  request.last_key = last
   return request
 end
 
 -- Stops unless this client may use the accounts now. A client with recovery sends the guard that its connection has
 -- compared with the server. If the connection has none, it sends its layout, and this call compares.
 local function load_guard(request)
-  if #request.foreign_keys > 0 and call('EXISTS', unpack(request.foreign_keys)) > 0 then stop('status=needs_recovery') end
+  local first, last = request.used_keys + 1, request.last_key  -- the recovery hashes of other clients
+  if first <= last and call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
   if not request.check then return end
   local guard, failure = request.check.guard, nil
   if not guard then

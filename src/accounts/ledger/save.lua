@@ -90,12 +90,16 @@ local function save_history(request, account)
   if length > 1.1 * limit then write_last(request, {'LTRIM', key, 0, limit - 1}, {'LTRIM', key, 0, -1}) end
 end
 
-local function save_account(request, account)
-  if account.is_replaced then return save_replacement(request, account) end
-  for _, each in ipairs(account.removed or {}) do
-    local key = account.reservations_key
+local function save_removals(request, account)
+  local key = account.reservations_key
+  for _, each in ipairs(account.removed) do
     write(request, {'ZREM', key, each.member}, each.score and {'ZADD', key, each.score, each.member})
   end
+end
+
+local function save_account(request, account)
+  if account.is_replaced then return save_replacement(request, account) end
+  if account.removed then save_removals(request, account) end
   if account.new_until then save_member(request, account) end
   if account.balance then save_balance(request, account) end
   if account.new_until then save_expiry_of_set(request, account) end
@@ -111,7 +115,7 @@ local function save_record(request, text)
     for _, account in ipairs(budget.accounts) do
       if account == budget.last or account.is_quota and account.added ~= 0 then
         local left = account.record_text and call('PTTL', account.record_key) or 0
-        local ttl = digits(math.max(left, request.ttl))
+        local ttl = left > tonumber(request.ttl) and digits(left) or request.ttl
         write_string(request, {'SET', account.record_key, text, 'PX', ttl}, account.record_text, left)
       end
     end
@@ -126,7 +130,9 @@ local function save(request, result)
   if record then save_record(request, record) end
   local needs_entry = request.options.acks and result.status ~= 'retry_later'
   local entry = request.stream_key and append_entry(request, needs_entry)
-  for _, command in ipairs(request.last_writes or {}) do call(unpack(command)) end
+  if request.last_writes then
+    for _, command in ipairs(request.last_writes) do call(unpack(command)) end
+  end
 
   local reply = result == request.new_record and record or encode(result)
   if request.is_replayed then reply = reply .. ' replayed=yes' end
