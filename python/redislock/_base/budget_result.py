@@ -5,6 +5,8 @@ from __future__ import annotations
 import operator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from redislock._base.limits import MAX_AMOUNT
+
 if TYPE_CHECKING:
     from redislock._base.status import Status
 
@@ -62,7 +64,7 @@ def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[
     number = operator.index(amount)
     if number < 1:
         raise ValueError("amount must be at least 1")
-    if number >= 10**15:
+    if number > MAX_AMOUNT:
         raise OverflowError("amount must be at most 10^15-1")
     if str(source) == str(target):
         raise ValueError("source and target must be two accounts")

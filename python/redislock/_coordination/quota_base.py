@@ -7,6 +7,7 @@ import time
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
+from redislock._base.limits import MAX_AMOUNT
 from redislock._base.pickling import OnlyCopyable
 
 if TYPE_CHECKING:
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
 
 PeriodUnit: TypeAlias = Literal["day", "week", "month", "year"]
 
-MAX_LIMIT = 10**15 - 1
 _MONDAY = date(2001, 1, 1)  # the first period begins here or any number of periods earlier
 _DAYS = {"day": 1, "week": 7}
 _MONTHS = {"month": 1, "year": 12}
@@ -141,7 +141,7 @@ class BaseQuota(OnlyCopyable):
             raise TypeError(f"start must be a datetime.date, not {type(start).__name__}")
         if type(limit) is not int:
             raise TypeError(f"limit must be an int, not {type(limit).__name__}")
-        if not 0 <= limit <= MAX_LIMIT:
+        if not 0 <= limit <= MAX_AMOUNT:
             raise ValueError("limit must be from 0 to 10^15-1")
         self._accounts: Accounts = client._accounts
         self._run = client._run

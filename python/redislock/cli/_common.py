@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     AnyResult: TypeAlias = redislock.Result | redislock.StockResult | redislock.BudgetResult
 
-LARGEST: Final = 2**63 - 1
+_MAX_INTEGER: Final = 2**63 - 1  # for counts and seeds
 MAX_RETRIES: Final = 1_000_000
 DEFAULT_TIMEOUT: Final = 5.0
 TIME_UNITS: Final = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
@@ -52,7 +52,7 @@ def report_invalid_options(**names: str) -> Iterator[None]:
         invalid(names.get(error.option, f"--{error.option.replace('_', '-')}"), error.reason)
 
 
-def integer(smallest: int, largest: int = LARGEST) -> Callable[[object], int]:
+def integer(smallest: int, largest: int = _MAX_INTEGER) -> Callable[[object], int]:
     """Return a parser for integers in this range."""
 
     def parse(value: object) -> int:
@@ -96,7 +96,7 @@ def option(
     return typer.Option(*names, metavar=metavar, help=text, parser=parser)
 
 
-def number(text: str, smallest: int, largest: int = LARGEST, *, names: Sequence[str] = ()) -> Any:
+def number(text: str, smallest: int, largest: int = _MAX_INTEGER, *, names: Sequence[str] = ()) -> Any:
     """Return an option whose value is an integer in this range."""
     return option("N", text, integer(smallest, largest), names=names)
 

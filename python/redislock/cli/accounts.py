@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 import shlex
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
 import redislock
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock.cli._common import (
-    LARGEST,
     IfMissing,
     LockWait,
     MaxRetries,
@@ -35,16 +35,16 @@ if TYPE_CHECKING:
 
     from redislock._base.strategies import Strategy
 
-LOWEST_FLOOR: Final = 1 - 10**15
-
 User = Annotated[str, argument("USER", "Owner of the account.")]
-Amount = Annotated[int, argument("AMOUNT", "Positive integer in the smallest unit, e.g. cents.", integer(1))]
+Amount = Annotated[
+    int, argument("AMOUNT", "Positive integer in the smallest unit, e.g. cents.", integer(1, MAX_AMOUNT))
+]
 IdempotencyKey = Annotated[
     str | None, option("KEY", "Apply the request only once, even if it is sent again with this key.")
 ]
 Floor = Annotated[
     int | None,
-    number("Lowest balance that may remain, e.g. -500 for a credit of 500. Default: 0.", LOWEST_FLOOR, 0),
+    number("Lowest balance that may remain, e.g. -500 for a credit of 500. Default: 0.", -MAX_AMOUNT, 0),
 ]
 
 app = typer.Typer()
@@ -55,7 +55,9 @@ app = typer.Typer()
 def init(
     client: redislock.Client,
     user: User,
-    initial: Annotated[int, argument("BALANCE", "Integer, may be negative.", integer(-LARGEST))],
+    initial: Annotated[
+        int, argument("BALANCE", "Integer, may be negative.", integer(-MAX_BALANCE, MAX_BALANCE))
+    ],
     if_missing: IfMissing = False,
 ) -> Output:
     """Set a balance and clear the account's history.
@@ -269,7 +271,7 @@ def _refusals(user: str, balance: int | None) -> dict[str, str]:
     return {
         "insufficient": f"{user} has only {balance or 0:,}",
         "missing": no_account(user),
-        "overflow": f"the balance of {user} would exceed 64 bits",
+        "overflow": f"the balance of {user} would exceed {MAX_BALANCE:,}",
         "lock_busy": f"the account of {user} is locked by another caller; wait longer with --lock-wait",
         "lock_lost": "the lock expired before the commit; use a longer --lock-lease",
         "conflict": "every attempt conflicted with another writer; allow more with --max-retries",

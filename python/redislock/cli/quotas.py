@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from redislock._base.limits import MAX_AMOUNT
 from redislock.cli._common import Output, argument, choice, flag, integer, invalid, option, with_accounts
 from redislock.cli._group import AmountCommand
 from redislock.cli.accounts import IdempotencyKey, read_change
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 _PERIODS: Final = ("day", "week", "month", "year")
-_LARGEST: Final = 10**15 - 1  # limit
 
 
 def _read_date(value: object) -> date:
@@ -32,7 +32,7 @@ def _read_date(value: object) -> date:
 def quota(
     client: redislock.Client,
     name: Annotated[str, argument("NAME", "Name of the quota.")],
-    limit: Annotated[int, argument("LIMIT", "How much may be used in each period.", integer(0, _LARGEST))],
+    limit: Annotated[int, argument("LIMIT", "How much may be used in each period.", integer(0, MAX_AMOUNT))],
     *,
     per: Annotated[str, option("PERIOD", "day, week, month or year.", choice(*_PERIODS))] = "month",
     start: Annotated[

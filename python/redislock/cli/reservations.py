@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from redislock._base.durations import DEFAULT_HOLD
+from redislock._base.limits import MAX_AMOUNT
 from redislock._base.text import brief_duration
 from redislock.cli._common import (
     Hold,
@@ -59,7 +60,8 @@ def confirm(
     user: User,
     reservation_id: ReservationId,
     amount: Annotated[
-        int | None, argument("AMOUNT", "Amount to charge. Default: the reserved amount.", integer(0))
+        int | None,
+        argument("AMOUNT", "Amount to charge. Default: the reserved amount.", integer(0, MAX_AMOUNT)),
     ] = None,
 ) -> Output:
     """Charge a reservation, even if it has expired, and return what is left of it.

@@ -8,6 +8,7 @@ import random
 import secrets
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
+from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix, environment_retries
 from redislock._base.strategies import STRATEGIES
 
@@ -18,7 +19,7 @@ __all__ = ["AccountChoice", "LoadSettings", "check_integer", "default_balance"]
 
 AccountChoice: TypeAlias = Literal["hot", "uniform", "zipf"]
 
-LARGEST: Final = 2**63 - 1
+MAX_SEED: Final = 2**63 - 1
 MAX_ACCOUNTS: Final = 1_000_000
 MAX_PROCESSES: Final = 256
 HISTORY_LIMIT: Final = 1000
@@ -74,9 +75,9 @@ class LoadSettings:
         check_integer(self.accounts, "accounts", 1, MAX_ACCOUNTS)
         check_integer(self.processes, "processes", 1, MAX_PROCESSES)
         if self.balance is not None:
-            check_integer(self.balance, "balance", 0, LARGEST)
+            check_integer(self.balance, "balance", 0, MAX_BALANCE)
         if self.seed is not None:
-            check_integer(self.seed, "seed", -LARGEST, LARGEST)
+            check_integer(self.seed, "seed", -MAX_SEED, MAX_SEED)
         base = environment_prefix() if self.prefix is None else self.prefix
         return dataclasses.replace(
             self,
@@ -136,10 +137,10 @@ class LoadSettings:
 
 
 def default_balance(amount: int, jitter: int, *, seconds: float, count: int | None = None) -> int:
-    """Return a power of ten that is more than such a run can withdraw."""
+    """Return a power of ten that is more than such a run can withdraw, but at most the largest balance."""
     operations = max(1.0, seconds) * FASTEST + (count or 0)
     needed = math.ceil(operations) * (amount + jitter)
-    return min(LARGEST, int(10 ** len(str(needed))))
+    return min(MAX_BALANCE, int(10 ** len(str(needed))))
 
 
 def check_integer(value: object, name: str, least: int, most: int) -> None:

@@ -19,12 +19,13 @@ from locust.runners import MasterRunner, WorkerRunner
 from locust.stats import StatsError, console_logger
 
 import redislock
+from redislock._base.limits import MAX_BALANCE
 from redislock._base.text import align
 from redislock.locust.ledger import Ledger
 from redislock.locust.measured import CONTENTION, REQUEST_TYPE, StoppedError, refused_error
 from redislock.locust.outcomes import ERROR, UNKNOWN, Recorder, Totals
 from redislock.locust.summary import NOTE, tabulate
-from redislock.locust.workload import DEFAULT_BALANCE, LARGEST
+from redislock.locust.workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -90,7 +91,7 @@ class Run:
         used = max(max(self.ledger.start_of(each), self.totals.withdrawn(each)) for _, each in empty)
         return (
             f"the balance of {user} was too low after {seconds:.1f} s{others}, so withdrawals were refused; "
-            f"use an initial balance of {min(max(10 * used, DEFAULT_BALANCE), LARGEST):,}"
+            f"use an initial balance of {min(max(10 * used, DEFAULT_BALANCE), MAX_BALANCE):,}"
         )
 
     # ---- called by the event listeners

@@ -11,12 +11,13 @@ from locust.exception import StopTest
 from locust.user.task import LOCUST_STATE_RUNNING
 
 import redislock
+from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix
 from redislock.locust.hosts import check_host
 from redislock.locust.measured import CONTENTION, MeasuredClient
 from redislock.locust.outcomes import EXPECTED
 from redislock.locust.run import run_of
-from redislock.locust.workload import LARGEST, client_options
+from redislock.locust.workload import client_options
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -104,10 +105,10 @@ class RedisLockUser(locust.User):
         with cls.make_client(environment) as client:
             for user, balance in accounts.items():
                 client.keys(user)
-                if balance is not None and (type(balance) is not int or abs(balance) > LARGEST):
+                if balance is not None and (type(balance) is not int or abs(balance) > MAX_BALANCE):
                     raise ValueError(
                         f"{name}.accounts: the balance of {user} must be an integer "
-                        f"from -{LARGEST:,} to {LARGEST:,} or None, not {balance!r}"
+                        f"from -{MAX_BALANCE:,} to {MAX_BALANCE:,} or None, not {balance!r}"
                     )
 
     @classmethod

@@ -12,6 +12,7 @@ import random
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import ConfigurationError
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.options import VARIABLES, read_default
 
 if TYPE_CHECKING:
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Argument", "Workload", "add_arguments", "client_options"]
 
-LARGEST: Final = 2**63 - 1
 DEFAULT_BALANCE: Final = 1_000_000_000
 _DEFAULT_USER: Final = "load-test"
 _MAX_RETRIES: Final = 1_000_000
@@ -38,7 +38,7 @@ class Argument:
     help: str
     """The help text. The web UI does not show it."""
     smallest: int = 0
-    largest: int = LARGEST
+    largest: int = MAX_AMOUNT
     option: str = ""
     """The option of the client whose default is used, e.g. ``prefix``."""
 
@@ -89,6 +89,7 @@ INIT_BALANCE: Final = Argument(
     "init_balance",
     "",
     f"Initial balance of each run. Empty: unchanged, or {DEFAULT_BALANCE:,} for a new account",
+    largest=MAX_BALANCE,
 )
 KEY_PREFIX: Final = Argument("key_prefix", "", "Prefix of all keys", option="prefix")
 MAX_RETRIES: Final = Argument(
@@ -141,7 +142,7 @@ class Workload:
         if not self.jitter:
             return self.amount
         drawn = self.amount + random.randint(-self.jitter, self.jitter)  # noqa: S311  # not a secret
-        return min(max(1, drawn), LARGEST)
+        return min(max(1, drawn), MAX_AMOUNT)
 
     def accounts(self) -> dict[str, int | None]:
         """Return the account and its initial balance, for `RedisLockUser.accounts`."""

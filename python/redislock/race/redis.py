@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 import redislock
 from redislock import Client, Error, _core
+from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix
 from redislock._base.strategies import ON_REDIS, or_list
-from redislock.load.settings import LARGEST, check_integer
+from redislock.load.settings import check_integer
 from redislock.race.model import HISTORY_LIMIT, USER, Race, logger, name_buyers
 from redislock.race.redis_steps import StepDescriber
 from redislock.race.runner import Runner
@@ -63,7 +64,7 @@ def run(
         ValueError, TypeError, OverflowError: for a wrong argument, before anything is sent.
         redislock.Error: if the server cannot be used.
     """
-    check_integer(balance, "balance", 0, LARGEST)
+    check_integer(balance, "balance", 0, MAX_BALANCE)
     if strategy not in ON_REDIS:
         raise ValueError(f"strategy must be one of {or_list(ON_REDIS)}, not {strategy!r}")
     race = Race(strategy, balance, amount, name_buyers(buyers))

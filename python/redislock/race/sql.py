@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import redislock
 from redislock import Error, sql
-from redislock.load.settings import LARGEST, check_integer
+from redislock._base.limits import MAX_BALANCE
+from redislock.load.settings import check_integer
 from redislock.race.model import HISTORY_LIMIT, Race, logger, name_buyers
 from redislock.race.runner import Runner
 from redislock.race.sql_steps import Exchange
@@ -52,7 +53,7 @@ def run(
     on_interrupted: Callable[[Race], object] | None = None,
 ) -> Race:
     """Do the same as `redislock.race.redis.run`, on PostgreSQL."""
-    check_integer(balance, "balance", 0, LARGEST)
+    check_integer(balance, "balance", 0, MAX_BALANCE)
     race = Race(strategy, balance, amount, name_buyers(buyers))
     user = f"race-{secrets.token_hex(6)}"
     with sql.connect(

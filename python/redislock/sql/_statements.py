@@ -12,7 +12,8 @@ import dataclasses
 import re
 from typing import Final
 
-MAX_BALANCE: Final = 2**63 - 1
+from redislock._base.limits import MAX_BALANCE
+
 TRIM_INTERVAL: Final = 64
 """The history is trimmed to its limit whenever the version of an account is a multiple of this number."""
 

@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redislock import _core
 from redislock._base.errors import IdempotencyMismatchError
+from redislock._base.limits import MAX_BALANCE
 from redislock.sql._faults import DisconnectedError, DuplicateError, RefusedError, RetryableError
-from redislock.sql._statements import MAX_BALANCE, TRIM_INTERVAL, Step, Steps
+from redislock.sql._statements import TRIM_INTERVAL, Step, Steps
 from redislock.sql._waits import Pause
 
 if TYPE_CHECKING:

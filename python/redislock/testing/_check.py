@@ -13,13 +13,14 @@ import secrets
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock._base.limits import MAX_BALANCE
 from redislock.load.consistency import AccountRecord, check_account, combine
 from redislock.load.multi_process import count_errors
 from redislock.load.report import Latency
 from redislock.load.settings import check_integer
 from redislock.testing._callables import is_async, name_of, run_in_new_loop, run_in_threads
 from redislock.testing._report import LostMoneyError, StrategyReport
-from redislock.testing._round import Round
+from redislock.testing._round import MAX_CALLS, Round
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["check_strategy", "check_strategy_async"]
 
 MAX_USERS: Final = 1000
-MAX_AMOUNT: Final = 2**40  # the initial balance is many times the amount, and has to fit into 64 bits
+MAX_AMOUNT: Final = MAX_BALANCE // (MAX_CALLS * MAX_USERS + 1)  # so that the initial balance of a round fits
 _QUANTILES: Final = {"min": 0.0, "p50": 0.5, "p95": 0.95, "p99": 0.99, "p999": 0.999, "max": 1.0}
 
 

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 
 import redislock
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import ON_SQL_ONLY, STRATEGIES, UNSAFE
 from redislock.cli._common import (
-    LARGEST,
     TIME_UNITS,
     check_file,
     duration,
@@ -70,10 +70,11 @@ Keys = Annotated[
         "(s = 0.99, as in YCSB). Default: hot; uniform if --accounts is a list.",
     ),
 ]
-Amount = Annotated[int, number("Amount of each withdrawal.", 1)]
-Jitter = Annotated[int, number("Vary the amounts by up to ±N.", 0)]
+Amount = Annotated[int, number("Amount of each withdrawal.", 1, MAX_AMOUNT)]
+Jitter = Annotated[int, number("Vary the amounts by up to ±N.", 0, MAX_AMOUNT)]
 Balance = Annotated[
-    int | None, number("Initial balance of each account. Default: more than a run can withdraw.", 0)
+    int | None,
+    number("Initial balance of each account. Default: more than a run can withdraw.", 0, MAX_BALANCE),
 ]
 Duration = Annotated[float, duration("Seconds to measure, per run.")]
 Warmup = Annotated[float, duration("Seconds to run before measuring.", positive=False)]
@@ -168,8 +169,8 @@ def _parse_rtt(text: str, timeout: float) -> float:
 
 def check_settings(settings: LoadSettings, grid: Sequence[GridPoint]) -> None:
     """End the command if options contradict each other."""
-    if settings.amount + settings.jitter > LARGEST:
-        invalid("--jitter", f"--amount plus --jitter must not exceed {LARGEST:,}")
+    if settings.amount + settings.jitter > MAX_AMOUNT:
+        invalid("--jitter", f"--amount plus --jitter must not exceed {MAX_AMOUNT:,}")
     processes = settings.processes
     fewest = min(each.users for each in grid)
     if processes > fewest:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import FOR_ALL_CHANGES, UNSAFE, backend_of, or_list
 from redislock.cli._common import (
     DEFAULT_TIMEOUT,
@@ -49,8 +50,8 @@ def race(
         ),
     ] = None,
     *,
-    balance: Annotated[int, number("Units in stock.", 0)] = 5,
-    amount: Annotated[int, number("Units that each buyer wants.", 1)] = 1,
+    balance: Annotated[int, number("Units in stock.", 0, MAX_BALANCE)] = 5,
+    amount: Annotated[int, number("Units that each buyer wants.", 1, MAX_AMOUNT)] = 1,
     buyers: Annotated[int, number(f"Number of buyers, 2 to {MAX_BUYERS}.", 2, MAX_BUYERS)] = 2,
     url: Url = None,
     prefix: Prefix = None,

@@ -23,6 +23,7 @@ import tomllib
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import UNSAFE
 
 if TYPE_CHECKING:
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BUILT_IN", "Batch", "Operation", "Plan", "PlannedUser", "account_of", "read_plan"]
 
-LARGEST: Final = 2**63 - 1
 MAX_OPERATIONS: Final = 1_000_000
 _SEED: Final = 3  # always the same order
 
@@ -87,8 +87,8 @@ class PlannedUser:
                 f"user {self.name}: withdrawals of {withdrawn:,} exceed the initial balance of "
                 f"{self.start:,}, so the result would depend on the order; start with more"
             )
-        if self.end + withdrawn > LARGEST:
-            raise ValueError(f"user {self.name}: the balance would exceed {LARGEST:,}")
+        if self.end + withdrawn > MAX_BALANCE:
+            raise ValueError(f"user {self.name}: the balance would exceed {MAX_BALANCE:,}")
 
     @property
     def end(self) -> int:
@@ -199,7 +199,7 @@ def _to_user(found: Mapping[str, Any]) -> PlannedUser:
     _check_keys(found, ("name", "start", "deposits", "withdrawals", "transfers"), owner)
     return PlannedUser(
         str(name),
-        _integer(found, "start", 0, owner),
+        _integer(found, "start", 0, owner, MAX_BALANCE),
         _to_batches(found, "deposits", owner),
         _to_batches(found, "withdrawals", owner),
         _to_batches(found, "transfers", owner),
@@ -214,12 +214,12 @@ def _to_batches(found: Mapping[str, Any], key: str, owner: str) -> tuple[Batch, 
     for each in batches:
         _check_keys(each, ("count", "amount", *["to"] * (key == "transfers")), f"{owner}, {key}")
         count = _integer(each, "count", 0, f"{owner}, {key}", MAX_OPERATIONS)
-        amount = _integer(each, "amount", 1, f"{owner}, {key}")
+        amount = _integer(each, "amount", 1, f"{owner}, {key}", MAX_AMOUNT)
         out.append(Batch(count, amount, str(each["to"]) if "to" in each else None))
     return tuple(out)
 
 
-def _integer(found: Mapping[str, Any], key: str, least: int, owner: str, most: int = LARGEST) -> int:
+def _integer(found: Mapping[str, Any], key: str, least: int, owner: str, most: int) -> int:
     value = found.get(key)
     if value is None:
         raise ValueError(f"{owner}: {key} is missing")

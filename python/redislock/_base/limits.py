@@ -1,0 +1,9 @@
+"""The limits of amounts and balances, on Redis and in SQL databases. The core has the same limits."""
+
+from typing import Final
+
+MAX_AMOUNT: Final = 10**15 - 1
+"""The largest amount of a request, and the largest limit of a quota. The lowest floor is its negative."""
+
+MAX_BALANCE: Final = 2**53 - 1
+"""The largest balance. The lowest is its negative. Up to here, Lua's numbers are exact."""
