@@ -4,12 +4,12 @@ import itertools
 import math
 
 import pytest
+from account_model import EDGE_AMOUNTS, MAX_AMOUNT, MAX_BALANCE
 from changes import CHANGES, WITHDRAWALS, change
 
 import redislock
 from redislock import CorruptBalanceError, WrongTypeError
 
-BIG = [2**53 - 1, 2**53, 2**53 + 1, 2**63 - 1]
 NAIVE = "naive"
 
 
@@ -70,6 +70,7 @@ def test_withdrawal_is_refused_if_the_lock_is_not_a_string(redis_type, client, r
 
 
 CORRUPT = ["12.5", "abc", "", " 5", "5 ", "+5", "-05", "05", "00", "-0", "1e3", "0x10", "٣", "5\n"]
+CORRUPT += [str(2**53), str(2**53 + 1), str(-(2**53)), str(2**63 - 1)]
 CORRUPT += ["9223372036854775808", "18446744073709551616", "9" * 400]
 
 
@@ -106,8 +107,8 @@ def test_balance_that_is_not_a_string_is_reported_and_left_unchanged(redis_type,
 
 INVALID_AMOUNTS = {
     TypeError: [math.nan, math.inf, 1.0, 5.5, True, False, "5", b"5", None, [1]],
-    ValueError: [0, -1, -(2**63), -(2**64)],
-    OverflowError: [2**63, 2**64, 10**400],
+    ValueError: [0, -1, -(2**53), -(2**63), -(2**64)],
+    OverflowError: [10**15, 2**53, 2**63, 2**64, 10**400],
 }
 
 
@@ -125,13 +126,13 @@ def test_invalid_amounts_are_refused_before_any_request(error, amount, proxy, co
         client.deposit("alice", amount)
     with pytest.raises(error, match="amount"):
         client.deposit_naive("alice", amount)
-    if isinstance(amount, bool) or not isinstance(amount, int) or abs(amount) >= 2**63:
+    if isinstance(amount, bool) or not isinstance(amount, int) or abs(amount) > MAX_BALANCE:
         with pytest.raises(error, match="balance"):
             client.init("alice", amount)
     assert proxy.accepted == 0
 
 
-@pytest.mark.parametrize("big", BIG)
+@pytest.mark.parametrize("big", [2**31, 10**14, 10**14 + 1, MAX_AMOUNT])
 @pytest.mark.parametrize("strategy", [*WITHDRAWALS, NAIVE])
 @pytest.mark.parametrize("backend", ["server", "memory"])
 def test_big_numbers_are_exact(backend, strategy, big, server, connect, user):
@@ -143,7 +144,7 @@ def test_big_numbers_are_exact(backend, strategy, big, server, connect, user):
     assert client.deposit(user, 1).balance == big
     assert client.withdraw(user, big - 1, strategy=strategy).balance == 1
     assert client.deposit(user, big - 1).balance == big
-    if big < 2**63 - 1:
+    if big < MAX_AMOUNT:
         assert client.withdraw(user, big + 1, strategy=strategy).status == "insufficient"
     assert client.withdraw(user, big, strategy=strategy).balance == 0
     assert client.withdraw(user, 1, strategy=strategy).status == "insufficient"
@@ -155,11 +156,11 @@ def test_big_numbers_are_exact(backend, strategy, big, server, connect, user):
 @pytest.mark.parametrize("strategy", WITHDRAWALS)
 def test_big_numbers_are_recorded_exactly(backend, strategy, server, connect, user):
     client = connect(server.url if backend == "server" else "memory://")
-    for big in BIG:
-        client.init(user, 2**63 - 1)
+    for big in EDGE_AMOUNTS:
+        client.init(user, MAX_BALANCE)
         first = client.withdraw(user, big, strategy=strategy, idempotency_key=f"{big}")
         again = client.withdraw(user, big, strategy=strategy, idempotency_key=f"{big}")
-        assert first.balance == again.balance == 2**63 - 1 - big
+        assert first.balance == again.balance == MAX_BALANCE - big
         assert again.replayed
         if big > 1:
             with pytest.raises(redislock.IdempotencyMismatchError):
@@ -169,9 +170,9 @@ def test_big_numbers_are_recorded_exactly(backend, strategy, server, connect, us
 @pytest.mark.parametrize("backend", ["server", "memory"])
 def test_deposit_that_would_overflow_is_refused(backend, server, connect, user):
     client = connect(server.url if backend == "server" else "memory://")
-    client.init(user, 2**63 - 2)
+    client.init(user, MAX_BALANCE - 1)
     assert client.deposit(user, 2).status == "overflow"
     assert client.deposit_naive(user, 2).status == "overflow"
-    assert client.deposit(user, 1).balance == 2**63 - 1
-    assert client.deposit(user, 2**63 - 1).status == "overflow"
-    assert client.balance(user) == 2**63 - 1
+    assert client.deposit(user, 1).balance == MAX_BALANCE
+    assert client.deposit(user, MAX_AMOUNT).status == "overflow"
+    assert client.balance(user) == MAX_BALANCE

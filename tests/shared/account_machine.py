@@ -7,7 +7,7 @@ that exist on Redis and in SQL databases; `reservation_machine` adds the others.
 import functools
 
 import pytest
-from account_model import HISTORY_LIMIT, LARGEST, Account
+from account_model import EDGE_AMOUNTS, EDGE_BALANCES, HISTORY_LIMIT, MAX_AMOUNT, MAX_BALANCE, Account
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
@@ -20,13 +20,11 @@ OPTIONS = {
     "idempotency_ttl": 10**7,  # no record expires if the clock jumps
     "timeout": 60,  # the model knows no timeouts, and a virtual machine can be paused for seconds
 }
-EDGES = [10**15 - 1, 10**15, 2**53 - 1, 2**53, 2**53 + 1, LARGEST - 1, LARGEST]
-LOWEST_FLOOR = -(10**15 - 1)
 
 users = st.sampled_from(["alice", "alice", "alice", "bob", "bob", "{alice}", "%7Balice%7D"])
-amounts = st.integers(1, 20) | st.sampled_from([*range(1, 31), *EDGES]) | st.integers(1, LARGEST)
-balances = st.sampled_from([0, 10, 50, 100, *EDGES]) | amounts
-floors = st.sampled_from([None, None, None, 0, -5, -50, LOWEST_FLOOR])
+amounts = st.integers(1, 20) | st.sampled_from([*range(1, 31), *EDGE_AMOUNTS]) | st.integers(1, MAX_AMOUNT)
+balances = st.sampled_from([0, 10, 50, 100, *EDGE_BALANCES]) | amounts | st.integers(1, MAX_BALANCE)
+floors = st.sampled_from([None, None, None, 0, -5, -50, -MAX_AMOUNT])
 names = st.sampled_from(["a", "b", "a b"])  # of requests and reservations
 keys = st.none() | names
 

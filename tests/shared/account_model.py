@@ -2,7 +2,12 @@
 
 import dataclasses
 
-LARGEST = 2**63 - 1  # balance or amount
+MAX_AMOUNT = 10**15 - 1
+MAX_BALANCE = 2**53 - 1
+# The scripts format numbers differently from 2**31 on, and Lua's own format has only 14 digits.
+EDGE_AMOUNTS = [2**31 - 1, 2**31, 2**31 + 1, 10**14 - 1, 10**14, 10**14 + 1, MAX_AMOUNT - 1, MAX_AMOUNT]
+# The fast path accepts 15 digits. Lua's numbers are doubles, which cannot represent all integers above 2**53.
+EDGE_BALANCES = [*EDGE_AMOUNTS, 10**15, 10**15 + 1, MAX_BALANCE - MAX_AMOUNT, MAX_BALANCE - 1, MAX_BALANCE]
 HISTORY_LIMIT = 4  # of the compared clients
 
 
@@ -65,11 +70,11 @@ class Account:
             return "missing"
         if change < 0 and self.balance + change < floor:
             return "insufficient"
-        return "overflow" if self.balance + change > LARGEST else "ok"
+        return "overflow" if self.balance + change > MAX_BALANCE else "ok"
 
     def lacks_room(self, change):
         """Whether a deposit would leave no room for reserved money that returns, which is not specified."""
-        return bool(self.money is not None and self.open_reservations and self.money + change > LARGEST)
+        return bool(self.money is not None and self.open_reservations and self.money + change > MAX_BALANCE)
 
     def log(self, change, balance, strategy, key):
         """Add an entry to the history."""

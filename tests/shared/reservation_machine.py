@@ -23,8 +23,6 @@ JUMPS = [500, 1500, 4000, -500, -1500, -4000]
 FARTHEST_JUMP = 500_000  # from the real time
 SHORT_HOLD = 0.001  # expires before the next call
 
-reservable = amounts.map(lambda amount: min(amount, 10**15 - 1))  # the largest amount of a reservation
-
 
 class ReservationMachine(AccountMachine):
     """Makes the same calls on a client and on the model.
@@ -133,7 +131,7 @@ class ReservationMachine(AccountMachine):
     @rule(
         user=users,
         reservation_id=names,
-        amount=reservable,
+        amount=amounts,
         hold=st.sampled_from([*HOLDS, SHORT_HOLD]),
         floor=floors,
         repeat=st.booleans(),
@@ -174,7 +172,7 @@ class ReservationMachine(AccountMachine):
             time.sleep(0.003)  # the server counts in whole milliseconds
             account.expire(self.now)
 
-    @rule(user=users, reservation_id=names, amount=st.none() | reservable, repeat=st.booleans())
+    @rule(user=users, reservation_id=names, amount=st.none() | amounts, repeat=st.booleans())
     def confirm(self, user, reservation_id, amount, repeat):
         account, reservation, state = self.find(user, reservation_id)
         if state == "confirmed" and (repeat or amount is None):

@@ -43,9 +43,9 @@ def test_user_can_start_with_a_dash(cli):
 
 
 def test_balance(cli, user):
-    cli("init", "USER", "9223372036854775807")
-    assert cli("balance", "USER").stdout == "9223372036854775807\n"
-    assert json.loads(cli("balance", "USER", "--json").stdout) == {"user": user, "balance": 2**63 - 1}
+    cli("init", "USER", "9007199254740991")
+    assert cli("balance", "USER").stdout == "9007199254740991\n"
+    assert json.loads(cli("balance", "USER", "--json").stdout) == {"user": user, "balance": 2**53 - 1}
 
 
 def test_balance_of_a_missing_account(cli, user):
@@ -88,9 +88,11 @@ def test_withdraw(cli, user, strategy):
 def test_deposit(cli, user):
     cli("init", "USER", "10")
     assert cli("deposit", "USER", "5").stdout.startswith(f"ok: deposited 5 to {user}, balance 15 (")
-    result = cli("deposit", "USER", str(2**63 - 1))
+    cli("init", "USER", str(2**53 - 1))
+    result = cli("deposit", "USER", "1")
     assert result.exit_code == REFUSED
     assert result.stdout.startswith("overflow: ")
+    assert f"{2**53 - 1:,}" in result.stdout
     assert cli("deposit", "nobody", "5").stdout.startswith("missing: nobody has no account; ")
 
 
@@ -136,11 +138,11 @@ def test_history(cli, user):
 @pytest.mark.parametrize("columns", ["40", "80"])
 def test_history_fits_a_narrow_terminal_without_cutting_numbers(cli, terminal, server, user, columns):
     key = "order-" + "1234567890" * 9
-    cli("init", user, "9000000000000000000")
+    cli("init", user, "9000000000000000")
     cli("withdraw", user, "1234567890123", "--idempotency-key", key)
     output = terminal("history", user, REDIS_CONN=server.url, COLUMNS=columns)
     [entry] = output.strip().splitlines()[1:]
-    assert "-1,234,567,890,123 8,999,998,765,432,109,877" in " ".join(entry.split())
+    assert "-1,234,567,890,123 8,998,765,432,109,877" in " ".join(entry.split())
     assert entry.rstrip().endswith(key)
 
 

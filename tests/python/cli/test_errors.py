@@ -43,7 +43,7 @@ def each_row(table):
 
 # --- wrong usage: the command, and what its message must contain
 
-INVALID_AMOUNTS = ["0", "-5", "1.5", "abc", "''", "' 3'", "1_000", "٣", "nan", "1e3", 2**63]
+INVALID_AMOUNTS = ["0", "-5", "1.5", "abc", "''", "' 3'", "1_000", "٣", "nan", "1e3", 10**15]
 INVALID_URLS = [
     "redis://ann:s3same@localhost:port",
     "redis://:s3same@localhost:6379/zero",
@@ -57,10 +57,12 @@ USAGE_ERRORS = [
     ("--nonsense", "--nonsense"),
     # accounts
     *(
-        (f"{name} ann {amount}", "'AMOUNT'", f"1 to {2**63 - 1:,}", f"redislock {name} --help")
+        (f"{name} ann {amount}", "'AMOUNT'", f"1 to {10**15 - 1:,}", f"redislock {name} --help")
         for name in ("withdraw", "deposit")
         for amount in INVALID_AMOUNTS
     ),
+    *((f"init ann {balance}", "'BALANCE'", f"{2**53 - 1:,}") for balance in (2**53, -(2**53))),
+    (f"confirm ann order-1 {10**15}", "'AMOUNT'", f"{10**15 - 1:,}"),
     *((f"balance ann --url {url}", "'--url'") for url in [*INVALID_URLS, "''"]),
     *((f"REDIS_CONN={url} balance ann", "REDIS_CONN") for url in INVALID_URLS),
     ("REDISLOCK_MAX_RETRIES=often balance ann", "REDISLOCK_MAX_RETRIES"),
@@ -145,12 +147,13 @@ USAGE_ERRORS = [
     (f"compare --users {','.join(map(str, range(1, 1003)))}", "1,002 combinations", "too many"),
     ("compare --accounts 1,x", "--accounts", "'x'"),
     ("compare --keys pareto", "--keys", "zipf"),
-    (f"compare --amount {2**63}", "--amount", f"{2**63 - 1:,}"),
+    (f"compare --amount {10**15}", "--amount", f"{10**15 - 1:,}"),
     *((f"compare {each} 0", each) for each in ("--accounts", "--duration", "--count", "--timeout")),
     *((f"compare {each} 0", each) for each in ("--repeat", "--processes")),
     *((f"compare {each} -1", each) for each in ("--amount", "--balance", "--warmup", "--max-retries")),
+    (f"compare --balance {2**53}", "--balance", f"{2**53 - 1:,}"),
     ("compare --amount 2.5", "--amount"),
-    (f"compare --jitter {2**63 - 1:,}", "--jitter"),
+    (f"compare --jitter {10**15 - 1}", "--jitter"),
     ("compare --duration nan", "--duration"),
     ("compare --seed x", "--seed"),
     ("compare --lock-wait inf", "--lock-wait"),

@@ -260,7 +260,7 @@ def test_diagram_in_the_documentation_is_up_to_date(server):
 @pytest.mark.parametrize("buyers", [2, 3, 7])
 def test_diagram_elements_stay_inside_the_image(user, buyers):
     for strategy in STRATEGIES:
-        report = redis_race.run(f"memory://{user}", strategy=strategy, buyers=buyers, balance=2**63 - 1)
+        report = redis_race.run(f"memory://{user}", strategy=strategy, buyers=buyers, balance=2**53 - 1)
         root = ET.fromstring(draw(report))
         _, _, width, height = map(float, root.get("viewBox").split())
         for each in root.iter(f"{SVG}text"):

@@ -65,8 +65,8 @@ def test_move_names_the_account_that_refused_it(client, user):
     [
         (0, ValueError, "must not be 0.* leave"),
         (1.5, TypeError, "must be an int"),
-        (2**63, OverflowError, "must be at most"),
-        (-(2**63), ValueError, "must be at least"),
+        (10**15, OverflowError, "must be at most"),
+        (-(10**15), ValueError, "must be at least"),
     ],
 )
 def test_invalid_change_names_the_account(client, change, error, message):
@@ -88,7 +88,7 @@ def test_changes_must_be_a_dict(client):
         client.move([("ann", -20), ("ann", 20)])
 
 
-@pytest.mark.parametrize("amount", [3, 2**53 + 1, 10**17, 2**62 + 1])
+@pytest.mark.parametrize("amount", [3, 2**31, 10**14 + 1, 10**15 - 1])
 def test_refused_move_is_undone_exactly(server, raw, user, amount):
     source, target = f"{user}-a", f"{user}-b"
     with redislock.Client(server.url) as client:

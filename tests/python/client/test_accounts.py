@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from account_model import EDGE_AMOUNTS, EDGE_BALANCES, MAX_AMOUNT, MAX_BALANCE
 from client_adapters import on_server
 
 import redislock
@@ -11,7 +12,6 @@ STRATEGIES = ["lua", "lock", "watch", "naive"]
 with_strategies = pytest.mark.parametrize("strategy", STRATEGIES)
 
 with_deposits = pytest.mark.parametrize("deposit", ["deposit", "deposit_naive"])
-LARGEST = 2**63 - 1
 
 
 # ---- Withdrawing
@@ -56,13 +56,10 @@ def test_withdraw_from_a_missing_account(client, strategy, user):
 
 # ---- Exact integers
 
-# Lua's numbers are doubles, which cannot represent all integers above 2**53.
-EXACT = [2**53 - 1, 2**53, 2**53 + 1, 10**18 + 1, LARGEST - 1, LARGEST]
-
 
 @with_strategies
 def test_large_balances_are_exact(client, strategy, user):
-    for balance in EXACT:
+    for balance in EDGE_BALANCES:
         assert client.init(user, balance).balance == balance
         assert client.balance(user) == balance
         result = client.withdraw_by(strategy, user, 1)
@@ -73,7 +70,7 @@ def test_large_balances_are_exact(client, strategy, user):
 
 @with_strategies
 def test_large_amounts_are_exact(client, strategy, user):
-    for amount in EXACT:
+    for amount in EDGE_AMOUNTS:
         client.init(user, amount - 1)
         assert client.withdraw_by(strategy, user, amount).status == "insufficient"
         client.init(user, amount)
@@ -83,12 +80,20 @@ def test_large_amounts_are_exact(client, strategy, user):
 
 @with_deposits
 def test_large_deposits_are_exact(client, deposit, user):
-    for amount in EXACT:
+    for amount in EDGE_AMOUNTS:
         client.init(user, 0)
         result = getattr(client, deposit)(user, amount)
         assert (result.status, result.balance) == ("ok", amount)
         assert client.balance(user) == amount
         assert client.history(user)[0].amount == amount
+
+
+def test_balance_beyond_the_limits_is_refused(client, user):
+    assert client.init(user, -MAX_BALANCE).balance == -MAX_BALANCE
+    for balance, error in [(MAX_BALANCE + 1, OverflowError), (-MAX_BALANCE - 1, ValueError)]:
+        with pytest.raises(error, match="balance"):
+            client.init(user, balance)
+    assert client.deposit(user, 1).balance == 1 - MAX_BALANCE
 
 
 # ---- Depositing
@@ -111,11 +116,11 @@ def test_deposit_to_a_missing_account(client, deposit, user):
 @with_deposits
 def test_deposit_does_not_overflow(client, deposit, user):
     for balance, amount, status in [
-        (LARGEST, 1, "overflow"),
-        (1, LARGEST, "overflow"),
-        (2**62, 2**62, "overflow"),
-        (LARGEST - 1, 1, "ok"),
-        (2**62 - 1, 2**62, "ok"),
+        (MAX_BALANCE, 1, "overflow"),
+        (MAX_BALANCE, MAX_AMOUNT, "overflow"),
+        (MAX_BALANCE - MAX_AMOUNT + 1, MAX_AMOUNT, "overflow"),
+        (MAX_BALANCE - 1, 1, "ok"),
+        (MAX_BALANCE - MAX_AMOUNT, MAX_AMOUNT, "ok"),
     ]:
         client.init(user, balance)
         result = getattr(client, deposit)(user, amount)

@@ -29,7 +29,7 @@ NOT_INTEGERS += [fractions.Fraction(5), object(), *NUMPY_BOOLS, Five]  # the cla
 
 AMOUNTS = [(each, TypeError) for each in NOT_INTEGERS]
 AMOUNTS += [(0, ValueError), (-1, ValueError), (-(2**63) - 1, ValueError), (-(10**30), ValueError)]
-AMOUNTS += [(2**63, OverflowError), (10**30, OverflowError)]
+AMOUNTS += [(2**53, OverflowError), (2**63, OverflowError), (10**30, OverflowError)]
 
 USERS = [(each, TypeError) for each in [None, True, 1.0, b"alice", ["alice"], object(), *NUMPY_BOOLS, Five]]
 USERS += [("", ValueError), (LONE_SURROGATE, ValueError)]

@@ -110,7 +110,7 @@ def test_quota_in_a_tuple_never_exceeds_its_limit(client, user, quota):
 
 def test_tuple_with_a_nearly_unlimited_account(client, user):
     client.init(user, 100)
-    client.init("unlimited", 2**63 - 1)
+    client.init("unlimited", 2**53 - 1)
     assert client.reserve((user, "unlimited"), 5, "r").result.balances[user, "unlimited"] >= 10**15
 
 

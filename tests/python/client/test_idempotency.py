@@ -89,11 +89,11 @@ def test_insufficient_is_replayed(client, strategy, user):
 
 
 def test_overflow_is_replayed(client, user):
-    client.init(user, 2**63 - 1)
+    client.init(user, 2**53 - 1)
     assert client.deposit(user, 1, idempotency_key="k").status == "overflow"
     client.withdraw_lua(user, 100)
     again = client.deposit(user, 1, idempotency_key="k")
-    assert (again.status, again.balance, again.replayed) == ("overflow", 2**63 - 1, True)
+    assert (again.status, again.balance, again.replayed) == ("overflow", 2**53 - 1, True)
 
 
 @with_keyed_methods

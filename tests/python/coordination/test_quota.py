@@ -235,7 +235,7 @@ def invalid_calls(client):
     yield "name", ValueError, lambda: create("", 1)
     yield "integer", TypeError, lambda: create(1.5, 1)
     quota = client.make("quota", "k", 5)
-    for cost, error in ((0, ValueError), (-1, ValueError), (10**15, ValueError), (1.0, TypeError)):
+    for cost, error in ((0, ValueError), (-1, ValueError), (10**15, OverflowError), (1.0, TypeError)):
         yield "cost", error, lambda cost=cost: quota.acquire(cost)
         yield "cost", error, lambda cost=cost: quota.peek(cost)
     yield "no request 'r1'", LookupError, lambda: quota.adjust("r1", -5)

@@ -342,10 +342,11 @@ def test_keys_are_deleted_after_ctrl_c(server, raw, user):
         ({"accounts": "3"}, TypeError, "accounts"),
         ({"accounts": True}, TypeError, "accounts"),
         ({"amount": 0}, ValueError, "amount"),
-        ({"amount": 2**63}, OverflowError, "amount"),
-        ({"amount": 2**63 - 1, "jitter": 1}, ValueError, "jitter"),
+        ({"amount": 10**15}, OverflowError, "amount"),
+        ({"amount": 10**15 - 1, "jitter": 1}, ValueError, "jitter"),
         ({"jitter": -1}, ValueError, "jitter"),
         ({"balance": -1}, ValueError, "balance"),
+        ({"balance": 2**53}, ValueError, "balance"),
         ({"balance": 1.0}, TypeError, "balance"),
         ({"duration": 0}, ValueError, "duration"),
         ({"duration": "5"}, TypeError, "duration"),
@@ -383,7 +384,7 @@ def test_unreachable_server_raises_connection_error():
 def test_default_balance_is_large_enough():
     assert load.default_balance(3, 0, seconds=6) == 10**8
     assert load.default_balance(1, 0, seconds=0, count=10**9) >= 10**9
-    assert load.default_balance(2**62, 5, seconds=1) == 2**63 - 1
+    assert load.default_balance(10**14, 5, seconds=1) == 2**53 - 1
 
 
 @pytest.mark.threads

@@ -239,10 +239,11 @@ def test_without_init_balance_the_balance_is_kept_and_may_be_insufficient(server
     ("name", "value"),
     [
         ("INIT_BALANCE", "-1"),
+        ("INIT_BALANCE", str(2**53)),
         ("INIT_BALANCE", "a lot"),
         ("WITHDRAW_AMOUNT", "0"),
         ("WITHDRAW_AMOUNT", "2.5"),
-        ("WITHDRAW_AMOUNT", str(2**63)),
+        ("WITHDRAW_AMOUNT", str(10**15)),
         ("AMOUNT_JITTER", "±1"),
         ("MAX_RETRIES", "often"),
         ("MAX_RETRIES", "0" * 20 + "2000000"),
@@ -278,7 +279,7 @@ def test_invalid_argument_is_reported(command, expected):
 @pytest.mark.parametrize(
     ("base", "body", "expected"),
     [
-        ("User", 'accounts = lambda *_: {"a": -(2**63)}', "Wrong.accounts: the balance of a"),
+        ("User", 'accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
         ("User", 'accounts = lambda *_: {"a": "5"}', "not '5'"),
         ("User", 'accounts = lambda *_: {"": 5}', "user must not be empty"),
         ("User", 'accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),

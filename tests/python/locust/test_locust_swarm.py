@@ -16,7 +16,7 @@ from locust_runs import (
 
 pytestmark = needs_locust
 
-START = 2**62
+START = 2**53 - 1
 
 
 def run_swarm(server, user, *arguments, **options):
@@ -71,7 +71,7 @@ swarm._INTERVAL = 0.05  # seconds between reports
 class Buyer(RedisLockSwarmUser):
     @classmethod
     def accounts(cls, environment):
-        return {user: 2**62}
+        return {user: 2**52}
 
 def wait_until(condition):
     deadline = time.monotonic() + 30
@@ -99,7 +99,7 @@ with redislock.Client() as client:
         assert not swarm._swarms
         total = environment.stats.total
         assert total.num_requests > 0 and total.num_failures == 0
-        assert client.balance(user) == 2**62 - 3 * total.num_requests
+        assert client.balance(user) == 2**52 - 3 * total.num_requests
         assert run_of(environment).conclusion == "passed"
 runner.quit()
 """

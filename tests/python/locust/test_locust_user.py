@@ -232,7 +232,7 @@ assert isinstance(event["exception"], redislock.ConnectionError)
 assert event["response"] is None and event["response_time"] is None
 assert not buyer.client.health()
 assert isinstance(events[1]["exception"], redislock.ConnectionError)
-for wrong in (0, -1, 2**63, 1.5, "3", True):
+for wrong in (0, -1, 10**15, 1.5, "3", True):
     try:
         buyer.client.withdraw_lua({user!r}, wrong)
     except (ValueError, TypeError, OverflowError):

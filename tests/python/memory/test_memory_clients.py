@@ -7,14 +7,12 @@ calls also find keys of the wrong type, invalid balances, held locks and invalid
 import os
 
 import pytest
+from account_model import EDGE_AMOUNTS, EDGE_BALANCES, MAX_AMOUNT, MAX_BALANCE
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from matrix import LONG
 
 import redislock
-
-LARGEST = 2**63 - 1
-EDGES = [1, 2, 3, 2**53 - 1, 2**53, 2**53 + 1, LARGEST - 1, LARGEST]
 
 # The first client stores its history, lock and idempotency record at the balance keys of the next three.
 BALANCE_KEYS = [
@@ -26,11 +24,12 @@ BALANCE_KEYS = [
 ]
 OPTIONS = {"history_limit": 3, "lock_wait": 0, "max_retries": 0}
 
-amounts = st.sampled_from(EDGES) | st.integers(1, 9) | st.integers(1, LARGEST)
+amounts = st.sampled_from([1, 2, 3, *EDGE_AMOUNTS]) | st.integers(1, 9) | st.integers(1, MAX_AMOUNT)
+balances = st.just(0) | amounts | st.sampled_from(EDGE_BALANCES)
 idempotency_keys = st.none() | st.sampled_from(["k", "k2"])
 strategies = st.sampled_from(["lua", "lock", "watch", "naive"])
 
-init = st.tuples(st.just("init"), st.just(0) | amounts, st.booleans())
+init = st.tuples(st.just("init"), balances, st.booleans())
 withdraw = st.tuples(st.just("withdraw"), strategies, st.integers(1, 4) | amounts, idempotency_keys)
 deposit = st.tuples(st.just("deposit"), amounts, idempotency_keys)
 others = st.one_of(
@@ -55,7 +54,9 @@ def fixed_steps():
         yield 3, "alice", ("withdraw", strategy, 1, None)  # finds an idempotency record instead of a balance
         yield 4, "alice", ("withdraw", strategy, 1, None)
         yield 0, "alice", ("withdraw", strategy, 30, None)
-        yield 0, "alice", ("deposit", LARGEST, "k2")
+        yield 0, "alice", ("init", MAX_BALANCE, False)
+        yield 0, "alice", ("deposit", 1, "k2")
+        yield 0, "alice", ("withdraw", "lua", MAX_AMOUNT, None)
         yield 1, "alice", ("withdraw", strategy, 1, None)  # finds a history instead of a balance
         yield 1, "alice", ("init", 5, False)
         yield 0, "alice", ("withdraw", strategy, 1, None)  # finds a balance instead of a history

@@ -8,6 +8,7 @@ from datetime import timedelta
 
 import psycopg
 import pytest
+from account_model import MAX_AMOUNT, MAX_BALANCE
 from client_adapters import call
 from sql_client_adapters import (
     POSTGRES_STRATEGIES,
@@ -22,8 +23,6 @@ import redislock
 from redislock import sql
 from redislock.sql._drivers import Semaphore
 from redislock.testing import TemporaryPostgres
-
-LARGEST = 2**63 - 1
 
 
 def test_statuses_and_balances_match_redis(client, strategies, user):
@@ -44,10 +43,10 @@ def test_statuses_and_balances_match_redis(client, strategies, user):
 def test_deposits(client, user):
     assert client.deposit(user, 1).status == "missing"
     assert client.deposit_naive(user, 1).status == "missing"
-    client.init(user, LARGEST - 5)
-    assert client.deposit(user, 5).balance == LARGEST
+    client.init(user, MAX_BALANCE - 5)
+    assert client.deposit(user, 5).balance == MAX_BALANCE
     for deposit in [client.deposit, client.deposit_naive]:
-        assert (deposit(user, 1).status, client.balance(user)) == ("overflow", LARGEST)
+        assert (deposit(user, 1).status, client.balance(user)) == ("overflow", MAX_BALANCE)
     client.init(user, 1)
     assert (client.deposit(user, 2).balance, client.deposit_naive(user, 3).balance) == (3, 6)
 
@@ -88,7 +87,7 @@ def test_reset_sets_all_accounts_or_none(client, user):
     client.reset({user: 1000, user + "-2": 7})
     assert (client.balance(user), client.balance(user + "-2"), client.history(user)) == (1000, 7, [])
     with pytest.raises((ValueError, OverflowError), match="balance"):
-        client.reset({user: 1, user + "-2": 2**63})
+        client.reset({user: 1, user + "-2": MAX_BALANCE + 1})
     assert client.balance(user) == 1000
     client.reset({})
 
@@ -138,7 +137,7 @@ def test_repeated_request_gets_the_recorded_status(client, strategies, user):
     assert client.withdraw(user + "-new", 3, strategy=strategies[0], idempotency_key="m").status == "missing"
     client.init(user + "-new", 5)
     assert client.withdraw(user + "-new", 3, strategy=strategies[0], idempotency_key="m").status == "ok"
-    client.init(user, LARGEST)
+    client.init(user, MAX_BALANCE)
     assert client.deposit(user, 1, idempotency_key="over").status == "overflow"
     client.init(user, 0)
     assert client.deposit(user, 1, idempotency_key="over").status == "overflow"
@@ -238,7 +237,7 @@ def test_arguments_are_checked_before_anything_is_opened(api_and_database):
             with pytest.raises((ValueError, TypeError), match="amount"):
                 client.withdraw_atomic("u", value)
         with pytest.raises(OverflowError):
-            client.deposit("u", 2**63)
+            client.deposit("u", MAX_AMOUNT + 1)
         for value in [b"u", None, 1.5]:
             with pytest.raises(TypeError, match="user"):
                 client.balance(value)

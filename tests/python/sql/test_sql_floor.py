@@ -3,9 +3,8 @@
 from collections import Counter
 
 import pytest
+from account_model import MAX_AMOUNT
 from client_adapters import call
-
-LARGEST = 2**63 - 1
 
 
 def test_withdrawals_stop_at_the_floor(client, strategies, user):
@@ -15,7 +14,7 @@ def test_withdrawals_stop_at_the_floor(client, strategies, user):
         assert (result.status, result.balance) == ("insufficient", 5)
         result = client.withdraw_by(strategy, user, 9, floor=-4)
         assert (result.status, result.balance) == ("ok", -4)
-        for amount, options in [(1, {"floor": -4}), (1, {}), (LARGEST, {"floor": -4}), (LARGEST, {})]:
+        for amount, options in [(1, {"floor": -4}), (1, {}), (MAX_AMOUNT, {"floor": -4}), (MAX_AMOUNT, {})]:
             result = client.withdraw(user, amount, strategy=strategy, **options)
             assert (result.status, result.balance) == ("insufficient", -4)
         assert client.deposit(user, 1).balance == -3

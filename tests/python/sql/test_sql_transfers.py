@@ -4,12 +4,11 @@ import itertools
 
 import psycopg
 import pytest
+from account_model import MAX_BALANCE
 from client_adapters import call
 from sql_client_adapters import on_postgres
 
 import redislock
-
-LARGEST = 2**63 - 1
 
 
 @pytest.fixture
@@ -35,17 +34,17 @@ def test_a_transfer_changes_both_balances(client, accounts):
 def test_a_refused_transfer_changes_nothing_and_names_the_account_that_refused(client, accounts):
     a, b, _ = accounts
     nobody = a + "-nobody"
-    client.init(b, LARGEST - 5)
+    client.init(b, MAX_BALANCE - 5)
     for arguments, status, balances, refused_by in [
-        ((a, b, 101), "insufficient", {a: 100, b: LARGEST - 5}, a),
-        ((a, b, 6), "overflow", {a: 100, b: LARGEST - 5}, b),
+        ((a, b, 101), "insufficient", {a: 100, b: MAX_BALANCE - 5}, a),
+        ((a, b, 6), "overflow", {a: 100, b: MAX_BALANCE - 5}, b),
         ((a, nobody, 1), "missing", {a: 100}, nobody),
         ((nobody, a, 1), "missing", {a: 100}, nobody),
     ]:
         result = client.transfer(*arguments)
         assert not result
         assert (result.status, result.balances, result.refused_by) == (status, balances, refused_by)
-    assert (client.balance(a), client.balance(b), client.history(a)) == (100, LARGEST - 5, [])
+    assert (client.balance(a), client.balance(b), client.history(a)) == (100, MAX_BALANCE - 5, [])
 
 
 def test_the_floor_of_the_client_limits_the_source(connect, accounts):
@@ -81,9 +80,9 @@ def test_a_repeated_transfer_returns_the_first_result(client, accounts):
 
 def test_a_repeated_transfer_returns_the_first_refusal(client, accounts):
     a, b, c = accounts
-    client.init(c, LARGEST)
+    client.init(c, MAX_BALANCE)
     refusals = [(a, b, 101, "insufficient", a), (a, c, 1, "overflow", c)]
-    known = {a: 100, b: 100, c: LARGEST}
+    known = {a: 100, b: 100, c: MAX_BALANCE}
     for replayed in (False, True):
         for source, target, amount, status, refused_by in refusals:
             result = client.transfer(source, target, amount, idempotency_key=status)

@@ -211,6 +211,7 @@ def test_assertion_in_an_async_callable_ends_the_check():
         ({"users": True}, TypeError),
         ({"users": 2.0}, TypeError),
         ({"amount": 0}, ValueError),
+        ({"amount": 2**40}, ValueError),  # with 1,000 users, the initial balance would be too large
         ({"amount": "3"}, TypeError),
         ({"duration": 0}, ValueError),
         ({"duration": float("inf")}, ValueError),
