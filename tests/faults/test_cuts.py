@@ -221,7 +221,8 @@ def test_connection_lost_after_watch_restarts_at_watch(start_server, make_proxy,
     count_bytes(client, proxy, "watch", user, "before")
     warm_up(client, "watch")
     before = proxy.received["request"]
-    client.withdraw_watch(user, 1, idempotency_key="before")  # reads the record and commits nothing
+    # This only reads, because the account is missing. Its name has the same length.
+    assert client.withdraw_watch(user.swapcase(), 1, idempotency_key="before").status == "missing"
     read_size = proxy.received["request"] - before
     with redis.Redis.from_url(server.url) as other, other.monitor() as monitor:
         # The reply to WATCH arrives; then the connection is cut between MULTI and EXEC.

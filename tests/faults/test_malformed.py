@@ -110,7 +110,7 @@ def test_unrequested_replies_are_not_assigned_to_later_requests(extra, connect):
             return b"$2\r\n42\r\n"
         if command[0] == b"EXISTS":  # the last command of `balance`
             return b":0\r\n" + (extra if next(requests) == 0 else b"")
-        return b"$5\r\nok 41\r\n"
+        return b"$21\r\nstatus=ok balances=41\r\n"
 
     with FakeServer(reply) as peer:
         client = connect(peer.url, timeout=5)

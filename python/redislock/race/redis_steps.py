@@ -10,6 +10,12 @@ from redislock.race.steps import StepText
 __all__ = ["StepDescriber"]
 
 
+def _shorten(reply: str) -> str:
+    """Return status and balance of a script's reply: "ok 4" for "status=ok balances=4"."""
+    fields = dict(each.partition("=")[::2] for each in reply.split())
+    return " ".join(fields[name] for name in ("status", "balances") if name in fields) or reply
+
+
 class StepDescriber:
     """Describes the round trips of a race in their order. Remembers who read, wrote and locked what.
 
@@ -32,7 +38,7 @@ class StepDescriber:
         replies: list[Any] = exchange["replies"]
         names = [command[0] for command in commands]
         if exchange["script"]:
-            text = self._describe_script(buyer, str(replies[0]), before)
+            text = self._describe_script(buyer, _shorten(str(replies[0])), before)
         elif "EXEC" in names:
             text = self._describe_exec(buyer, replies[-1], before, after)
         elif names[0] == "SET" and "NX" in commands[0]:
@@ -57,11 +63,11 @@ class StepDescriber:
         """Return a readable command, without parts that differ between runs."""
         name, *rest = command
         if name in {"EVALSHA", "EVAL"}:
-            keys = [self._names.get(each, each) for each in rest[2 : 2 + int(rest[1])]]
+            keys = self._name_keys(rest[2 : 2 + int(rest[1])])
             return " ".join([name, script, *keys])
         if name == "LPUSH":
             return "LPUSH history entry"
-        arguments = [self._names.get(each, each) for each in rest]
+        arguments = self._name_keys(rest)
         if name == "SET" and arguments[0] == "lock":
             arguments[1] = "token"
         return " ".join([name, *arguments])
@@ -70,6 +76,8 @@ class StepDescriber:
         """Return a reply without parts that differ between runs."""
         if isinstance(reply, dict):
             return f"error: {reply['error']}"
+        if command[0] in {"EVALSHA", "EVAL"}:
+            return _shorten(str(reply))
         if command[0] == "TIME":
             return "the time"
         if command[0] == "GET" and self._names.get(command[1]) == "lock":
@@ -77,6 +85,10 @@ class StepDescriber:
         if isinstance(reply, list):
             return f"[{', '.join('nil' if each is None else str(each) for each in reply)}]"
         return "nil" if reply is None else str(reply)
+
+    def _name_keys(self, arguments: list[str]) -> list[str]:
+        """Return short names for the account's keys. Omit the key of recovery, which a race does not use."""
+        return [self._names.get(each, each) for each in arguments if not each.endswith("changes:recovery")]
 
     def _describe_read(self, buyer: str, balance: str | None, *, watching: bool) -> StepText:
         self._remember(buyer, balance)
@@ -89,8 +101,7 @@ class StepDescriber:
         return StepText(f"writes {value}", f"SET balance {value}", "OK", lost=lost)
 
     def _describe_script(self, buyer: str, reply: str, before: int | None) -> StepText:
-        # "=" marks the recorded result of an earlier request.
-        status, _, left = reply.lstrip("=").partition(" ")
+        status, _, left = reply.partition(" ")
         under_lock = self._strategy == "lock"
         if under_lock:
             self._lock_holder = ""

@@ -20,7 +20,10 @@ local function undo_writes(request)
   for i = #request.undo, 1, -1 do
     local command, key = unpack(request.undo[i])
     local reply = redis.pcall(unpack(request.undo[i]))
-    if command == 'LTRIM' and reply.err then redis.pcall('LPOP', key) end  -- the ACL may allow this instead
+    if type(reply) == 'table' and reply.err then  -- the ACL may allow another command with the same effect
+      if command == 'LTRIM' then redis.pcall('LPOP', key) end
+      if command == 'DEL' then redis.pcall('PEXPIREAT', key, 1) end
+    end
   end
 end
 
@@ -33,15 +36,14 @@ end
 -- For `init` and `delete`: replaces the account with its history and reservations.
 local function save_replacement(request, account)
   local key, history, unused = account.balance_key, account.history_key, request.unused_key
-  if account.balance then
-    local old = redis.pcall('GET', key)
-    if type(old) == 'table' and not string.find(old.err, '^WRONGTYPE') then stop(old) end
-    write_string(request, {'SET', key, digits(account.balance)}, type(old) == 'string' and old, call('PTTL', key))
-  else
-    write_last(request, {'DEL', key}, {'DEL', unused})
-  end
+  -- This SET changes nothing, but a full server refuses it. After the first DEL, the server would allow everything.
+  if account.balance then call('SET', unused, '', 'XX') else write_last(request, {'DEL', key}, {'DEL', unused}) end
   write_last(request, {'DEL', account.reservations_key}, {'DEL', unused})
   write_last(request, {'DEL', history}, {'DEL', unused})
+  if not account.balance then return end
+  local old = redis.pcall('GET', key)
+  if type(old) == 'table' and not string.find(old.err, '^WRONGTYPE') then stop(old) end
+  write_string(request, {'SET', key, digits(account.balance)}, type(old) == 'string' and old, call('PTTL', key))
   if account.expires_at then  -- the history expires, too: later entries keep the expiry of the list
     write(request, {'PEXPIREAT', key, account.expires_at})
     local entry = '0 ' .. digits(account.balance) .. ' ' .. request.now_text .. ' init'
@@ -88,6 +90,9 @@ local function save_history(request, account)
   local entry = digits(account.added) .. ' ' .. digits(account.balance) .. ' ' .. request.now_text .. ' ' .. request.action
   local length = write(request, {'LPUSH', key, request.id and entry .. ' ' .. request.id or entry}, {'LTRIM', key, 1, -1})
   if length > 1.1 * limit then write_last(request, {'LTRIM', key, 0, limit - 1}, {'LTRIM', key, 0, -1}) end
+  -- A relay restores no history. The new one must expire with its account, like the one that `init` has created.
+  local left = request.guard and length == 1 and call('PTTL', account.balance_key) or -1
+  if left > 0 then write_last(request, {'PEXPIREAT', key, digits(request.now + left)}, {'PTTL', key}) end
 end
 
 local function save_removals(request, account)

@@ -268,7 +268,9 @@ def test_keys_returns_the_stored_keys(client, user, raw):
     client.withdraw_lock(user, 1, idempotency_key="k")
     assert raw.get(keys["balance"]) == "9"
     assert raw.llen(keys["history"]) == 1
-    assert raw.get(keys["once"] + "k") == "-1 ok 9"
+    assert raw.get(keys["once"] + "k") == (
+        f"status=ok operation=change budgets={user} requested=-1 balances=9 amounts=-1"
+    )
     assert not raw.exists(keys["lock"])
 
 

@@ -142,12 +142,13 @@ def test_server_decides_whether_a_period_has_begun_or_ended(client, user):
         operation = client.client._accounts.quota(quota._at((begin, end)), 1)
         return client.run(call(client.client._run, operation))
 
-    allowed, balance, now = count(0, 2**32)
-    assert (allowed, balance) == (True, -1)
+    reply = count(0, 2**32)
+    now = reply.server_ms // 1000
+    assert (reply.status, reply.balances, reply.has_other_period) == ("ok", [4], False)
     assert abs(now - time.time()) < 60
-    assert count(0, now)[0] is None, "the period does not include its end"
-    assert count(now + 1000, now + 2000)[0] is None
-    assert count(now, now + 1000)[:2] == (True, -1)
+    assert count(0, now).has_other_period, "the period does not include its end"
+    assert count(now + 1000, now + 2000).has_other_period
+    assert count(now, now + 1000).balances == [4]
 
 
 ZONES = [
