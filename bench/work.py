@@ -56,11 +56,12 @@ def keys_of(user: str) -> Keys:
 
 def script() -> str:
     """Return the withdrawal script as the build embeds it, see `cmake/embed_lua.cmake`."""
-    return "local guard  -- nil: the client does not use recovery\n" + re.sub(
-        r"-- include ([a-z_]+)\n",
-        lambda match: SCRIPT.with_name(f"{match[1]}.lua").read_text(encoding="utf-8"),
-        SCRIPT.read_text(encoding="utf-8"),
-    )
+    return _expand(SCRIPT.stem)
+
+
+def _expand(name: str) -> str:
+    text = (SCRIPT.parent / f"{name}.lua").read_text(encoding="utf-8")
+    return re.sub(r"-- include ([a-z_/]+)\n", lambda match: _expand(match[1]), text)
 
 
 def sha1() -> str:
@@ -69,13 +70,14 @@ def sha1() -> str:
 
 
 def withdraw_command(user: str, idempotency_key: str = "") -> list[str]:
-    """Return the command of a withdrawal by script, as `call_change` in the core builds it."""
+    """Return the command of a withdrawal by script, as `add_call` in the core builds it."""
     keys = keys_of(user)
     names = [keys.balance, keys.history, keys.reservations]
-    arguments = [str(-AMOUNT), str(AMOUNT), str(HISTORY), "lua"]
+    arguments = ["lua", user, str(-AMOUNT), "0", str(HISTORY)]
     if idempotency_key:
         names.append(keys.once + idempotency_key)
         arguments += [idempotency_key, str(TTL_MS)]
+    names.append(f"{PREFIX}:changes:recovery")
     return ["EVALSHA", sha1(), str(len(names)), *names, *arguments]
 
 

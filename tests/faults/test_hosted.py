@@ -241,6 +241,7 @@ def test_all_features_work_on_a_cluster(cluster):
         (forbid("@sortedset"), "locks", "lock"),
         ({"user": "default on nopass ~redislock:{* &* +@all"}, "deadlock detection", "declared"),
         (forbid("info"), "recovery", "scripts may not call INFO"),
+        (forbid("hmget"), "recovery", "HMGET"),
         (remove("WATCH"), "withdraw_watch", "WATCH"),
         (forbid("multi"), "withdraw_watch", "MULTI"),
         (remove("WAIT"), "acks", "WAIT"),
@@ -270,7 +271,7 @@ def test_health_warns_without_the_option_if_withdraw_cannot_run(start_server):
 def test_user_that_may_only_read_sees_the_relay(start_server):
     server = start_server(config={"user": "viewer on nopass ~* &* +@all -@write"})
     with redis.Redis.from_url(server.url) as raw:
-        raw.hset("redislock:changes:status", "relay", "token")
+        raw.hset("redislock:changes:status", "relay", json.dumps({"at": 0}))  # of a relay that has ended
     report = json.loads(health(f"{server.url}?username=viewer", "--json"))
     assert not report["relay"]["running"]
     assert not any("withdraw" in each for each in report["warnings"])

@@ -7,10 +7,10 @@ account and a random lock. These keys are deleted afterwards.
 from __future__ import annotations
 
 import contextlib
-import datetime as dt
 import functools
 import hashlib
 import secrets
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 import redislock
@@ -28,6 +28,7 @@ _NO_UNDECLARED_KEYS: Final = "scripts may not use the keys redislock:waits:*, wh
 _NO_TRANSACTIONS: Final = "the server refuses WATCH, MULTI or EXEC"
 _NO_WAIT: Final = "the server refuses WAIT"
 _NO_STREAMS: Final = "scripts may not use streams"
+_NO_RECOVERY_COMMANDS: Final = "scripts may not call HGET, HMGET, ZCARD or XTRIM with MINID"
 _NO_PUB_SUB: Final = "the server refuses Pub/Sub"
 _NO_KILL: Final = "the server refuses CLIENT KILL or CLIENT ID"
 _NO_WITHDRAWAL: Final = "the server refuses a withdrawal"
@@ -45,7 +46,7 @@ FEATURES: Final = {
     "deadlock detection": (*SCRIPTS, _NO_LOCK, _NO_UNDECLARED_KEYS),
     "acks": (_NO_WAIT,),
     "change_stream": (*SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS),
-    "recovery": (*SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS, _NO_INFO, _NO_REPLICATION_ID),
+    "recovery": (*SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS, _NO_INFO, _NO_REPLICATION_ID, _NO_RECOVERY_COMMANDS),
     "protection from late requests": (_NO_KILL,),
 }
 """For each feature, the problems that prevent it."""
@@ -56,7 +57,7 @@ class Probe:
 
     def __init__(self, client: redislock.Client, *, is_cluster: bool) -> None:
         self._client = client
-        self._run: Callable[[Any], Any] = client._run  # noqa: SLF001 - runs operations
+        self._run: Callable[..., Any] = client._run  # noqa: SLF001 - runs operations
         self._make = _core.Probe(client._options)  # noqa: SLF001
         self._name = f"health-{secrets.token_hex(16)}"
         self._key = client.keys(self._name)["balance"]
@@ -83,6 +84,7 @@ class Probe:
             _NO_TRANSACTIONS: lambda: self._run(self._make.watch(self._key)),
             _NO_WAIT: lambda: self._command("WAIT", "1", "1"),
             _NO_STREAMS: self._try_stream,
+            _NO_RECOVERY_COMMANDS: self._try_recovery_commands,
             _NO_PUB_SUB: self._try_pub_sub,
             _NO_KILL: self._try_kill,
             _NO_WITHDRAWAL: lambda: self._try_withdrawal("lua"),
@@ -118,6 +120,12 @@ class Probe:
         delete = "redis.call('DEL', KEYS[1])"  # also first, so that no key remains if DEL is forbidden
         self._command("EVAL", f"{delete} redis.call('XADD', KEYS[1], '*', 'a', 'b') {delete}", "1", stream)
 
+    def _try_recovery_commands(self) -> None:
+        self._script(
+            "redis.call('HGET', KEYS[1], '') redis.call('HMGET', KEYS[1], '') redis.call('ZCARD', KEYS[1]) "
+            "redis.call('XTRIM', KEYS[1], 'MINID', 0)"
+        )
+
     def _try_pub_sub(self) -> None:
         channel = f"redislock:wake:{self._name}"
         self._script("redis.call('PUBLISH', ARGV[1], '')", channel)
@@ -128,13 +136,17 @@ class Probe:
         self._command("CLIENT", "KILL", "ID", str(2**62))  # no client has this id
 
     def _try_withdrawal(self, strategy: Literal["lua", "watch"]) -> None:
-        tomorrow = dt.datetime.now(dt.UTC) + dt.timedelta(days=1)  # in case it cannot be deleted
-        self._client.init(self._name, 1, expires_at=tomorrow, acks=0)
+        # Recovery is never on for this longer prefix. So the trial needs no relay, and adds no entries.
+        prefix = f"{self._client._stock_options['prefix']}:{self._name}"  # noqa: SLF001
+        accounts = _core.Accounts(self._client._options, prefix=prefix)  # noqa: SLF001
+        run = functools.partial(self._run, acks=0)
+        tomorrow = 1000 * (int(time.time()) + 86_400)  # in case it cannot be deleted
+        run(accounts.init(self._name, 1, expires_at_ms=tomorrow))
         try:
-            self._client.withdraw(self._name, 1, strategy=strategy, acks=0)
+            run(accounts.withdraw(strategy, self._name, 1))
         finally:
             with contextlib.suppress(redislock.ServerError):
-                self._client.delete(self._name, acks=0)
+                run(accounts.delete(self._name))
 
     def _try_lock(self) -> None:
         name = f"{self._key}:lock"  # with the client's prefix, which an ACL may demand

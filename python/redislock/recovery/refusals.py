@@ -76,16 +76,16 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
 
 
 def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> None:
+    if not state.complete:
+        raise RefusedError(
+            f"Redis was restarted or replaced before the first copy was complete; make sure that it has its "
+            f"data, if necessary from a backup, and run `{TRUST_REDIS}` again"
+        )
     ends = tables.epoch_ends(state)
     if (view.token and view.copied > ends.get(view.token, ZERO)) or view.restoring not in ("", *ends):
         raise RefusedError(
             f"{tables.url} lacks changes that a relay has copied from this Redis; all relays must use the "
             f"same database: check --database, or restore a newer backup; otherwise, {_CHOOSE}"
-        )
-    if not state.complete:
-        raise RefusedError(
-            f"Redis was restarted or replaced before the first copy was complete; make sure that it has its "
-            f"data, if necessary from a backup, and run `{TRUST_REDIS}` again"
         )
     if not view.copied and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
         raise RefusedError(

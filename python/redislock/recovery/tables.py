@@ -231,7 +231,8 @@ class Tables:
         """Store the changes of entries that come after the end of their epoch, or reuse a copied position."""
         ends = {epoch_of(end): end for end in self.epoch_ends(state).values()}
         changes = account_changes.c
-        positions = changes.entry_id.between(entries[0].position, entries[-1].position)
+        # PostgreSQL refuses BETWEEN with parameters that have a collation.
+        positions = (changes.entry_id >= entries[0].position) & (changes.entry_id <= entries[-1].position)
         query = sa.select(changes.entry_id, changes.digest).where(changes.stream == self._stream, positions)
         copied = {row.entry_id: row.digest for row in self.database.read(query)}
         late = [

@@ -335,13 +335,13 @@ def test_documented_acl_suffices_for_a_relay(server, tmp_path):
 def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
     (rule,) = re.findall(r"^ACL SETUSER shop .*$", GUARANTEES, re.MULTILINE)
     (stream_commands,) = re.findall(r"`change_stream`,\s+accounts also need `([^`]+)`", GUARANTEES)
-    (waiting_commands,) = re.findall(r"`acks=\"database\"` also\s+`([^`]+)`", GUARANTEES)
+    (recovery_commands,) = re.findall(r"with\s+`recovery`\s+also\s+`([^`]+)`", GUARANTEES)
     (relay_commands,) = re.findall(r"`reconcile` also\s+need\s+`([^`]+)`", RECOVERY)
     (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", RECOVERY)
     database = f"sqlite:///{tmp_path}/bank.db"
     with TemporaryServer(port=0) as server, redis.Redis(port=server.port) as redis_client:
-        commands = f"{rule} {stream_commands}"
-        redis_client.execute_command(*f"{commands} {waiting_commands}".split())
+        commands = f"{rule} {stream_commands} {recovery_commands}"
+        redis_client.execute_command(*commands.split())
         redis_client.execute_command(*f"{commands} {relay_commands}".replace("shop", "relay").split())
         redis_client.execute_command(*f"{commands} {health_commands}".replace("shop", "monitor").split())
 

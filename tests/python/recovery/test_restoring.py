@@ -1,51 +1,34 @@
-"""After Redis has lost data, its accounts are restored before anybody can change them."""
+"""What clients see when Redis has lost data, and when they wait for the database."""
 
 import asyncio
-import contextlib
-import sqlite3
-import threading
 import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-import redis
+from relay_steps import HASH, STREAM, contents, crash, finish, go_back, on_both_databases
 from sql_query import query
-from waiting import wait_until
+from waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
-import redislock.recovery.relay
-from redislock._servers.redis import TemporaryServer
-from redislock.recovery.relay import AccountRelay
-from redislock.recovery.scripts import RelayScripts
-from redislock.recovery.tables import AccountTables
-
-STREAM = "redislock:changes"
+from redislock.recovery.reconcile import compare
 
 
 @pytest.fixture
-def relay(own_server, file_url, start_relay):
-    return start_relay(own_server.url, file_url)
+def lose_everything(relay, raw):
+    """Copy all changes, empty the server, and restore it."""
+
+    def lose():
+        finish(relay)
+        assert compare(relay) == []
+        raw.flushall()
+        finish(relay)
+
+    return lose
 
 
-@pytest.fixture
-def bank(own_server, relay):
-    with redislock.Client(own_server.url, recovery=True, timeout=10) as client:
-        yield client
-
-
-@pytest.fixture
-def raw(own_server):
-    with redis.Redis(unix_socket_path=str(own_server.socket), decode_responses=True) as client:
-        yield client
-
-
-def lose_everything(server, raw, relay):
-    wait_until(lambda: raw.xlen(STREAM) == 0)
-    raw.flushall()
-
-
-def test_everything_about_accounts_is_restored(bank, own_server, raw, relay):
+@on_both_databases
+def test_everything_about_accounts_is_restored(bank, lose_everything):
     bank.init("ann", 100)
     bank.init("{bank}:bob", -7)
     bank.init("eve", 1)
@@ -58,7 +41,7 @@ def test_everything_about_accounts_is_restored(bank, own_server, raw, relay):
     bank.reserve("ann", 12, "cancelled").cancel()
     confirmed = bank.reserve("ann", 13, "confirmed").confirm(6)
     before = bank.reservations("ann")
-    lose_everything(own_server, raw, relay)
+    lose_everything()
     assert bank.balance("ann") == 40
     assert bank.balance("{bank}:bob") == -4
     assert bank.balance("eve") is None
@@ -72,129 +55,128 @@ def test_everything_about_accounts_is_restored(bank, own_server, raw, relay):
     assert bank.confirm("ann", "cancelled").status == "missing"
     assert bank.confirm("ann", "open")
     assert bank.cancel("ann", "extended").balance == 51
-    assert [(each.amount, each.strategy) for each in bank.history("ann")] == [
-        (-10, "confirm"),
-        (40, "recovery"),
-    ]
-
-
-def test_nothing_is_paid_twice_after_an_old_snapshot(own_server, raw, bank):
-    bank.init("ann", 100, acks="database")
-    raw.save()
-    assert bank.withdraw("ann", 60, acks="database")
-    own_server.kill()
-    own_server.start()
-    assert bank.withdraw("ann", 60).status == "insufficient"
-    assert bank.balance("ann") == 40
+    assert [(each.amount, each.strategy) for each in bank.history("ann")] == [(-10, "confirm")]
 
 
 @pytest.mark.ci
-def test_account_with_many_reservations_is_restored(bank, own_server, raw, relay):
+def test_everything_about_quotas_and_expiring_accounts_is_restored(bank, raw, lose_everything):
+    quota = bank.quota("calls", 1000)
+    bank.init("coupon", 20, expires_at=datetime.now(UTC) + timedelta(hours=1))
+    bank.init("paid", 100)
+    bank.init("short", 5, expires_at=datetime.now(UTC) + timedelta(seconds=1))
+    budgets = {quota: 15, ("coupon", "paid"): 15}
+    bank.reserve(budgets, "charged").confirm(12)
+    bank.reserve(budgets, "open", hold=100)
+    bank.reserve((quota, "paid"), 10, "refundable").confirm()
+    quota.acquire(50)
+
+    def state():
+        found = [bank.reservation(each, name) for each in (quota, "paid") for name in ("charged", "open")]
+        states = [(each.state, each.amounts) for each in found]
+        return states, quota.peek().remaining, [bank.balance(each) for each in ("coupon", "paid", "short")]
+
+    wait_until(lambda: bank.balance("short") is None)
+    before = state()
+    assert before[1:] == (1000 - 12 - 15 - 10 - 50, [0, 93, None])
+    lose_everything()
+    assert state() == before
+    assert raw.pttl(bank.keys("coupon")["balance"]) > 3_000_000
+    assert bank.confirm("paid", "open", 20).balances[quota] == before[1] - 5
+    assert quota.adjust("refundable", -10, idempotency_key="refund")
+    assert quota.peek().remaining == before[1] + 5
+
+
+@pytest.mark.ci
+def test_account_with_many_reservations_is_restored(bank, lose_everything):
     bank.init("ann", 10_000)
-    for number in range(4100):
+    for number in range(5100):
         bank.reserve("ann", 1, f"r{number}", hold=1000)
-    lose_everything(own_server, raw, relay)
-    assert bank.balance("ann") == 5900
-    assert bank.reservations("ann").total == 4100
+    lose_everything()
+    assert bank.balance("ann") == 4900
+    assert bank.reservations("ann").total == 5100
 
 
-def test_cancelling_does_not_bring_a_deleted_account_back(bank, own_server, raw, relay):
+def test_cancelling_does_not_bring_a_deleted_account_back(bank, lose_everything):
     bank.init("ann", 100)
     with bank.reserve("ann", 10, "r"):
         bank.delete("ann")
-    lose_everything(own_server, raw, relay)
+    lose_everything()
     assert bank.balance("ann") is None
 
 
-def test_change_that_came_too_late_is_not_acknowledged(bank, raw, relay, file_url):
-    """Another server has replaced this one: the database is in the next epoch."""
-    bank.init("ann", 100, acks="database")
-    query_and_commit(file_url, "UPDATE relay_state SET position = '0000000002' || substr(position, 11)")
-    with pytest.raises(redislock.NotReplicatedError):
-        bank.withdraw("ann", 60, acks="database")
-    assert bank.balance("ann") == 100
-    assert query(file_url, "SELECT reason FROM refused_changes") == [("late",)]
+def test_extended_reservation_does_not_hide_expired_ones(bank, lose_everything):
+    bank.init("ann", 100)
+    bank.reserve("ann", 20, "long", hold=60)
+    bank.reserve("ann", 10, "short", hold=0.05)
+    time.sleep(0.1)
+    bank.extend("ann", "long", 100)
+    lose_everything()
+    assert bank.balance("ann") == 80
 
 
-def test_late_change_is_not_acknowledged_if_the_relay_crashes(bank, raw, relay, file_url, monkeypatch):
-    """Another relay begins the next epoch while this one copies an entry."""
-    bank.init("ann", 100, acks="database")
-    add, clear, cleared = AccountTables.add, RelayScripts.clear, threading.Event()
-
-    def add_late(self, copied, epoch, entries):
-        if entries:
-            query_and_commit(
-                file_url, "UPDATE relay_state SET position = '0000000002' || substr(position, 11)"
-            )
-        return add(self, copied, epoch, entries)
-
-    def crash(*arguments, **options):
-        clear(*arguments, **options)
-        monkeypatch.undo()
-        cleared.set()
-        raise redislock.ConnectionError("crash")
-
-    monkeypatch.setattr(AccountTables, "add", add_late)
-    monkeypatch.setattr(RelayScripts, "clear", crash)
-    assert bank.withdraw("ann", 60, idempotency_key="key")
-    assert cleared.wait(30)
-    assert bank.withdraw("ann", 60, idempotency_key="key", acks="database")
-    wait_until(lambda: (raw.get(f"{STREAM}:guard") or "").startswith("3 "))
-    assert bank.balance("ann") == 40
+def test_short_extension_does_not_lose_a_reservation(bank, lose_everything):
+    bank.init("ann", 1000)
+    bank.reserve("ann", 600, "id", hold=600)
+    bank.extend("ann", "id", 0.01)
+    time.sleep(0.02)
+    assert bank.withdraw("ann", 1)
+    lose_everything()
+    assert bank.cancel("ann", "id").balance == 999
 
 
-def test_connections_that_checked_the_guard_wait_during_a_recovery(own_server, raw, file_url, monkeypatch):
-    """For example, the first replica connects: Redis gives itself another `master_replid`."""
-    restore = redislock.recovery.relay.restore
-    results = []
-    with (
-        redislock.Client(own_server.url, recovery=True) as bank,
-        redislock.Client(own_server.url, change_stream=True) as client,
-        AccountTables(file_url, STREAM) as tables,
-    ):
-        tables.prepare()
-        relay = AccountRelay(client, tables)
-        relay.step()
-        bank.init("ann", 101)
-        assert bank.withdraw("ann", 1)
-        assert relay.drain(threading.Event(), 5)
-
-        def pay_first(*arguments):
-            with contextlib.suppress(redislock.TimeoutError):
-                results.append(bank.withdraw("ann", 60, timeout=0.05))
-            return restore(*arguments)
-
-        monkeypatch.setattr(redislock.recovery.relay, "restore", pay_first)
-        epoch, server = raw.get(f"{STREAM}:guard").split()
-        raw.set(f"{STREAM}:guard", f"{epoch} {'0' * len(server)}")
-        assert relay.drain(threading.Event(), 5)
-        assert results == []
-        assert bank.balance("ann") == 100
+def test_reservation_of_a_tuple_expires_while_entries_wait(bank, relay, lose_everything):
+    bank.init("coupon", 100)
+    bank.init("paid", 100)
+    bank.reserve(("coupon", "paid"), 60, "id", hold=0.01)
+    for _ in range(20):
+        bank.deposit("paid", 1)
+    time.sleep(0.02)
+    assert bank.withdraw("coupon", 1)
+    relay.batch = 5
+    lose_everything()
+    assert (bank.balance("coupon"), bank.balance("paid")) == (99, 120)
 
 
-@pytest.mark.timing
-def test_creation_is_not_repeated_after_a_loss(bank, own_server, raw, relay):
-    """It would undo the changes that others have made meanwhile."""
-    bank.init("ann", 5, acks="database")
-    relay.stop()
-    with pytest.raises(redislock.NotReplicatedError):
-        bank.init("ann", 100, acks="database", timeout=0.2)
-    assert bank.balance("ann") == 100
+def test_missing_account_of_a_tuple_is_not_created(bank, lose_everything):
+    bank.init("paid", 100)
+    assert bank.reserve(("coupon", "paid"), 10, "id").confirm()
+    lose_everything()
+    assert bank.balance("coupon") is None
+    assert bank.init("coupon", 20, if_missing=True)
+
+
+def test_members_of_an_expired_set_do_not_return(bank, raw, lose_everything):
+    bank.init("ann", 100)
+    bank.reserve("ann", 10, "old", hold=100)
+    raw.delete(bank.keys("ann")["reservations"])  # like an expiry, this adds no entry
+    bank.reserve("ann", 1, "new", hold=100)
+    lose_everything()
+    assert [each.id for each in bank.reservations("ann")] == ["new"]
+
+
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
+def test_nothing_is_paid_twice_after_an_old_snapshot(own_server, raw, bank, relay, running, strategy):
+    with running(relay):
+        bank.init("ann", 100, acks="database")
+        raw.save()
+        assert bank.withdraw("ann", 60, strategy=strategy, acks="database")
+        crash(own_server)
+        assert bank.balance("ann") == 40
+        assert bank.withdraw("ann", 60, strategy=strategy).status == "insufficient"
+
+
+def test_late_changes_of_quotas_do_not_count(bank, relay, raw):
+    quota = bank.quota("calls", 100)
+    assert quota.acquire(60)
+    old_master = contents(raw)
+    raw.flushall()
+    finish(relay)
+    go_back(raw, old_master)
+    finish(relay)
+    assert quota.peek().remaining == 100
 
 
 @pytest.mark.ci
-def test_changes_that_only_redis_knows_are_kept(own_server, file_url, start_relay, bank, relay, raw):
-    """They were appended to the stream before a snapshot, but no relay has copied them."""
-    bank.init("ann", 100, acks="database")
-    relay.stop()
-    assert bank.withdraw("ann", 60)
-    raw.save()
-    own_server.kill()
-    own_server.start()
-    start_relay(own_server.url, file_url)
-    assert bank.balance("ann") == 40
-
-
 @pytest.mark.timing
 def test_calls_wait_for_the_relay_until_their_timeout(own_server):
     with redislock.Client(own_server.url, recovery=True, timeout=0.2) as client:
@@ -218,125 +200,129 @@ def test_calls_wait_for_the_relay_until_their_timeout(own_server):
             "delete": lambda: client.delete("ann"),
         }
         for name, call in calls.items():
-            with pytest.raises(redislock.TimeoutError, match="redislock relay --accounts"):
+            with pytest.raises(redislock.TimeoutError, match=r"relay --accounts.*reconcile --trust redis"):
                 pytest.fail(f"{name} returned {call()}")
         with client.lock("ann"):  # locks and stock do not wait
             client.stock("shoes").set(1)
 
 
-def test_asyncio_calls_continue_after_the_recovery(own_server, file_url, start_relay):
+def test_asyncio_calls_continue_after_the_recovery(own_server, raw, relay):
     async def pay():
-        async with redislock.asyncio.Client(own_server.url, recovery=True) as client:
+        async with redislock.asyncio.Client(own_server.url, recovery=True, timeout=30) as client:
             calls = [asyncio.create_task(client.init(f"ann-{number}", number)) for number in range(50)]
             await asyncio.sleep(0.05)
             assert not any(each.done() for each in calls)
-            await asyncio.to_thread(start_relay, own_server.url, file_url)
-            results = await asyncio.gather(*calls)
-            return sorted([name async for name in client.accounts("ann-")]), results
+            await asyncio.to_thread(finish, relay)
+            assert all(await asyncio.gather(*calls))
+            return [name async for name in client.accounts("ann-")]
 
-    names, results = asyncio.run(pay())
-    assert len(names) == 50
-    assert all(results)
-
-
-@pytest.mark.ci
-def test_replica_that_lacks_changes_is_corrected_before_it_pays(file_url, start_relay):
-    """The client is connected to the replica before it becomes the master."""
-    with (
-        TemporaryServer(port=0, config={"repl-diskless-sync-delay": 0}) as master,
-        TemporaryServer(port=0) as replica,
-        redis.Redis(port=replica.port, decode_responses=True) as raw,
-        redislock.Client(master.url, recovery=True) as client,
-        redislock.Client(replica.url, recovery=True, timeout=10) as later,
-    ):
-        relay = start_relay(master.url, file_url)
-        client.init("ann", 100, acks="database")
-        raw.replicaof("127.0.0.1", master.port)
-        wait_until(lambda: raw.get("redislock:{ann}:balance") == "100")
-        assert later.health().role == "slave"
-        with pytest.raises(redislock.TimeoutError):
-            later.withdraw("ann", 1, timeout=0.2)
-        raw.replicaof("NO", "ONE")
-        assert client.withdraw("ann", 60, acks="database")  # the replica lacks this
-        relay.stop()
-        start_relay(replica.url, file_url, moved=True)
-        assert later.withdraw("ann", 60).status == "insufficient"
-        assert later.balance("ann") == 40
+    raw.flushall()
+    assert len(asyncio.run(pay())) == 50
 
 
-def test_old_master_cannot_pay_after_its_guard_is_outdated(own_server, bank, raw):
-    bank.init("ann", 100, acks="database")
-    epoch, server = raw.get(f"{STREAM}:guard").split()
-    raw.set(f"{STREAM}:guard", f"{epoch} {'0' * len(server)}")  # as on a replica that was promoted
-    with redislock.Client(own_server.url, recovery=True, timeout=10) as client:
-        assert client.withdraw("ann", 1)
-    wait_until(lambda: raw.get(f"{STREAM}:guard").split() == [str(int(epoch) + 1), server])
-
-
-def test_database_that_has_lost_data_is_completed_from_redis(own_server, file_url, relay, bank, raw):
-    bank.init("ann", 100, acks="database")
-    bank.reserve("ann", 5, "open", acks="database")
-    assert bank.withdraw("ann", 1, idempotency_key="old", acks="database")
-    quota = bank.quota("calls", 100)
-    assert bank.reserve(quota, 9, "charged", acks="database").confirm(7)
-    query_and_commit(
-        file_url, "DELETE FROM account_totals", "DELETE FROM account_results", "DELETE FROM relay_state"
-    )
-    assert bank.withdraw("ann", 1, idempotency_key="new")
-    wait_until(lambda: (state := relay.tables.state()) and state.restorable)
-    lose_everything(own_server, raw, relay)
-    assert bank.balance("ann") == 93
-    assert bank.outcome("ann", "old").balance == 94
-    assert bank.outcome("ann", "new").balance == 93
-    assert bank.reservations("ann").total == 5
-    assert bank.reservation(quota, "charged").state == "confirmed"
-    assert quota.peek().remaining == 93
-
-
-def query_and_commit(url, *texts):
-    with contextlib.closing(
-        sqlite3.connect(url.removeprefix("sqlite:///"), isolation_level=None)
-    ) as database:
-        database.execute("BEGIN IMMEDIATE")
-        for each in texts:
-            database.execute(each)
-        database.execute("COMMIT")
-
-
-def test_change_without_an_entry_is_recorded_as_unknown(own_server, file_url, bank, raw, relay, caplog):
+def test_client_without_recovery_is_refused(own_server, bank, raw):
     bank.init("ann", 100)
+    before = contents(raw)
     with redislock.Client(own_server.url) as other:
-        other.deposit("ann", 7)
-    assert bank.withdraw("ann", 1, acks="database")
-    rows = query(file_url, "SELECT amount, strategy FROM account_changes ORDER BY stream_id, strategy")
-    assert rows == [(100, "init"), (-1, "lua"), (7, "unknown")]
-    assert "'ann' has changed by 7" in caplog.text
-    lose_everything(own_server, raw, relay)
-    assert bank.balance("ann") == 106
+        calls = [
+            *(lambda each=each: other.withdraw("ann", 1, strategy=each) for each in ("lua", "watch")),
+            lambda: other.balance("ann"),
+            lambda: other.deposit("ann", 1),
+            lambda: other.reserve("ann", 1, "id"),
+            lambda: other.quota("calls", 5).acquire(1),
+            lambda: other.init("bob", 1),
+            lambda: other.delete("ann"),
+        ]
+        for call in calls:
+            with pytest.raises(redislock.ConfigurationError, match="recovery=True"):
+                call()
+    assert contents(raw) == before
 
 
-def test_database_must_confirm_the_change(own_server, relay, bank):
-    bank.init("ann", 100, acks="database")
-    relay.stop()
-    with pytest.raises(redislock.NotReplicatedError, match="database does not contain"):
-        bank.withdraw("ann", 1, acks="database", timeout=1)
-    assert bank.balance("ann") == 99
-    assert bank.withdraw("ann", 100, acks="database").status == "insufficient"  # nothing to wait for
+def test_client_with_another_balance_key_is_refused(own_server, relay):
+    with (
+        redislock.Client(own_server.url, recovery=True, balance_key="credits:{user}") as other,
+        pytest.raises(redislock.ConfigurationError, match="balance_key"),
+    ):
+        other.init("ann", 1)
+
+
+# ---- acks="database"
 
 
 @pytest.mark.timing
-def test_outcome_is_known_only_after_the_database_has_it(own_server, relay, bank):
+def test_each_result_waits_for_the_database(own_server, bank):
     """A loss would undo what a caller has learned."""
-    bank.init("ann", 100, acks="database")
-    relay.stop()
-    bank.withdraw("ann", 1, idempotency_key="key")
+    bank.init("ann", 100)
     bank.reserve("ann", 1, "open")
-    with redislock.Client(own_server.url, recovery=True, acks="database", timeout=0.3) as client:
-        with pytest.raises(redislock.NotReplicatedError):
-            client.outcome("ann", "key")
-        with pytest.raises(redislock.NotReplicatedError):
-            client.reservation("ann", "open")
-        assert client.outcome("ann", "unknown") is None
+    with redislock.Client(own_server.url, recovery=True, acks="database", timeout=0.1) as client:
+        calls = [
+            lambda: client.withdraw("ann", 1, idempotency_key="key"),
+            lambda: client.withdraw("ann", 1, idempotency_key="key"),
+            lambda: client.withdraw("ann", 1000),
+            lambda: client.outcome("ann", "key"),
+            lambda: client.outcome("ann", "unknown"),
+            lambda: client.reservation("ann", "open"),
+        ]
+        for call in calls:
+            with pytest.raises(redislock.NotReplicatedError, match="database"):
+                call()
+    assert bank.balance("ann") == 98
+
+
+@pytest.fixture
+def waiting(bank, relay, raw):
+    """Start a call on an account with 100, and return when it waits for the database."""
+
+    def start(call):
+        bank.init("ann", 100)
+        finish(relay)
+        result = in_background(call)
+        wait_until(lambda: raw.xlen(STREAM))
+        return result
+
+    return start
+
+
+@pytest.mark.parametrize("call", ["withdraw", "init"])
+def test_lost_change_without_an_id_is_neither_acknowledged_nor_repeated(bank, relay, raw, waiting, call):
+    result = waiting(lambda: getattr(bank, call)("ann", 60, acks="database"))
+    raw.flushall()
+    finish(relay)
+    assert isinstance(result.exception(30), redislock.NotReplicatedError)
+    assert bank.balance("ann") == 100
+
+
+def test_lost_change_with_an_id_is_repeated(bank, relay, raw, waiting, running, database):
+    result = waiting(lambda: bank.withdraw("ann", 60, idempotency_key="key", acks="database"))
+    raw.flushall()
+    with running(relay):
+        assert result.result(30).balance == 40
+    assert query(database, "SELECT amount FROM redislock_account_changes WHERE request = 'key'") == [(-60,)]
+
+
+@pytest.mark.timing
+@pytest.mark.parametrize("key", [None, "key"])
+def test_guard_vanishes_while_a_call_waits(bank, raw, waiting, key):
+    result = waiting(lambda: bank.withdraw("ann", 60, idempotency_key=key, acks="database", timeout=0.3))
+    raw.hdel(HASH, "guard")
+    assert isinstance(result.exception(30), redislock.NotReplicatedError)
+
+
+def test_former_master_acknowledges_nothing(bank, relay, raw, running):
+    """Its guard is open and its stream is empty, but it lacks the confirmation."""
+    bank.init("ann", 100)
+    finish(relay)
+    old_master = contents(raw)
+    raw.flushall()
+    finish(relay)
+    assert bank.reserve("ann", 60, "id").confirm()
+    finish(relay)
+    go_back(raw, old_master)
+    result = in_background(lambda: bank.confirm("ann", "id", acks="database"))
+    wait_until(lambda: raw.xlen(STREAM))
+    with running(relay):
+        assert (result.result(30).status, result.result().balance) == ("ok", 40)
 
 
 def test_database_as_default_does_not_affect_locks_and_stock(own_server):
@@ -357,51 +343,3 @@ def test_invalid_acks():
         assert client.withdraw("ann", 1, acks="database")
         with pytest.raises(TypeError, match="'database'"):
             client.deposit("ann", 1, acks="all")
-
-
-def test_everything_about_quotas_and_expiring_accounts_is_restored(bank, own_server, raw, relay):
-    quota = bank.quota("calls", 1000)
-    bank.init("coupon", 20, expires_at=datetime.now(UTC) + timedelta(hours=1))
-    bank.init("paid", 100)
-    bank.init("short", 5, expires_at=datetime.now(UTC) + timedelta(seconds=1))
-    budgets = {quota: 15, ("coupon", "paid"): 15}
-    bank.reserve(budgets, "charged").confirm(12)
-    bank.reserve(budgets, "open", hold=100)
-    bank.reserve((quota, "paid"), 10, "refundable").confirm()
-    quota.acquire(50)
-
-    def state():
-        found = [bank.reservation(each, name) for each in (quota, "paid") for name in ("charged", "open")]
-        states = [(each.state, each.amounts) for each in found]
-        return states, quota.peek().remaining, [bank.balance(each) for each in ("coupon", "paid", "short")]
-
-    wait_until(lambda: bank.balance("short") is None)
-    before = state()
-    assert before[1:] == (1000 - 12 - 15 - 10 - 50, [0, 93, None])
-    lose_everything(own_server, raw, relay)
-    assert state() == before
-    assert raw.pttl(bank.keys("coupon")["balance"]) > 3_000_000
-    assert bank.confirm("paid", "open", 20).balances[quota] == before[1] - 5
-    assert quota.adjust("refundable", -10, idempotency_key="refund")
-    assert quota.peek().remaining == before[1] + 5
-
-
-def test_extended_reservation_does_not_hide_expired_ones(bank, own_server, raw, relay):
-    bank.init("ann", 100)
-    bank.reserve("ann", 20, "long", hold=60)
-    bank.reserve("ann", 10, "short", hold=0.05)
-    time.sleep(0.1)
-    bank.extend("ann", "long", 100)
-    lose_everything(own_server, raw, relay)
-    assert bank.balance("ann") == 80
-
-
-def test_late_changes_of_quotas_do_not_count(bank, file_url):
-    quota = bank.quota("calls", 100)
-    bank.init("ann", 100, acks="database")
-    with contextlib.closing(sqlite3.connect(file_url.removeprefix("sqlite:///"))) as database, database:
-        database.execute("UPDATE relay_state SET position = '0000000002' || substr(position, 11)")
-    quota.acquire(60)
-    bank.withdraw("ann", 60)
-    wait_until(lambda: bank.balance("ann") == 100)
-    assert quota.peek().remaining == 100

@@ -80,7 +80,7 @@ def test_late_writes_are_undone_and_reported(old_master, bank, relay, raw, datab
     relay.batch = 2
     finish(relay)
     assert (bank.balance("ann"), bank.outcome("ann", "late")) == (100, None)
-    assert raw.keys("*new*") == [bank.keys("new")["history"]]
+    assert raw.keys("*new*") == []
     assert late_changes(database)[:2] == [("ann", -60), ("new", 7)]
 
 
