@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("redislock.relay")
 
 # In seconds:
-_FIRST_PAUSE: Final = 0.001  # before the stream is read again; doubled while it is empty
+_FIRST_PAUSE: Final = 0.001  # before the stream is read again; grows while it is empty
 _LONGEST_PAUSE: Final = 0.02
 _CONFLICT_PAUSE: Final = 0.02
 _ERROR_PAUSE: Final = 0.2
@@ -89,7 +89,7 @@ class Relay:
                 pause = _FIRST_PAUSE
             else:
                 stop.wait(_ERROR_PAUSE if self.error else pause)
-                pause = min(2 * pause, _LONGEST_PAUSE)
+                pause = min(1.2 * pause, _LONGEST_PAUSE)  # slowly, because a caller may wait for each entry
 
     def drain(self, timeout: float) -> bool:
         """Work until nothing is left to do. Return False if this takes more than `timeout` seconds."""

@@ -125,6 +125,7 @@ def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
             client.init("ann", 1)
             server.start()
             wait_until(lambda: raw.xlen(STREAM) == 0)
+        assert "2 moved\n" in relay.stdout  # until then, it would end with the last error
         relay.terminate()
         finish_program(relay)
 
