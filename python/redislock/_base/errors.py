@@ -110,7 +110,7 @@ class WrongTypeError(ServerError):
 
 
 class CorruptBalanceError(Error, ValueError):
-    """The stored balance is not an integer in canonical form. It was not changed."""
+    """The stored balance is not an integer from -(2^53-1) to 2^53-1 in canonical form. It was not changed."""
 
 
 class IdempotencyMismatchError(Error, ValueError):

@@ -95,8 +95,8 @@ class ClientOptions(TypedDict, total=False):
     ``{prefix}:[NAME]:changes``: on a cluster, use the hash tag of the accounts, such as ``"{eu}"``. The
     names of the accounts can then have at most 1,024 bytes. Default: False."""
     recovery: bool | None
-    """After Redis has lost data, wait until a relay has restored the accounts. Includes `change_stream`. See
-    ``docs/how-to/recovery.md``. Default: False."""
+    """After Redis has lost data, wait until a relay has restored the accounts. Includes `change_stream`,
+    which must then be True or exactly a hash tag. See ``docs/how-to/recovery.md``. Default: False."""
     backlog: int | None
     """Maximum number of entries in the change stream. Further changes return ``retry_later``, except
     `confirm`, `init` and `delete`, which are always applied. Default: 1,000,000."""

@@ -94,7 +94,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
 
         Args:
             user: the account.
-            balance: the new balance, in the smallest unit of the currency. It can be negative.
+            balance: the new balance, in the smallest unit of the currency, from -(2^53-1) to 2^53-1.
             if_missing: leave an existing account as it is.
             expires_at: when the account is deleted, with a time zone. What is reserved then can still be
                 charged. Servers with a `maxmemory-policy` of ``volatile-*`` can delete such accounts earlier.
@@ -127,7 +127,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
 
         Args:
             user: the account.
-            amount: in the smallest unit of the currency.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
             idempotency_key: a unique name for this deposit. A second call with the same key adds nothing and
                 returns the first result, with ``replayed=True``.
             idempotency_ttl: how long the server recognizes this key. Default: that of the client, 1 day.
@@ -135,8 +135,8 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             timeout: total time of the call.
 
         Returns:
-            A result with status ``ok``, ``missing`` (no such account), ``overflow`` or ``retry_later`` (see
-            the client's `backlog`).
+            A result with status ``ok``, ``missing`` (no such account), ``overflow`` (the balance would exceed
+            2^53-1) or ``retry_later`` (see the client's `backlog`).
         """
         return await self._run(
             self._accounts.deposit(user, amount, idempotency_key, idempotency_ttl, timeout), acks
@@ -161,7 +161,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
 
         Args:
             user: the account.
-            amount: in the smallest unit of the currency.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
             strategy: "lua", "lock", "watch", "increx" or "naive". Each also has its own method, e.g.
                 `withdraw_lock`, which describes its further arguments. Arguments that a strategy does not use
                 are ignored, but an idempotency key with "increx" or "naive" raises an error. Default: "lua",
@@ -232,7 +232,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
 
         Args:
             user: the account.
-            amount: in the smallest unit of the currency.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
             idempotency_key: as for `withdraw`.
             idempotency_ttl: as for `withdraw`.
             floor: as for `withdraw`.
@@ -270,7 +270,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
 
         Args:
             user: the account.
-            amount: in the smallest unit of the currency.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
             idempotency_key: as for `withdraw`.
             idempotency_ttl: as for `withdraw`.
             floor: as for `withdraw`.

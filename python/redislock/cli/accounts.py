@@ -269,7 +269,7 @@ def _refusals(user: str, balance: int | None) -> dict[str, str]:
     return {
         "insufficient": f"{user} has only {balance or 0:,}",
         "missing": no_account(user),
-        "overflow": f"the balance of {user} would exceed 64 bits",
+        "overflow": f"the balance of {user} would exceed the largest possible balance",
         "lock_busy": f"the account of {user} is locked by another caller; wait longer with --lock-wait",
         "lock_lost": "the lock expired before the commit; use a longer --lock-lease",
         "conflict": "every attempt conflicted with another writer; allow more with --max-retries",
