@@ -25,24 +25,24 @@ CONNECTIONS = 64
 POOL_TIMEOUT = 60
 
 
-def is_ok(reply: bytes) -> bool:
-    """Whether the withdrawal succeeded."""
-    return reply.startswith(b"ok")
+def is_ok(reply: int | bytes) -> bool:
+    """Whether the withdrawal succeeded. The script's fast path replies only with the new balance."""
+    return isinstance(reply, int) or reply.startswith(b"status=ok ")
 
 
-def _without_key(client: Any, user: str) -> Call:
-    _, sha, count, *arguments = withdraw_command(user)
+def _without_key(client: Any, user: str, *, cluster: bool) -> Call:
+    _, sha, count, *arguments = withdraw_command(user, cluster=cluster)
     return functools.partial(client.evalsha, sha, int(count), *arguments)
 
 
-def _with_key(client: Any, user: str) -> Call:
-    make_command = command_maker(user)
+def _with_key(client: Any, user: str, *, cluster: bool) -> Call:
+    make_command = command_maker(user, cluster=cluster)
     return lambda: client.execute_command(*make_command())
 
 
 def _make_calls(client: Any, job: Job) -> Callable[[int], Call]:
     make_call = _with_key if job.options.get("idempotency_key") else _without_key
-    return lambda index: make_call(client, user_name(index % job.accounts))
+    return lambda index: make_call(client, user_name(index % job.accounts), cluster=job.cluster)
 
 
 @contextlib.contextmanager

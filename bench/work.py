@@ -24,6 +24,7 @@ SCRIPT: Final = Path(__file__).parents[1] / "src" / "accounts" / "change.lua"
 PREFIX: Final = "redislock"
 AMOUNT: Final = 3
 BALANCE: Final = 4_000_000_000_000
+FLOOR: Final = 0
 HISTORY: Final = 1000
 TTL_MS: Final = 86_400_000
 _numbers: Final = itertools.count()
@@ -40,6 +41,8 @@ class Keys:
     balance: str
     history: str
     reservations: str
+    recovery: str
+    """The hash that exists if recovery is switched on."""
     once: str
     """The start of the keys that record the results of requests with an idempotency key."""
 
@@ -51,15 +54,22 @@ def user_name(index: int) -> str:
 
 def keys_of(user: str) -> Keys:
     """Return the account's keys as redislock names them."""
-    return Keys(*(f"{PREFIX}:{{{user}}}:{part}" for part in ("balance", "history", "reservations", "once:")))
+    stem = f"{PREFIX}:{{{user}}}"
+    return Keys(
+        balance=f"{stem}:balance",
+        history=f"{stem}:history",
+        reservations=f"{stem}:reservations",
+        recovery=f"{PREFIX}:changes:recovery",
+        once=f"{stem}:once:",
+    )
 
 
-def script() -> str:
+def script(path: Path = SCRIPT) -> str:
     """Return the withdrawal script as the build embeds it, see `cmake/embed_lua.cmake`."""
-    return "local guard  -- nil: the client does not use recovery\n" + re.sub(
-        r"-- include ([a-z_]+)\n",
-        lambda match: SCRIPT.with_name(f"{match[1]}.lua").read_text(encoding="utf-8"),
-        SCRIPT.read_text(encoding="utf-8"),
+    return re.sub(
+        r"-- include ([a-z_/]+)\n",
+        lambda match: script(SCRIPT.parent / f"{match[1]}.lua"),
+        path.read_text(encoding="utf-8"),
     )
 
 
@@ -68,23 +78,25 @@ def sha1() -> str:
     return hashlib.sha1(script().encode()).hexdigest()
 
 
-def withdraw_command(user: str, idempotency_key: str = "") -> list[str]:
-    """Return the command of a withdrawal by script, as `call_change` in the core builds it."""
+def withdraw_command(user: str, idempotency_key: str = "", *, cluster: bool = False) -> list[str]:
+    """Return the command of a withdrawal by script, as `add_call` in the core builds it."""
     keys = keys_of(user)
     names = [keys.balance, keys.history, keys.reservations]
-    arguments = [str(-AMOUNT), str(AMOUNT), str(HISTORY), "lua"]
+    arguments = ["lua", user, str(-AMOUNT), str(FLOOR), str(HISTORY)]
     if idempotency_key:
         names.append(keys.once + idempotency_key)
         arguments += [idempotency_key, str(TTL_MS)]
+    if not cluster:  # there, it is in another slot
+        names.append(keys.recovery)
     return ["EVALSHA", sha1(), str(len(names)), *names, *arguments]
 
 
-def command_maker(user: str) -> Callable[[], list[str]]:
+def command_maker(user: str, *, cluster: bool = False) -> Callable[[], list[str]]:
     """Return a function that returns the command of a withdrawal with a new idempotency key.
 
     It only replaces the key in a prepared command, because its CPU time counts as the client's.
     """
-    template, once = withdraw_command(user, "key"), keys_of(user).once
+    template, once = withdraw_command(user, "key", cluster=cluster), keys_of(user).once
     record, key = template.index(f"{once}key"), template.index("key")
 
     def make_command() -> list[str]:

@@ -35,7 +35,8 @@ from pydantic import Field
 import redislock
 from redislock.asyncio import Client
 
-MAX_AMOUNT: Final = 2**63 - 1
+MAX_AMOUNT: Final = 10**15 - 1
+MAX_BALANCE: Final = 2**53 - 1
 
 # All other statuses, such as `insufficient`, are refusals: 409.
 HTTP_CODES: Final = {
@@ -104,7 +105,7 @@ AppClient = Annotated[Client, Depends(client_of)]
 Text = Annotated[str, Field(coerce_numbers_to_str=True)]
 User = Annotated[str, field(Text, "userId", "user", min_length=1, max_length=200)]
 UserInQuery = Annotated[str, field(str, "userId", "user", in_json=False, min_length=1)]
-Balance = Annotated[int, field(int, "balance", ge=0, le=MAX_AMOUNT)]
+Balance = Annotated[int, field(int, "balance", ge=0, le=MAX_BALANCE)]
 Amount = Annotated[int, field(int, "amount", ge=1, le=MAX_AMOUNT)]
 Key = Annotated[str | None, Header(alias="Idempotency-Key", min_length=1, max_length=200)]
 

@@ -182,7 +182,7 @@ def test_busy_lock_is_503_with_retry_after(web, bank, server):
         {"user": "ann", "amount": 3.5},
         {"user": "ann", "amount": "3"},
         {"user": "ann", "amount": True},
-        {"user": "ann", "amount": 2**63},
+        {"user": "ann", "amount": 10**15},
         {"user": "", "amount": 3},
         {"user": "ann"},
         {"amount": 3},
@@ -230,7 +230,8 @@ def test_deposit_and_withdraw(web, bank, path):
     assert web.post("/deposit?userId=kim&amount=2").json()["balance"] == 7
     assert web.post(path, json={"userId": "kim", "amount": 3}).json()["balance"] == 4
     assert web.post(path, json={"userId": "kim", "amount": 5}).status_code == 409
-    assert web.post("/deposit", json={"userId": "kim", "amount": 2**63 - 1}).json()["status"] == "overflow"
+    bank.init("kim", 2**53 - 1)
+    assert web.post("/deposit", json={"userId": "kim", "amount": 1}).json()["status"] == "overflow"
     assert web.post("/deposit?userId=nobody&amount=2").status_code == 404
 
 
