@@ -5,6 +5,7 @@ from datetime import datetime
 from zoneinfo import ZoneInfo
 
 import pytest
+import redis
 from clocks import needs_shims
 
 pytestmark = needs_shims
@@ -28,6 +29,21 @@ def test_quota_is_available_again_when_the_servers_next_period_begins(
     assert [bool(quota.acquire()) for quota in quotas] == [True, True]
     assert [quota.peek().reset_at.strftime("%m-%d") for quota in quotas] == ["04-02", "05-01"]
     assert [bool(quota.acquire()) for quota in quotas] == [False, False]
+
+
+def test_peek_does_not_create_the_key_of_a_period_that_is_over(set_clock, server_with_clock, connect, user):
+    client = connect(server_with_clock.url)
+    quota = client.quota(user, 10, per="day", tz="Europe/Berlin")
+    midnight = datetime(2031, 4, 1, tzinfo=BERLIN).timestamp()
+    set_clock(midnight - 590 - time.time())
+    assert client.reserve(quota, 4, "expires", hold=700)
+    assert client.reserve(quota, 1, "keeps the sorted set", hold=7000)
+    with redis.Redis.from_url(server_with_clock.url) as raw:
+        (old_key,) = raw.keys(f"*:quota:day:*-{midnight:.0f}")
+        set_clock(midnight + 600 - time.time())
+        assert raw.zcard(old_key + b":reservations") == 2
+        assert quota.peek().remaining == 10  # first asks for the old period
+        assert raw.get(old_key) is None
 
 
 @pytest.mark.parametrize("method", ["acquire", "peek"])

@@ -1,0 +1,84 @@
+"""The fast path of change.lua has the same results and writes the same data as the ledger's general code.
+
+A client with a change stream never takes the fast path.
+"""
+
+import random
+import re
+
+import redis
+from matrix import LONG
+
+import redislock
+
+MAX_AMOUNT = 10**15 - 1
+MAX_BALANCE = 2**53 - 1
+BALANCES = (0, 1, 5, 100, -5, 2**31 - 1, 2**31, 10**14, MAX_AMOUNT, MAX_AMOUNT + 1, MAX_BALANCE - 1)
+AMOUNTS = (1, 1, 2, 5, 100, 2**31, 10**14, MAX_AMOUNT)
+FLOORS = (0, 0, -1, -100, -MAX_AMOUNT)
+NAME = "a b,c~d=e%"  # records must encode it
+
+
+def random_call(rng, balance):
+    """Return the name of a method, and its arguments."""
+    floor = rng.choice(FLOORS)
+    amount = rng.choice((*AMOUNTS, balance, balance - floor, balance - floor + 1))
+    arguments = {
+        "amount": min(max(1, amount), MAX_AMOUNT),
+        "idempotency_key": rng.choice((None, None, "often", f"key {rng.randrange(1000)}")),
+        "idempotency_ttl": rng.choice((None, 7200)),
+    }
+    if rng.random() < 0.35:
+        return "deposit", arguments
+    return "withdraw", {**arguments, "floor": floor, "strategy": rng.choice(("lua", "lua", "lock"))}
+
+
+def result_of(client, method, arguments):
+    try:
+        result = getattr(client, method)(NAME, **arguments)
+    except redislock.IdempotencyMismatchError:
+        return "mismatch"
+    return {"status": result.status, "balance": result.balance, "replayed": result.replayed}
+
+
+def data_of(raw, prefix):
+    """Return the value of each key and the hours until it expires. Histories have no times."""
+    data = {}
+    for key in set(raw.keys(f"{prefix}:*")) - {f"{prefix}:changes"}:
+        if key.endswith(":history"):
+            value = [re.sub(r"^(\S+ \S+) \d{13} ", r"\1 ", each) for each in raw.lrange(key, 0, -1)]
+        else:
+            value = raw.get(key)
+        data[key.removeprefix(prefix)] = value, (raw.ttl(key) - 1) // 3600
+    return data
+
+
+def count_general_calls(raw):
+    """Only the general code calls ZCOUNT, once for each balance that it loads."""
+    return raw.info("commandstats").get("cmdstat_zcount", {}).get("calls", 0)
+
+
+def test_fast_path_agrees_with_the_general_code(start_server):
+    url = start_server(port=0).url
+    seed = random.randrange(2**32)
+    rng = random.Random(seed)
+    fast_calls = 0
+    with redis.Redis.from_url(url, decode_responses=True) as raw:
+        for limit in (0, 1, 3, 10, 1000):
+            options = {"history_limit": limit, "timeout": 60, "lock_lease": 60}
+            with (
+                redislock.Client(url, prefix="fast", **options) as fast,
+                redislock.Client(url, prefix="general", change_stream=True, **options) as general,
+            ):
+                for balance in (100, *rng.choices(BALANCES, k=100 if LONG else 3)):
+                    raw.flushall()
+                    fast.init(NAME, balance)
+                    general.init(NAME, balance)
+                    for _ in range(15):
+                        call = random_call(rng, fast.balance(NAME))
+                        expected, before = result_of(general, *call), count_general_calls(raw)
+                        assert result_of(fast, *call) == expected, (seed, call)
+                        is_new = expected != "mismatch" and not expected["replayed"]
+                        fast_calls += is_new and count_general_calls(raw) == before
+                    assert data_of(raw, "fast") == data_of(raw, "general"), seed
+    assert fast_calls > 20

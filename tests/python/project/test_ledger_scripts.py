@@ -1,0 +1,128 @@
+"""The scripts that move and restore money stay readable: luacheck, short functions, includes at the top."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+SOURCES = Path(__file__).parents[3] / "src"
+SCRIPTS = sorted([*SOURCES.glob("accounts/*.lua"), *SOURCES.glob("recovery/*.lua")])
+SHARED = sorted(SOURCES.glob("accounts/ledger/*.lua"))
+INCLUDE = re.compile(r"-- include ([a-z_/]+)")
+FAST_PATH = "change_quickly"
+
+
+def lines_of(path):
+    return path.read_text(encoding="utf-8").splitlines()
+
+
+def name_of(path):
+    return path.relative_to(SOURCES).as_posix()
+
+
+def is_code(line):
+    return bool(line.strip()) and not line.lstrip().startswith("--")
+
+
+def assemble(path, folder):
+    """Yield the lines of a script as cmake/embed_lua.cmake embeds it, each with its file and number."""
+    for number, line in enumerate(lines_of(path), start=1):
+        if included := INCLUDE.fullmatch(line):
+            yield from assemble(folder / f"{included[1]}.lua", folder)
+        else:
+            yield f"{name_of(path)}:{number}", line
+
+
+def functions_of(path):
+    """Return the lines of each function. It ends with the next `end` that is indented like its first line."""
+    lines, found = lines_of(path), {}
+    for first, line in enumerate(lines):
+        code = line.partition("--")[0].rstrip()
+        if re.search(r"\bfunction\b", code) and not re.search(r"\bend\b", code):
+            closing = re.compile(re.match(" *", line)[0] + r"end\b")
+            last = next(each for each in range(first, len(lines)) if closing.match(lines[each]))
+            named = re.search(r"function ([\w.]+)", code)
+            found[named[1] if named else f"line {first + 1}"] = lines[first : last + 1]
+    return found
+
+
+def after_fast_path(path):
+    """Return the lines of a file, in change.lua only those after the fast path and its call."""
+    lines = lines_of(path)
+    if name_of(path) != "accounts/change.lua":
+        return lines
+    return lines[lines.index("if quick_reply then return quick_reply end") + 1 :]
+
+
+@pytest.fixture
+def luacheck():
+    program = shutil.which("luacheck")
+    if program is None:
+        end = pytest.fail if os.environ.get("REDISLOCK_TEST_ALL") == "1" else pytest.skip
+        end("luacheck is not installed (Debian: lua-check)")
+    return program
+
+
+@pytest.mark.ci
+def test_luacheck_finds_nothing(luacheck, tmp_path):
+    places = {}
+    for path in SCRIPTS:
+        name = f"{path.parent.name}_{path.name}"
+        places[name], lines = zip(*assemble(path, path.parent), strict=True)
+        (tmp_path / name).write_text("\n".join(lines) + "\n", encoding="utf-8")
+    options = ["--no-config", "--std=lua51", "--max-line-length=132", "--formatter=plain", "--codes"]
+    command = [luacheck, *places, *options, "--read-globals", "redis", "cjson", "KEYS", "ARGV"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert ended.returncode in (0, 1), ended.stdout + ended.stderr  # 1: there are warnings
+
+    warned = {}
+    for line in ended.stdout.splitlines():
+        name, number, message = re.fullmatch(r"(.+?):(\d+):\d+: (.+)", line).groups()
+        warned.setdefault((places[name][int(number) - 1], message), set()).add(name)
+
+    def is_used_elsewhere(place, message):
+        including = {name for name, each in places.items() if place in each}
+        return message.startswith("(W211) unused function") and warned[place, message] != including
+
+    assert [": ".join(each) for each in warned if not is_used_elsewhere(*each)] == []
+
+
+def test_functions_are_short():
+    lengths = {
+        (name_of(path), name): len(lines)
+        for path in SCRIPTS + SHARED
+        for name, lines in functions_of(path).items()
+    }
+    assert lengths.pop(("accounts/change.lua", FAST_PATH)) <= 40
+    assert {each: length for each, length in lengths.items() if length > 30} == {}
+
+
+def test_includes_stand_at_the_top():
+    for path in SCRIPTS + SHARED:
+        lines = after_fast_path(path)
+        first_code = next(index for index, line in enumerate(lines) if is_code(line))
+        at_top = [line for line in lines[:first_code] if INCLUDE.fullmatch(line)]
+        assert [line for line in lines_of(path) if INCLUDE.search(line)] == at_top, name_of(path)
+
+
+def test_included_files_only_define_functions_and_constants():
+    definition = re.compile(r"local function \w+\(|local [A-Z_]+ = |end$| ")
+    for path in SHARED:
+        assert [each for each in lines_of(path) if is_code(each) and not definition.match(each)] == []
+
+
+def test_only_the_first_phase_reads_keys_and_arguments():
+    def reading(lines):
+        return [line for line in lines if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
+
+    found = {name_of(path): reading(lines_of(path)) for path in SOURCES.glob("accounts/**/*.lua")}
+    assert found.pop("accounts/change.lua") == reading(
+        functions_of(SOURCES / "accounts/change.lua")[FAST_PATH]
+    )
+    assert {name for name, lines in found.items() if lines} == {
+        "accounts/check.lua",
+        "accounts/ledger/load.lua",
+    }
