@@ -228,7 +228,7 @@ class Callers:
         stats, points = self.client.stats(), self.recorded.points()
         elapsed = time.monotonic() - self.started
         by_result = {(name, key): n for name, results in stats.calls.items() for key, n in results.items()}
-        assert by_result == self.calls
+        assert by_result == self.calls, set(by_result.items()) ^ set(self.calls.items())
         assert (stats.retries, stats.reconnects) == (self.retries, self.reconnects)
         assert stats.locks_lost == self.lost
         for found, least in ((stats.lock_waits, self.least_wait), (stats.lock_holds, self.least_hold)):
