@@ -101,7 +101,8 @@ class Callers:
             self.calls["commit_rule", "conflict"] += 1
 
     async def change_of_missing_account(self, name):
-        result = await self.call("read_for_rule", self.client.change(name, lambda _: 1))
+        result = await self.call("commit_rule", self.client.change(name, lambda _: 1))
+        self.calls["read_for_rule", "ok"] += 1
         assert result.status == "missing"
 
     async def conflicts_of_entity(self, name):
