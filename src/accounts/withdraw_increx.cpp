@@ -26,9 +26,10 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
         if (decided) settings.client->was_refused = false;
         co_return decided;
     }
-    // The bound is always 0: a missing key counts as 0, and a lower bound would create it.
+    // LBOUND is always 0: a missing key counts as 0, and a lower bound would create it. UBOUND refuses a
+    // stored number that is too large for a balance.
     auto request = ctx.make_request(engine::resend::never, "INCREX", change.keys.balance, "BYINT",
-                                    -change.amount, "LBOUND", 0);
+                                    -change.amount, "LBOUND", 0, "UBOUND", max_balance - change.amount);
     request->batch.commands.add("EXISTS", change.keys.reservations(),
                                 foreign_keys(ctx, settings, change.keys));
     const auto replies = co_await ctx.send(std::move(request));
