@@ -82,19 +82,19 @@ std::string show(const result<Receipt>& receipt) {
 /// One account. Most methods run an operation and return its result as text.
 class test_account {
 public:
-    explicit test_account(driver& driver, std::string_view user = "ann")
-        : driver_(driver), user_(user), keys_(*key_scheme::make("t", "")->keys_of(user)) {}
+    explicit test_account(driver& driver, std::string_view user = "ann") : driver_(driver) {
+        rules.client = *accounts::make_client_state(*key_scheme::make("t", ""));
+        keys_ = *rules.client->scheme.keys_of(user);
+    }
 
     accounts::settings rules;
     const account_keys& keys() const noexcept { return keys_; }
 
-    accounts::change change(amount value, std::string id = {}) const {
-        return {keys_, value, std::move(id), {}};
-    }
+    accounts::change change(amount value, std::string id = {}) const { return {keys_, value, std::move(id)}; }
 
     std::string init(amount balance, bool if_missing = false) {
         return run([&, request = change(balance)](auto& ctx) {
-            return accounts::init(ctx, request, if_missing, 0);
+            return accounts::init(ctx, rules, request, if_missing, 0);
         });
     }
     std::string withdraw(strategy strategy, amount value, const std::string& id = {}) {
@@ -114,18 +114,23 @@ public:
             [&, request = change(value)](auto& ctx) { return accounts::deposit_naive(ctx, rules, request); });
     }
     std::string remove() {
-        return run([&](auto& ctx) { return accounts::remove(ctx, keys_, user_); });
+        return run([&, request = accounts::request_of(keys_)](auto& ctx) {
+            return accounts::remove(ctx, rules, request);
+        });
     }
     result<std::optional<amount>> balance() {
-        return driver_.run<std::optional<amount>>([&](auto& ctx) { return accounts::balance(ctx, keys_); });
+        return driver_.run<std::optional<amount>>(
+            [&](auto& ctx) { return accounts::balance(ctx, rules, keys_); });
     }
     result<std::vector<accounts::history_entry>> history(std::uint32_t limit = 1000) {
+        auto limited = rules;
+        limited.history_limit = limit;
         return driver_.run<std::vector<accounts::history_entry>>(
-            [&](auto& ctx) { return accounts::history(ctx, keys_, limit); });
+            [&](auto& ctx) { return accounts::history(ctx, limited, keys_); });
     }
-    result<std::optional<accounts::receipt>> recorded(const std::string& id) {
-        return driver_.run<std::optional<accounts::receipt>>(
-            [&](auto& ctx) { return accounts::recorded(ctx, keys_, id, user_); });
+    std::string recorded(const std::string& id) {
+        return run(
+            [&, request = change(0, id)](auto& ctx) { return accounts::recorded(ctx, rules, request); });
     }
 
 private:
@@ -134,7 +139,6 @@ private:
     }
 
     driver& driver_;
-    std::string user_;
     account_keys keys_;
 };
 

@@ -7,6 +7,7 @@
 #include <string>
 #include <utility>
 
+#include "accounts/complete.hpp"
 #include "accounts/ledger.hpp"
 #include "accounts/withdraw.hpp"
 #include "fake_engine.hpp"
@@ -18,7 +19,10 @@ class strategy_call final : public engine::operation_of<receipt> {
 public:
     using strategy_function = accounts::outcome (*)(engine::context&, const settings&, const change&);
     strategy_call(strategy_function function, settings settings, change change)
-        : operation_of(5 * second), function_(function), settings_(settings), change_(std::move(change)) {}
+        : operation_of(5 * second),
+          function_(function),
+          settings_(std::move(settings)),
+          change_(std::move(change)) {}
 
     /// "ok 97", "=insufficient 2 (2 attempts)" or "code: message".
     std::string text() {
@@ -34,8 +38,7 @@ public:
 
 private:
     engine::task<result<receipt>> body(engine::context& ctx) override {
-        auto receipt = co_await function_(ctx, settings_, change_);
-        co_return settle(ctx, std::move(receipt));
+        return complete<receipt>(ctx, settings_, [this, &ctx] { return function_(ctx, settings_, change_); });
     }
 
     strategy_function function_;

@@ -18,136 +18,145 @@ using wire::list;
 using wire::nil;
 using wire::number;
 
-outcome init_always(engine::context& ctx, const settings& /*settings*/, const change& change) {
-    return init(ctx, change, false, 0);
+outcome init_always(engine::context& ctx, const settings& settings, const change& change) {
+    return init(ctx, settings, change, false, 0);
 }
-outcome init_if_missing(engine::context& ctx, const settings& /*settings*/, const change& change) {
-    return init(ctx, change, true, 0);
+outcome init_if_missing(engine::context& ctx, const settings& settings, const change& change) {
+    return init(ctx, settings, change, true, 0);
 }
-outcome remove_account(engine::context& ctx, const settings& /*settings*/, const change& change) {
-    return remove(ctx, change.keys, change.user);
+outcome remove_account(engine::context& ctx, const settings& settings, const change& change) {
+    const request account = request_of(change.keys);
+    co_return co_await remove(ctx, settings, account);
 }
 
 template <class T>
 class read_call final : public engine::operation_of<T> {
 public:
-    using read_function = engine::task<result<T>> (*)(engine::context&, const account_keys&);
-    explicit read_call(read_function function)
+    using read_function = engine::task<result<T>> (*)(engine::context&, const settings&, const account_keys&);
+    read_call(read_function function, settings settings)
         : engine::operation_of<T>(5 * second),
           function_(function),
+          settings_(std::move(settings)),
           keys_(strategy_test::make_change().keys) {}
 
 private:
-    engine::task<result<T>> body(engine::context& ctx) override { return function_(ctx, keys_); }
+    engine::task<result<T>> body(engine::context& ctx) override { return function_(ctx, settings_, keys_); }
 
     read_function function_;
+    settings settings_;
     account_keys keys_;
 };
 
 using balance_call = read_call<std::optional<amount>>;
 using history_call = read_call<std::vector<history_entry>>;
-using record_call = read_call<std::optional<receipt>>;
-
-engine::task<result<std::vector<history_entry>>> read_history(engine::context& ctx,
-                                                              const account_keys& keys) {
-    return history(ctx, keys, 5);
-}
-engine::task<result<std::vector<history_entry>>> read_no_history(engine::context& ctx,
-                                                                 const account_keys& keys) {
-    return history(ctx, keys, 0);
-}
-engine::task<result<std::optional<receipt>>> read_record(engine::context& ctx, const account_keys& keys) {
-    static const std::string key = "id";
-    static const std::string user = "a";
-    return recorded(ctx, keys, key, user);
-}
 
 struct ledger_test : strategy_test {};
 
 TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
     auto call = run(&init_always);
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" 3 p:{a}:balance p:{a}:history p:{a}:reservations 3  "))
+    EXPECT_TRUE(
+        reactor.shared().oldest().ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:unused "
+                                            "init a 3 0 1000  60000  replaces=yes"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
-    answer({bulk("ok 3")});
+    answer({bulk("status=ok balances=3")});
     EXPECT_EQ(call->text(), "ok 3");
     auto if_missing = run(&init_if_missing);
     const auto words = reactor.shared().oldest();
-    EXPECT_NE(words.find(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
+    EXPECT_NE(words.find(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
         << words;
-    EXPECT_TRUE(words.ends_with(" 3 60000 ")) << words;
+    EXPECT_TRUE(words.ends_with(" 60000  if_missing=yes replaces=yes")) << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
-    answer({bulk("ok 50")});
+    answer({bulk("status=ok balances=50")});
     EXPECT_EQ(if_missing->text(), "ok 50");
 }
 
-TEST_F(ledger_test, deposit_sends_the_largest_allowed_balance) {
+TEST_F(ledger_test, deposit_is_sent_again_only_with_a_key) {
     auto call = run(&deposit);
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " 3 p:{a}:balance p:{a}:history p:{a}:reservations 3 9223372036854775804 1000 deposit"))
+        " 3 p:{a}:balance p:{a}:history p:{a}:reservations deposit a 3 0 1000"))
         << reactor.shared().oldest();
-    answer({bulk("overflow 9223372036854775807")});
-    EXPECT_EQ(call->text(), "overflow 9223372036854775807");
-    auto keyed = run(&deposit, make_change("id", max_amount));
+    EXPECT_EQ(policy(), engine::resend::never);
+    answer({bulk("status=overflow balances=9007199254740991")});
+    EXPECT_EQ(call->text(), "overflow 9007199254740991");
+    auto keyed = run(&deposit, make_change("id", max_exact_amount));
     EXPECT_TRUE(
-        reactor.shared().oldest().ends_with(" p:{a}:once:id 9223372036854775807 0 1000 deposit id 86400000"));
+        reactor.shared().oldest().ends_with(" p:{a}:once:id deposit a 999999999999999 0 1000 id 86400000"));
     EXPECT_EQ(policy(), engine::resend::recorded);
-    answer({bulk("=ok 97")});
+    answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(keyed->text(), "=ok 97");
 }
 
 TEST_F(ledger_test, remove_returns_whether_there_was_an_account) {
     auto call = run(&remove_account);
     EXPECT_EQ(policy(), engine::resend::never);
-    answer({bulk("missing")});
+    answer({bulk("status=missing")});
     EXPECT_EQ(call->text(), "missing");
 }
 
 TEST_F(ledger_test, balance_is_a_read) {
-    auto call = reactor.submit<balance_call>(&balance);
+    auto call = reactor.submit<balance_call>(&balance, config);
     EXPECT_EQ(reactor.shared().oldest(), "GET p:{a}:balance | EXISTS p:{a}:reservations");
     EXPECT_EQ(policy(), engine::resend::read);
-    answer({bulk("9223372036854775807"), number(0)});
-    EXPECT_EQ(**call->outcome(), max_amount);
-    auto missing = reactor.submit<balance_call>(&balance);
+    answer({bulk("9007199254740991"), number(0)});
+    EXPECT_EQ(**call->outcome(), max_balance);
+    auto missing = reactor.submit<balance_call>(&balance, config);
     answer({nil(), number(0)});
     EXPECT_FALSE((*missing->outcome()).has_value());
-    auto reserved = reactor.submit<balance_call>(&balance);
+    auto reserved = reactor.submit<balance_call>(&balance, config);
     answer({bulk("5"), number(1)});
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" 2 p:{a}:balance p:{a}:reservations"));
-    answer({bulk("ok 7")});
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(
+        " 3 p:{a}:balance p:{a}:history p:{a}:reservations balance a 0 0 1000"));
+    answer({bulk("status=ok balances=7")});
     EXPECT_EQ(**reserved->outcome(), 7) << "after expired reservations were returned";
 }
 
 TEST_F(ledger_test, history_decodes_its_entries) {
-    auto call = reactor.submit<history_call>(&read_history);
+    config.history_limit = 5;
+    auto call = reactor.submit<history_call>(&history, config);
     EXPECT_EQ(reactor.shared().oldest(), "LRANGE p:{a}:history 0 4");
     answer({list({bulk("-3 97 5 lua"), bulk("4 100 4 deposit my id")})});
     ASSERT_TRUE(call->outcome().has_value());
     EXPECT_EQ(call->outcome()->size(), 2U);
     EXPECT_EQ((*call->outcome())[1].idempotency_key, "my id");
-    auto invalid = reactor.submit<history_call>(&read_history);
+    auto invalid = reactor.submit<history_call>(&history, config);
     answer({list({bulk("somebody's note")})});
     EXPECT_EQ(invalid->outcome().error().code, errc::wrong_type);
-    auto unexpected = reactor.submit<history_call>(&read_history);
+    auto unexpected = reactor.submit<history_call>(&history, config);
     answer({bulk("3 97 5 lua")});
     EXPECT_EQ(unexpected->outcome().error().code, errc::protocol);
-    auto none = reactor.submit<history_call>(&read_no_history);
+    config.history_limit = 0;
+    auto none = reactor.submit<history_call>(&history, config);
     EXPECT_TRUE(none->finished()) << "without a request";
 }
 
 TEST_F(ledger_test, recorded_reads_the_record_of_any_operation) {
-    auto call = reactor.submit<record_call>(&read_record);
-    EXPECT_EQ(reactor.shared().oldest(), "GET p:{a}:once:id");
+    auto call = run(&recorded, make_change("id"));
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id outcome a 0 0 1000 id 0"))
+        << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::read);
-    answer({bulk("7 ok 97")});
-    EXPECT_EQ((*call->outcome())->balance, 97);
-    auto missing = reactor.submit<record_call>(&read_record);
-    answer({nil()});
-    EXPECT_FALSE((*missing->outcome()).has_value());
-    auto invalid = reactor.submit<record_call>(&read_record);
-    answer({bulk("hello")});
-    EXPECT_EQ(invalid->outcome().error().code, errc::wrong_type);
+    answer({bulk("status=ok operation=change budgets=a requested=7 balances=97 amounts=7 replayed=yes")});
+    EXPECT_EQ(call->text(), "=ok 97 changed by 7");
+    auto moved = run(&recorded, make_change("id"));
+    answer({bulk(
+        "status=ok operation=move budgets=A;a requested=-7,7 balances=3,97 amounts=-7,7 replayed=yes")});
+    EXPECT_EQ(moved->text(), "=ok 97 changed by 7") << "the part of this account";
+    auto missing = run(&recorded, make_change("id"));
+    answer({bulk("status=missing")});
+    EXPECT_EQ(missing->text(), "missing");
+    auto invalid = run(&recorded, make_change("id"));
+    answer({bulk("status=wrong_type key=p:{a}:once:id")});
+    EXPECT_EQ(invalid->code(), "wrong_type");
+}
+
+TEST_F(ledger_test, default_recovery_hash_is_omitted_if_it_is_in_another_slot) {
+    config.client = *make_client_state(*key_scheme::make("p", ""));
+    auto call = run(&deposit);
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(":reservations p:changes:recovery deposit a 3 0 1000"));
+    answer({wire::error_reply("CROSSSLOT Keys in request don't hash to the same slot")});
+    ASSERT_TRUE(reactor.shared().oldest().ends_with(":reservations deposit a 3 0 1000"));
+    answer({number(103)});
+    EXPECT_EQ(call->text(), "ok 103");
 }
 
 // ---- settle

@@ -25,10 +25,11 @@ TEST_F(lua_strategy, sends_one_script_call) {
     auto call = run(&withdraw_lua);
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(words.starts_with("EVALSHA ")) << words;
-    EXPECT_TRUE(words.ends_with(" 3 p:{a}:balance p:{a}:history p:{a}:reservations -3 3 1000 lua")) << words;
+    EXPECT_TRUE(words.ends_with(" 3 p:{a}:balance p:{a}:history p:{a}:reservations lua a -3 0 1000"))
+        << words;
     EXPECT_EQ(policy(), engine::resend::never);
     reactor.pass(20 * millisecond);
-    answer({bulk("ok 97")});
+    answer({bulk("status=ok balances=97")});
     EXPECT_EQ(call->text(), "ok 97");
     EXPECT_EQ(call->outcome()->elapsed, 20 * millisecond);
 }
@@ -38,23 +39,23 @@ TEST_F(lua_strategy, with_a_key_sends_the_record_and_may_be_sent_again) {
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(
         words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:my id "
-                        "-3 3 1000 lua my id 86400000"))
+                        "lua a -3 0 1000 my id 86400000"))
         << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
-    answer({bulk("=insufficient 2")});
+    answer({bulk("status=insufficient balances=2 replayed=yes")});
     EXPECT_EQ(call->text(), "=insufficient 2");
 }
 
 TEST_F(lua_strategy, decodes_every_reply) {
-    for (auto [reply, text] :
-         {std::pair{"missing", "missing"}, std::pair{"insufficient 2", "insufficient 2"}}) {
+    for (auto [reply, text] : {std::pair{"status=missing", "missing"},
+                               std::pair{"status=insufficient balances=2", "insufficient 2"}}) {
         auto call = run(&withdraw_lua);
         answer({bulk(reply)});
         EXPECT_EQ(call->text(), text);
     }
     for (auto [reply, code] :
-         {std::pair{"corrupt", "corrupt_balance"}, std::pair{"wrongtype history", "wrong_type"},
-          std::pair{"mismatch", "idempotency_mismatch"}, std::pair{"hello", "protocol"}}) {
+         {std::pair{"status=corrupt", "corrupt_balance"}, std::pair{"status=wrong_type", "wrong_type"},
+          std::pair{"status=mismatch", "idempotency_mismatch"}, std::pair{"hello", "protocol"}}) {
         auto call = run(&withdraw_lua);
         answer({bulk(reply)});
         EXPECT_EQ(call->code(), code);
@@ -104,11 +105,11 @@ TEST_F(lock_strategy, acquires_and_reads_in_one_request_and_commits_with_its_tok
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(
         words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:lock "
-                        "-3 3 1000 lock  86400000 " +
+                        "lock a -3 0 1000  86400000 " +
                         token))
         << words;
     EXPECT_EQ(policy(), engine::resend::never);
-    answer({bulk("ok 97")});
+    answer({bulk("status=ok balances=97")});
     EXPECT_EQ(call->text(), "ok 97");
     EXPECT_TRUE(reactor.shared().sent.empty()) << "the commit released it";
 }
@@ -124,7 +125,7 @@ TEST_F(lock_strategy, uses_a_new_token_for_every_call) {
 TEST_F(lock_strategy, repeated_acquire_recognizes_its_own_lock) {
     auto call = start();
     answer({nil(), bulk(token), bulk("100")});  // the first reply was lost
-    answer({bulk("ok 97")});
+    answer({bulk("status=ok balances=97")});
     EXPECT_EQ(call->text(), "ok 97");
 }
 
@@ -155,29 +156,31 @@ TEST_F(lock_strategy, acquires_the_lock_when_it_becomes_free) {
     refuse();
     reactor.pass(40 * millisecond);  // longer than any pause
     grant();
-    answer({bulk("ok 97")});
+    answer({bulk("status=ok balances=97")});
     EXPECT_EQ(call->text(), "ok 97 (2 attempts)");
 }
 
 TEST_F(lock_strategy, commit_after_the_lease_returns_lock_lost) {
     auto call = start();
     grant();
-    answer({bulk("lock_lost")});
+    answer({bulk("status=lock_lost")});
     EXPECT_EQ(call->text(), "lock_lost");
     EXPECT_TRUE(reactor.shared().sent.empty()) << "the lock belongs to another caller";
 }
 
-TEST_F(lock_strategy, recorded_result_is_returned_and_the_lock_released) {
-    auto call = start("id");
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" | GET p:{a}:once:id")) << reactor.shared().oldest();
-    answer({simple(), bulk(token), bulk("50"), bulk("-3 ok 97")});
-    EXPECT_EQ(call->text(), "=ok 97");
-    EXPECT_TRUE(releases()) << reactor.shared().oldest();
-    reactor.shared().sent.clear();
-    auto other = start("id");
-    answer({simple(), bulk(token), bulk("50"), bulk("3 ok 97")});
-    EXPECT_EQ(other->code(), "idempotency_mismatch");
-    EXPECT_TRUE(releases());
+TEST_F(lock_strategy, repeated_request_releases_the_lock_and_is_answered_by_the_script) {
+    for (auto [reply, text] : {std::pair{"status=ok balances=97 replayed=yes", "=ok 97"},
+                               std::pair{"status=mismatch", "idempotency_mismatch"}}) {
+        auto call = start("id");
+        EXPECT_TRUE(reactor.shared().oldest().ends_with(" | GET p:{a}:once:id")) << reactor.shared().oldest();
+        answer({simple(), bulk(token), bulk("50"), bulk("a record")});
+        ASSERT_TRUE(releases()) << reactor.shared().oldest();
+        answer({number(1)});
+        ASSERT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id lock a -3 0 1000 id 86400000"))
+            << reactor.shared().oldest();
+        answer({bulk(reply)});
+        EXPECT_EQ(call->code(), text);
+    }
 }
 
 TEST_F(lock_strategy, releases_the_lock_after_every_error) {
@@ -189,7 +192,7 @@ TEST_F(lock_strategy, releases_the_lock_after_every_error) {
     reactor.shared().sent.clear();
     auto corrupt = start();
     grant();
-    answer({bulk("corrupt")});
+    answer({bulk("status=corrupt")});
     EXPECT_EQ(corrupt->code(), "corrupt_balance");
     EXPECT_TRUE(releases());
     reactor.shared().sent.clear();
@@ -227,7 +230,7 @@ TEST_F(lock_strategy, lock_lost_after_a_lost_reply_starts_again) {
     answer({simple(), bulk(token), bulk("100"), nil()});
     reactor.shared().sent.front()->delivery.in_doubt =
         true;  // the connection was lost, and the request sent again
-    answer({bulk("lock_lost")});
+    answer({bulk("status=lock_lost")});
     answer({nil(), bulk("another token"), bulk("100"), nil()});
     EXPECT_EQ(call->code(), "outcome_unknown")
         << "the lock is busy, so the first commit may still be running";
@@ -257,8 +260,8 @@ TEST_F(naive_strategy, without_a_change_writes_nothing) {
     answer({bulk("2"), list({bulk("1"), bulk("1")}), number(0)});
     EXPECT_EQ(insufficient->text(), "insufficient 2");
     auto overflow = run(&deposit_naive);
-    answer({bulk("9223372036854775806"), list({bulk("1"), bulk("1")}), number(0)});
-    EXPECT_EQ(overflow->text(), "overflow 9223372036854775806");
+    answer({bulk("9007199254740990"), list({bulk("1"), bulk("1")}), number(0)});
+    EXPECT_EQ(overflow->text(), "overflow 9007199254740990");
     EXPECT_TRUE(reactor.shared().sent.empty());
 }
 

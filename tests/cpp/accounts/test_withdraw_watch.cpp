@@ -25,9 +25,10 @@ wire::reply server_time() { return list({bulk("1700000000"), bulk("123456")}); }
 replies read_replies(wire::reply balance, std::int64_t length = 0) {
     return {simple(), std::move(balance), number(length), server_time(), number(0)};
 }
-replies read_replies_with_record(wire::reply balance, wire::reply record) {
+// The same if the account has reservations, or if the request has a record.
+replies read_replies_with_other_keys(wire::reply balance) {
     auto all = read_replies(std::move(balance));
-    all.push_back(std::move(record));
+    all.back() = number(1);
     return all;
 }
 replies exec_replies(std::size_t commands) {
@@ -72,11 +73,12 @@ TEST_F(watch_strategy, with_a_key_watches_and_writes_the_record) {
     EXPECT_EQ(
         exclusive_connection().oldest(),
         "WATCH p:{a}:balance p:{a}:history p:{a}:once:id | GET p:{a}:balance | LLEN p:{a}:history | TIME | "
-        "EXISTS p:{a}:reservations | GET p:{a}:once:id");
-    answer_exclusive(read_replies_with_record(bulk("100"), nil()));
+        "EXISTS p:{a}:reservations p:{a}:once:id");
+    answer_exclusive(read_replies(bulk("100")));
     EXPECT_EQ(exclusive_connection().oldest(),
               "MULTI | DECRBY p:{a}:balance 3 | LPUSH p:{a}:history -3 97 1700000000123 watch id | "
-              "SET p:{a}:once:id -3 ok 97 PX 86400000 | EXEC");
+              "SET p:{a}:once:id status=ok operation=change budgets=a requested=-3 balances=97 amounts=-3 "
+              "PX 86400000 | EXEC");
     EXPECT_EQ(exclusive_connection().sent.front()->batch.policy, engine::resend::recorded);
     answer_exclusive(exec_replies(3));
     EXPECT_EQ(call->text(), "ok 97");
@@ -111,55 +113,76 @@ TEST_F(watch_strategy, missing_account_ends_after_the_read) {
 
 TEST_F(watch_strategy, account_with_reservations_is_changed_by_the_script) {
     auto call = start();
-    auto all = read_replies(bulk("40"));
-    all.back() = number(1);
-    answer_exclusive(std::move(all));
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" -3 3 1000 watch")) << reactor.shared().oldest();
-    answer({bulk("ok 97")});
+    answer_exclusive(read_replies_with_other_keys(bulk("40")));
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(" watch a -3 0 1000")) << reactor.shared().oldest();
+    answer({bulk("status=ok balances=97")});
     EXPECT_EQ(call->text(), "ok 97") << "after expired reservations were returned";
 }
 
 // Reservations may have expired since, and only the script looks for them.
 TEST_F(watch_strategy, too_low_balance_is_checked_again_by_the_script) {
-    for (const auto* reply : {"insufficient 2", "ok 5"}) {
+    for (const auto& [reply, text] : {std::pair{"status=insufficient balances=2", "insufficient 2"},
+                                      std::pair{"status=ok balances=5", "ok 5"}}) {
         const engine::fake_reactor fresh;
         auto call = fresh.submit<strategy_call>(&withdraw_watch, config, make_change());
         fresh.server->exclusive.back()->answer(read_replies(bulk("2")));
         fresh.settle();
         EXPECT_TRUE(fresh.shared().oldest().ends_with(
-            " 3 p:{a}:balance p:{a}:history p:{a}:reservations -3 3 1000 watch"))
+            " 3 p:{a}:balance p:{a}:history p:{a}:reservations watch a -3 0 1000"))
             << fresh.shared().oldest();
         fresh.shared().answer(bulk(reply));
         fresh.settle();
-        EXPECT_EQ(call->text(), reply);
+        EXPECT_EQ(call->text(), text);
     }
 }
 
 TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
     auto call = start("id");
-    answer_exclusive(read_replies_with_record(bulk("2"), nil()));
+    answer_exclusive(read_replies(bulk("2")));
     EXPECT_FALSE(call->finished());
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id -3 3 1000 watch id 86400000"))
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id watch a -3 0 1000 id 86400000"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::recorded);
-    answer({bulk("insufficient 2")});
+    answer({bulk("status=insufficient balances=2")});
     EXPECT_EQ(call->text(), "insufficient 2");
     auto missing = start("id");
-    auto all = read_replies_with_record(nil(), nil());
+    auto all = read_replies(nil());
     all.insert(all.begin(), simple());  // the reply to UNWATCH
     answer_exclusive(std::move(all));
     EXPECT_EQ(missing->text(), "missing") << "this status is not recorded";
 }
 
-TEST_F(watch_strategy, recorded_result_is_returned) {
+TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
     auto call = start("id");
-    answer_exclusive(read_replies_with_record(bulk("50"), bulk("-3 ok 97")));
+    answer_exclusive(read_replies_with_other_keys(bulk("50")));
+    ASSERT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id watch a -3 0 1000 id 86400000"));
+    answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
     auto other = start("id");
-    auto all = read_replies_with_record(bulk("50"), bulk("-4 ok 96"));
+    auto all = read_replies_with_other_keys(bulk("50"));
     all.insert(all.begin(), simple());
     answer_exclusive(std::move(all));
+    answer({bulk("status=mismatch")});
     EXPECT_EQ(other->code(), "idempotency_mismatch");
+}
+
+// EXEC also succeeds if the script has applied nothing.
+TEST_F(watch_strategy, with_a_change_stream_commits_with_the_script) {
+    config.client = *make_client_state(*key_scheme::make("p", ""), "stream");
+    const std::string arguments = " stream watch a -3 0 1000  86400000  stream=yes backlog=1000000";
+    auto call = start();
+    answer_exclusive(read_replies(bulk("100")));
+    EXPECT_TRUE(exclusive_connection().oldest().starts_with("MULTI | EVALSHA "));
+    EXPECT_TRUE(exclusive_connection().oldest().ends_with(arguments + " | EXEC"))
+        << exclusive_connection().oldest();
+    answer_exclusive({simple(), simple("QUEUED"), list({bulk("status=ok balances=97")})});
+    EXPECT_EQ(call->text(), "ok 97");
+    auto unknown_script = start();
+    answer_exclusive(read_replies(bulk("97")));
+    answer_exclusive({simple(), simple("QUEUED"), list({error_reply("NOSCRIPT No matching script.")})});
+    ASSERT_TRUE(reactor.shared().oldest().ends_with(arguments)) << reactor.shared().oldest();
+    answer({bulk("status=ok balances=94")});
+    EXPECT_EQ(unknown_script->text(), "ok 94");
 }
 
 TEST_F(watch_strategy, conflict_is_retried_after_a_pause_and_counted) {
@@ -262,22 +285,24 @@ TEST_F(watch_strategy, lost_commit_without_a_key_is_not_repeated) {
 
 TEST_F(watch_strategy, lost_commit_with_a_key_reads_the_record) {
     auto call = start("id");
-    answer_exclusive(read_replies_with_record(bulk("100"), nil()));
+    answer_exclusive(read_replies(bulk("100")));
     exclusive_connection().usable = false;
     exclusive_connection().fail(errc::connection_lost, "gone", true);
     reactor.settle();
-    answer_exclusive(read_replies_with_record(bulk("97"), bulk("-3 ok 97")));
+    answer_exclusive(read_replies_with_other_keys(bulk("97")));
+    ASSERT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id watch a -3 0 1000 id 86400000"));
+    answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
 }
 
 TEST_F(watch_strategy, conflict_after_a_lost_reply_is_outcome_unknown) {
     config.max_retries = 0;
     auto call = start("id");
-    answer_exclusive(read_replies_with_record(bulk("100"), nil()));
+    answer_exclusive(read_replies(bulk("100")));
     exclusive_connection().usable = false;
     exclusive_connection().fail(errc::connection_lost, "gone", true);
     reactor.settle();
-    answer_exclusive(read_replies_with_record(bulk("100"), nil()));
+    answer_exclusive(read_replies(bulk("100")));
     answer_exclusive(conflict_replies(3));
     EXPECT_EQ(call->code(), "outcome_unknown");
     EXPECT_NE(call->text().find("conflict"), std::string::npos) << call->text();
@@ -306,7 +331,7 @@ TEST_F(watch_strategy, commands_that_ran_without_multi_are_outcome_unknown) {
 // A later request with this key would return the recorded ok, although nothing was withdrawn.
 TEST_F(watch_strategy, record_written_without_multi_is_outcome_unknown) {
     auto call = start("id");
-    answer_exclusive(read_replies_with_record(bulk("100"), nil()));
+    answer_exclusive(read_replies(bulk("100")));
     const auto forbidden = error_reply("NOPERM no permissions to run this command");
     answer_exclusive({forbidden, forbidden, forbidden, simple(), error_reply("ERR EXEC without MULTI")});
     EXPECT_EQ(call->code(), "outcome_unknown");

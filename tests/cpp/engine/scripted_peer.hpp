@@ -248,16 +248,18 @@ inline std::string to_text(const batch_replies& replies) {
 
 constexpr script sample_script{"sample", "0123456789abcdef0123456789abcdef01234567", "return 1"};
 
-// A script that checks the key "g" first.
-constexpr script check_script{"guard", "cccccccccccccccccccccccccccccccccccccccc", "return 2"};
-constexpr script checking_script{"sample", "dddddddddddddddddddddddddddddddddddddddd", "return 3",
-                                 &check_script};
-constexpr script guarded_script{"sample", sample_script.sha1, sample_script.body, &checking_script};
+constexpr script check_script{"check", "cccccccccccccccccccccccccccccccccccccccc", "return 2"};
+
+inline std::shared_ptr<const connection_check> sample_check() {
+    static const auto check = std::make_shared<const connection_check>(
+        connection_check{&check_script, "g", "layout", "recovering", "the relay"});
+    return check;
+}
 
 using command_list = std::vector<std::string>;
 
-/// Sends commands of one word each on the shared connection. "script" calls the sample script, "guarded" the
-/// one that checks a key.
+/// Sends commands of one word each on the shared connection. "script" calls the sample script, "checked" does
+/// so with the sample check.
 class request final : public operation_of<std::string> {
 public:
     request(command_list commands, resend policy, nanos timeout = 5 * second)
@@ -268,12 +270,15 @@ private:
         auto pending = ctx.make_request();
         pending->batch.policy = policy_;
         for (const auto& each : commands_) {
-            if (each == "script")
-                pending->batch.evalsha(sample_script, std::vector<std::string>{"k"},
-                                       std::vector<std::string>{});
-            else if (each == "guarded")
-                pending->batch.evalsha(guarded_script, std::string_view("g"), std::vector<std::string>{"k"});
-            else pending->batch.commands.add(each);
+            const std::vector<std::string> keys{"k"};
+            if (each == "script") {
+                pending->batch.evalsha(sample_script, keys, std::vector<std::string>{});
+            } else if (each == "checked") {
+                pending->batch.evalsha(sample_script, keys, "unchecked");
+                pending->batch.require(sample_check(), "unchecked");
+            } else {
+                pending->batch.commands.add(each);
+            }
         }
         auto replies = co_await ctx.send(std::move(pending));
         if (!replies) co_return std::move(replies.error());

@@ -139,17 +139,40 @@ TEST_F(resending, unfinished_script_is_not_called_again_if_nobody_waits) {
     EXPECT_EQ(connection->commands(), "");
 }
 
-constexpr std::string_view sent_script = "EVALSHA dddddddddddddddddddddddddddddddddddddddd 2 k g ";
-constexpr std::string_view check = "EVALSHA cccccccccccccccccccccccccccccccccccccccc 1 g 1";
+constexpr std::string_view check = "EVAL return 2 1 g layout";
+
+std::string script_with(std::string_view last_argument) {
+    return std::string(by_hash).append(" ").append(last_argument);
+}
+
+struct checked_requests : connected_test {
+    // Sends a request that needs the check, and replies with these bytes. Returns what the server has
+    // received.
+    std::string exchange(const std::string& replies) {
+        auto operation = send_command("checked", resend::never);
+        if (!connection) connection = harness.accept_handshake(client_id);
+        harness.settle();
+        auto commands = connection->commands();
+        connection->reply(replies);
+        harness.settle();
+        outcome = outcome_of(*operation);
+        return commands;
+    }
+
+    const std::string with_check = joined({check, script_with("unchecked")});
+    int client_id = 1;
+    std::unique_ptr<server_connection> connection;
+    std::string outcome;
+};
 
 TEST_F(resending, requests_wait_until_the_data_are_complete) {
-    auto first = harness.submit<request>(command_list{"guarded"}, resend::never);
-    auto second = harness.submit<request>(command_list{"guarded"}, resend::never);
+    auto first = harness.submit<request>(command_list{"checked"}, resend::never);
+    auto second = harness.submit<request>(command_list{"checked"}, resend::never);
     auto other = send_command("OTHER", resend::never);
     auto connection = harness.accept_handshake(1);
-    const std::string thorough = std::string(sent_script) + "1";
-    EXPECT_EQ(connection->commands(), joined({thorough, thorough, "OTHER"}));
-    connection->reply("+recovering\r\n+recovering\r\n+other\r\n");
+    const std::string unchecked = script_with("unchecked");
+    EXPECT_EQ(connection->commands(), joined({check, unchecked, unchecked, "OTHER"}));
+    connection->reply("+recovering\r\n+recovering\r\n+recovering\r\n+other\r\n");
     harness.settle();
     EXPECT_EQ(outcome_of(*other), "+other");
     for (int i = 0; i < 3; ++i) {
@@ -159,35 +182,62 @@ TEST_F(resending, requests_wait_until_the_data_are_complete) {
         connection->reply(i < 2 ? "+recovering\r\n" : "$-1\r\n");
         harness.settle();
     }
-    EXPECT_EQ(connection->commands(), joined({thorough, thorough}));
-    connection->reply("+1\r\n+2\r\n");
+    EXPECT_EQ(connection->commands(), joined({check, unchecked, unchecked}));
+    connection->reply("$-1\r\n+1\r\n+2\r\n");
     harness.settle();
     EXPECT_EQ(outcome_of(*first) + outcome_of(*second), "+1+2");
 }
 
-TEST_F(resending, guard_is_compared_with_the_server_once_per_second) {
-    auto connection = std::unique_ptr<server_connection>();
-    for (const auto* expected : {"1", "0", "0", "1", "0"}) {
-        auto operation = harness.submit<request>(command_list{"guarded"}, resend::never);
-        if (!connection) connection = harness.accept_handshake(1);
-        harness.settle();
-        EXPECT_EQ(connection->commands(), std::string(sent_script) + expected);
-        connection->reply("+ok\r\n");
-        harness.settle();
-        EXPECT_EQ(outcome_of(*operation), "+ok");
-        harness.pass(400 * millisecond);
-    }
+TEST_F(checked_requests, carry_a_reply_of_the_check_that_is_less_than_a_second_old) {
+    EXPECT_EQ(exchange(bulk_bytes("first") + "+ok\r\n"), with_check);
+    EXPECT_EQ(outcome, "+ok");
+    harness.pass(400 * millisecond);
+    EXPECT_EQ(exchange("+ok\r\n"), script_with("first"));
+    harness.pass(400 * millisecond);
+    EXPECT_EQ(exchange(bulk_bytes("second") + "+ok\r\n"), joined({check, script_with("first")}));
+    harness.pass(400 * millisecond);
+    EXPECT_EQ(exchange("+ok\r\n"), script_with("second"));
+    harness.pass(600 * millisecond);
+    EXPECT_EQ(exchange(bulk_bytes("third") + "+ok\r\n"), with_check);
+}
+
+TEST_F(checked_requests, keep_their_argument_after_an_error) {
+    EXPECT_EQ(exchange("-ERR no\r\n+ok\r\n"), with_check);
+    EXPECT_EQ(exchange("$-1\r\n+ok\r\n"), with_check);
+    EXPECT_EQ(exchange(bulk_bytes("passed") + "+ok\r\n"), with_check);
+    EXPECT_EQ(exchange("-ERR no\r\n"), script_with("passed"));
+    EXPECT_EQ(outcome, "-ERR no");
+    EXPECT_EQ(exchange(bulk_bytes("passed") + "+ok\r\n"), with_check);
+}
+
+TEST_F(checked_requests, keep_their_argument_on_a_new_connection) {
+    exchange(bulk_bytes("passed") + "+ok\r\n");
+    auto operation = send_command("checked", resend::recorded);
+    harness.settle();
+    EXPECT_EQ(connection->commands(), script_with("passed"));
+    connection->disconnect();
+    connection = harness.accept_handshake(2);
+    EXPECT_EQ(connection->commands(), with_check);
+    connection->reply(bulk_bytes("passed") + "+ok\r\n");
+    harness.settle();
+    EXPECT_EQ(outcome_of(*operation), "+ok");
+}
+
+// A proxy may send each request to another server.
+TEST_F(checked_requests, keep_their_argument_if_the_connection_has_no_id) {
+    client_id = 0;
+    for (int i = 0; i < 2; ++i) EXPECT_EQ(exchange("+ok\r\n"), script_with("unchecked"));
 }
 
 TEST_F(resending, waiting_request_ends_with_its_timeout) {
-    auto operation = harness.submit<request>(command_list{"guarded"}, resend::never, 20 * millisecond);
+    auto operation = harness.submit<request>(command_list{"checked"}, resend::never, 20 * millisecond);
     auto connection = harness.accept_handshake(1);
     connection->received();
-    connection->reply("+recovering\r\n");
+    connection->reply("+recovering\r\n+recovering\r\n");
     harness.settle();
     harness.pass(20 * millisecond);
     EXPECT_EQ(code_of(outcome_of(*operation)), "timed_out");
-    EXPECT_NE(outcome_of(*operation).find("redislock relay --accounts"), std::string::npos);
+    EXPECT_NE(outcome_of(*operation).find("for the relay; nothing was applied"), std::string::npos);
 }
 
 TEST_F(resending, rejected_request_is_sent_on_a_new_connection) {

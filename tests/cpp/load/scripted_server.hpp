@@ -26,7 +26,8 @@ struct withdraw_call {
     std::int64_t amount = 0;  ///< positive
 };
 
-/// Returns the reply to a call, e.g. "ok 97" or "-NOPERM no". With "", the server does not reply.
+/// Returns the reply to a call, e.g. "status=ok balances=97" or "-NOPERM no". With "", the server does not
+/// reply.
 using reply_function = std::function<std::string(const withdraw_call&)>;
 
 inline withdraw_call parse_evalsha(std::string_view bytes) {
@@ -39,7 +40,7 @@ inline withdraw_call parse_evalsha(std::string_view bytes) {
         at = bytes.find('$', line_end + 2 + size);
     }
     withdraw_call call{std::string(arguments.at(3)), 0};
-    const std::string_view change = arguments.at(6);  // after three keys; negative
+    const std::string_view change = arguments.at(8);  // after three keys, action and name; negative
     std::from_chars(change.data(), change.data() + change.size(), call.amount);
     call.amount = -call.amount;
     return call;

@@ -39,7 +39,7 @@ struct recording_server {
     int calls = 0;
     std::string operator()(const withdraw_call& call) {
         ++calls;
-        return "ok " + std::to_string(1'000'000 - (taken[call.key] += call.amount));
+        return "status=ok balances=" + std::to_string(1'000'000 - (taken[call.key] += call.amount));
     }
 };
 
@@ -321,9 +321,9 @@ TEST_F(load_generator, statuses_and_errors_are_counted) {
     int call_number = 0;
     auto generator = make(make_settings(), [&](const withdraw_call&) -> std::string {
         switch (call_number++ % 4) {
-            case 0: return "ok 5";
-            case 1: return "insufficient 1";
-            case 2: return "missing";
+            case 0: return "status=ok balances=5";
+            case 1: return "status=insufficient balances=1";
+            case 2: return "status=missing";
             default: return "-OOM not now " + std::to_string(call_number);
         }
     });
@@ -362,8 +362,9 @@ TEST_F(load_generator, unanswered_withdrawals_have_an_unknown_outcome) {
     auto settings = make_settings();
     settings.count = 0;
     settings.duration = 8 * second;
-    auto generator =
-        make(settings, [&](const withdraw_call&) -> std::string { return ++calls > 40 ? "" : "ok 9"; });
+    auto generator = make(settings, [&](const withdraw_call&) -> std::string {
+        return ++calls > 40 ? "" : "status=ok balances=9";
+    });
     run(*generator, 10 * millisecond);
     const tally& seen = generator->counts();
     EXPECT_EQ(taken(*generator), 120U);
@@ -384,7 +385,7 @@ TEST_F(load_generator, invalid_reply_means_an_unknown_outcome) {
 TEST_F(load_generator, run_stops_after_a_permanent_error) {
     int calls = 0;
     auto generator = make(make_settings(), [&](const withdraw_call&) -> std::string {
-        return ++calls > 10 ? "-NOPERM no evalsha for you" : "ok 1";
+        return ++calls > 10 ? "-NOPERM no evalsha for you" : "status=ok balances=1";
     });
     run(*generator, millisecond);
     ASSERT_TRUE(generator->fatal().has_value());
@@ -449,6 +450,7 @@ TEST_F(load_generator, error_names_the_invalid_setting) {
     EXPECT_EQ(invalid_setting([](settings& s) { s.amount = 0; }), "amount");
     EXPECT_EQ(invalid_setting([](settings& s) { s.jitter = -1; }), "jitter");
     EXPECT_EQ(invalid_setting([](settings& s) { s.jitter = max_amount; }), "amount");
+    EXPECT_EQ(invalid_setting([](settings& s) { s.amount = max_exact_amount + 1; }), "amount");
     EXPECT_EQ(invalid_setting([](settings& s) { s.warmup = -1; }), "warmup");
     EXPECT_EQ(invalid_setting([](settings& s) { s.count = 0, s.duration = 0; }), "duration");
     EXPECT_EQ(invalid_setting([](settings& s) { s.timeout = 0; }), "timeout");

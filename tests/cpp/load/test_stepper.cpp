@@ -126,7 +126,7 @@ TEST_F(stepper_test, replies_are_recorded) {
 TEST_F(stepper_test, name_of_the_called_script_is_recorded) {
     start(strategy::lua);
     EXPECT_EQ(race->gate_of(0).next().script, "change");
-    answer(0, shared(0), {bulk("ok 4")});
+    answer(0, shared(0), {bulk("status=ok balances=4")});
     EXPECT_TRUE(race->settle(0, 0));
     EXPECT_EQ(race->gate_of(0).last()->script, "change");
     EXPECT_EQ(show_outcome(race->outcome(0)), "ok 4 in 1");

@@ -21,13 +21,8 @@ public:
         bob.init(0);
     }
 
-    accounts::request request_of(const std::string& id, std::vector<accounts::budget> budgets) const {
-        accounts::request request;
-        request.id = id;
-        request.budgets = std::move(budgets);
-        request.scheme = std::make_shared<const key_scheme>(*key_scheme::make("t", ""));
-        EXPECT_TRUE(find_keys(request));
-        return request;
+    static accounts::request request_of(const test_account& account, amount value, const std::string& id) {
+        return accounts::request_of(account.keys(), value, id, account.rules.floor);
     }
     // The result without the amounts of the accounts.
     std::string run(function_operation<accounts::budget_receipt>::function_type function) {
@@ -40,14 +35,14 @@ public:
     }
     std::string call(decltype(&accounts::reserve) function, const std::string& id, amount value = 0,
                      nanos duration = 30 * second) {
-        auto request = request_of(id, {{{{"ann", {}, ann.rules.floor}}, value}});
+        auto request = request_of(ann, value, id);
         request.hold = duration;
         request.token = token;
         return run([&](auto& ctx) { return function(ctx, ann.rules, request); });
     }
     std::string reserve(const std::string& id, amount value) { return call(&accounts::reserve, id, value); }
     std::string confirm(const std::string& id, std::optional<amount> value = {}) {
-        const auto request = request_of(id, {{{{"ann", {}, 0}}, 0}});
+        const auto request = accounts::request_of(ann.keys(), 0, id);
         const accounts::charges charges{value, {}};
         return run([&](auto& ctx) { return accounts::confirm(ctx, ann.rules, request, charges); });
     }
@@ -58,8 +53,8 @@ public:
         return result;
     }
     std::string move(amount change_of_ann, amount change_of_bob, const std::string& id = {}) {
-        const auto request = request_of(
-            id, {{{{"ann", {}, ann.rules.floor}}, change_of_ann}, {{{"bob", {}, 0}}, change_of_bob}});
+        auto request = request_of(ann, change_of_ann, id);
+        request.budgets.push_back(request_of(bob, change_of_bob, id).budgets.front());
         return run([&](auto& ctx) { return accounts::move(ctx, ann.rules, request); });
     }
     std::string commit(amount value, const accounts::rule_commit& commit, const std::string& id = {}) {
@@ -156,15 +151,15 @@ TEST_F(memory_accounts, many_expired_reservations_are_returned_in_steps) {
 }
 
 TEST_F(memory_accounts, money_that_exceeds_the_largest_balance_stays_reserved) {
-    ann.init(max_amount);
+    ann.init(max_balance);
     for (const auto* id : {"r", "s"}) call(&accounts::reserve, id, 30);
-    EXPECT_EQ(ann.deposit(59), "ok 9223372036854775806");
+    EXPECT_EQ(ann.deposit(59), "ok 9007199254740990");
     advance(30 * second);
-    EXPECT_EQ(**ann.balance(), max_amount - 1);
-    EXPECT_EQ(ann.withdraw(strategy::lua, 30), "ok 9223372036854775776");
-    EXPECT_EQ(ann.withdraw(strategy::lua, 30), "ok 9223372036854775776") << "the money of one has returned";
+    EXPECT_EQ(**ann.balance(), max_balance - 1);
+    EXPECT_EQ(ann.withdraw(strategy::lua, 30), "ok 9007199254740960");
+    EXPECT_EQ(ann.withdraw(strategy::lua, 30), "ok 9007199254740960") << "the money of one has returned";
     EXPECT_EQ(cancel("r"), "missing expired");
-    EXPECT_EQ(**ann.balance(), max_amount - 1);
+    EXPECT_EQ(**ann.balance(), max_balance - 1);
 }
 
 TEST_F(memory_accounts, extending_never_shortens_a_reservation) {
@@ -173,7 +168,7 @@ TEST_F(memory_accounts, extending_never_shortens_a_reservation) {
     EXPECT_EQ(call(&accounts::extend, "r", 0, 10 * second), "ok reserved");
     advance(49 * second);
     const auto open = runner.run<std::vector<accounts::open_reservation>>(
-        [&](auto& ctx) { return accounts::open_reservations(ctx, ann.keys()); });
+        [&](auto& ctx) { return accounts::open_reservations(ctx, ann.rules, ann.keys()); });
     ASSERT_EQ(open->size(), 1U);
     EXPECT_EQ((*open)[0].expires_in, second);
     EXPECT_EQ(confirm("r"), "ok 40 confirmed");
@@ -191,18 +186,18 @@ TEST_F(memory_accounts, init_and_remove_end_reservations) {
 }
 
 TEST_F(memory_accounts, large_balances_are_exact) {
-    ann.init(max_amount);
-    EXPECT_EQ(reserve("r", 1), "ok 9223372036854775806 reserved");
-    EXPECT_EQ(confirm("r", 3), "ok 9223372036854775804 confirmed");
-    EXPECT_EQ(reserve("s", 4), "ok 9223372036854775800 reserved");
-    EXPECT_EQ(cancel("s"), "ok 9223372036854775804 cancelled");
-    bob.init(9'007'199'254'740'992);  // 2^53: doubles skip the next integer
-    EXPECT_EQ(move(-1, 1), "ok 9223372036854775803 9007199254740993");
-    ann.init(9'007'199'254'740'993);
-    EXPECT_EQ(reserve("t", 2), "ok 9007199254740991 reserved");
-    EXPECT_EQ(cancel("t"), "ok 9007199254740993 cancelled");
-    ann.init(-max_amount);
-    EXPECT_EQ(reserve("u", 1), "insufficient -9223372036854775807 by 0");
+    ann.init(max_balance);
+    EXPECT_EQ(reserve("r", 1), "ok 9007199254740990 reserved");
+    EXPECT_EQ(confirm("r", 3), "ok 9007199254740988 confirmed");
+    EXPECT_EQ(reserve("s", 4), "ok 9007199254740984 reserved");
+    EXPECT_EQ(cancel("s"), "ok 9007199254740988 cancelled");
+    bob.init(max_balance - 1);
+    EXPECT_EQ(move(-1, 1), "ok 9007199254740987 9007199254740991");
+    ann.init(max_balance);
+    EXPECT_EQ(reserve("t", max_exact_amount), "ok 8007199254740992 reserved");
+    EXPECT_EQ(cancel("t"), "ok 9007199254740991 cancelled");
+    ann.init(-max_balance);
+    EXPECT_EQ(reserve("u", 1), "insufficient -9007199254740991 by 0");
 }
 
 TEST_F(memory_accounts, move_changes_all_accounts_or_none) {
@@ -210,7 +205,9 @@ TEST_F(memory_accounts, move_changes_all_accounts_or_none) {
     EXPECT_EQ(c("LRANGE", bob.keys().history(), 0, -1), "['30 30 1735689600012 move']");
     EXPECT_EQ(move(-71, 71), "insufficient 70 30 by 0");
     EXPECT_EQ(move(31, -31), "insufficient 70 30 by 1");
-    EXPECT_EQ(move(-1, max_amount), "overflow 70 30 by 1");
+    bob.init(max_balance);
+    EXPECT_EQ(move(-1, 1), "overflow 70 9007199254740991 by 1");
+    bob.init(30);
     ann.rules.floor = -1;
     EXPECT_EQ(move(-71, 71), "ok -1 101");
     bob.remove();
@@ -236,6 +233,8 @@ TEST_F(memory_accounts, rule_is_committed_only_if_the_balance_is_the_expected_on
     EXPECT_EQ(commit(-71, {70, strategy::watch, ""}, "a"), "insufficient 70");
     EXPECT_EQ(commit(-5, {70, strategy::watch, ""}, "a"), "=insufficient 70") << "the rule may decide anew";
     EXPECT_EQ(ann.withdraw(strategy::lua, 71, "a"), "-idempotency_mismatch");
+    EXPECT_EQ(ann.withdraw(strategy::lua, 71, "b"), "insufficient 70");
+    EXPECT_EQ(commit(0, {{}, strategy::watch, ""}, "b"), "-idempotency_mismatch");
     EXPECT_EQ(commit(5, {70, strategy::lock, "token"}), "lock_lost");
     c("SET", ann.keys().lock(), "token");
     EXPECT_EQ(commit(5, {70, strategy::lock, "token"}), "ok 75 changed by 5");

@@ -251,14 +251,17 @@ TEST_F(memory_server, replies_to_info_config_and_client) {
 
 TEST_F(memory_server, evalsha_runs_loaded_scripts) {
     const auto& init = accounts::scripts::init;
-    EXPECT_EQ(c("EVAL", init.body, 3, "b", "h", "r", 9, "", ""), "'ok 9 created'");
-    EXPECT_EQ(c("EVALSHA", init.sha1, 3, "b", "h", "r", 10, "", ""), "'ok 10'");
+    const auto run_init = [&](const char* command, std::string_view script, int balance) {
+        return c(command, script, 4, "b", "h", "r", "unused", "init", "ann", balance, 0, 10, "", 0, "",
+                 "replaces=yes");
+    };
+    EXPECT_EQ(run_init("EVAL", init.body, 9), "'status=ok balances=9 created=yes'");
+    EXPECT_EQ(run_init("EVALSHA", init.sha1, 10), "'status=ok balances=10'");
     EXPECT_EQ(c("SCRIPT", "FLUSH"), "OK");
-    EXPECT_EQ(c("EVALSHA", init.sha1, 3, "b", "h", "r", 10, "", ""),
-              "-NOSCRIPT No matching script. Please use EVAL.");
+    EXPECT_EQ(run_init("EVALSHA", init.sha1, 10), "-NOSCRIPT No matching script. Please use EVAL.");
     EXPECT_EQ(c("SCRIPT", "EXISTS", init.sha1, "x"), "[0, 0]");
-    EXPECT_EQ(c("EVAL", init.body, 3, "b", "h", "r", 11, "", ""), "'ok 11'");
-    EXPECT_EQ(c("EVALSHA", init.sha1, 3, "b", "h", "r", 12, "", ""), "'ok 12'");
+    EXPECT_EQ(run_init("EVAL", init.body, 11), "'status=ok balances=11'");
+    EXPECT_EQ(run_init("EVALSHA", init.sha1, 12), "'status=ok balances=12'");
     EXPECT_EQ(c("SCRIPT", "LOAD", accounts::scripts::remove.body),
               "'" + std::string(accounts::scripts::remove.sha1) + "'");
     EXPECT_EQ(c("SCRIPT", "EXISTS", accounts::scripts::remove.sha1, init.sha1), "[1, 1]");

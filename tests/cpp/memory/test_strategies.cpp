@@ -7,8 +7,6 @@
 namespace redislock::memory {
 namespace {
 
-constexpr amount max = max_amount;
-
 class memory_ledger : public ::testing::Test {
 public:
     driver runner;
@@ -44,14 +42,14 @@ TEST_P(memory_strategies, withdraws) {
     EXPECT_EQ(c("EXISTS", ann.keys().lock()), "0");
 }
 
-TEST_P(memory_strategies, amounts_have_64_bits) {
-    ann.init(max);
-    EXPECT_EQ(withdraw(1), "ok 9223372036854775806");
-    EXPECT_EQ(withdraw(max), "insufficient 9223372036854775806");
-    EXPECT_EQ(withdraw(max - 1), "ok 0");
-    ann.init(9'007'199'254'740'993);  // 2^53 + 1, which no double holds
-    EXPECT_EQ(withdraw(1), "ok 9007199254740992");
-    EXPECT_EQ(withdraw(1), "ok 9007199254740991");
+TEST_P(memory_strategies, largest_amounts_and_balances_are_exact) {
+    ann.init(max_balance);
+    EXPECT_EQ(withdraw(1), "ok 9007199254740990");
+    EXPECT_EQ(withdraw(max_exact_amount), "ok 8007199254740991");
+    ann.init(max_exact_amount);
+    EXPECT_EQ(withdraw(1), "ok 999999999999998");
+    EXPECT_EQ(withdraw(max_exact_amount), "insufficient 999999999999998");
+    EXPECT_EQ(withdraw(max_exact_amount - 1), "ok 0");
 }
 
 TEST_P(memory_strategies, floor_is_the_lowest_balance_that_a_withdrawal_may_leave) {
@@ -62,13 +60,13 @@ TEST_P(memory_strategies, floor_is_the_lowest_balance_that_a_withdrawal_may_leav
     ann.rules.floor = 0;
     EXPECT_EQ(withdraw(1), "insufficient -5");
     EXPECT_EQ(ann.deposit(3), "ok -2") << "it does not limit deposits";
-    ann.init(-max);
-    EXPECT_EQ(withdraw(max), "insufficient -9223372036854775807");
+    ann.init(-max_balance);
+    EXPECT_EQ(withdraw(max_exact_amount), "insufficient -9007199254740991");
 }
 
 TEST_P(memory_strategies, corrupt_balances_are_not_changed) {
-    for (const char* text :
-         {"007", "-0", "12.5", "", " 5", "abc", "9223372036854775808", "-9223372036854775808"}) {
+    for (const char* text : {"007", "-0", "12.5", "", " 5", "abc", "9007199254740992", "-9007199254740992",
+                             "9223372036854775808", "-9223372036854775808"}) {
         c("SET", ann.keys().balance, text);
         EXPECT_EQ(withdraw(3), "-corrupt_balance") << text;
         EXPECT_EQ(c("GET", ann.keys().balance), "'" + std::string(text) + "'");
@@ -103,7 +101,8 @@ TEST_P(memory_safe_strategies, history_of_another_type_is_an_error) {
     ann.init(10);
     c("SET", ann.keys().history(), "x");
     EXPECT_EQ(withdraw(3), "-wrong_type");
-    EXPECT_EQ(withdraw(30), "-wrong_type");
+    // The script does not look at the history if it refuses the withdrawal.
+    EXPECT_EQ(withdraw(30), GetParam() == strategy::watch ? "-wrong_type" : "insufficient 10");
     EXPECT_EQ(c("GET", ann.keys().balance), "'10'");
     ann.rules.history_limit = 0;
     EXPECT_EQ(withdraw(3), "ok 7");
@@ -119,12 +118,11 @@ TEST_P(memory_safe_strategies, idempotency_key_is_charged_once) {
     ann.deposit(5);
     EXPECT_EQ(withdraw(8, "b"), "=insufficient 7");
     EXPECT_EQ(withdraw(2, "c"), "ok 10");
-    EXPECT_EQ(c("GET", ann.keys().record("c")), "'-2 ok 10'");
+    EXPECT_EQ(c("GET", ann.keys().record("c")),
+              "'status=ok operation=change budgets=ann requested=-2 balances=10 amounts=-2'");
     EXPECT_EQ((*ann.history())[0].idempotency_key, "c");
-    const auto recorded = ann.recorded("b");
-    ASSERT_TRUE(recorded && *recorded);
-    EXPECT_EQ(show(result<accounts::receipt>(**recorded)), "=insufficient 7");
-    EXPECT_FALSE(*ann.recorded("unknown"));
+    EXPECT_EQ(ann.recorded("b"), "=insufficient 7");
+    EXPECT_EQ(ann.recorded("unknown"), "missing");
     EXPECT_NEAR(std::stod(c("PTTL", ann.keys().record("c"))), 86'400'000, 60'000);  // 24 hours
     EXPECT_EQ(c("EXISTS", ann.keys().lock()), "0");
 }
@@ -137,6 +135,20 @@ TEST_P(memory_safe_strategies, record_of_another_type_is_an_error) {
     EXPECT_EQ(c("EXISTS", ann.keys().lock()), "0");
 }
 
+TEST_P(memory_safe_strategies, record_of_another_request_is_a_mismatch) {
+    ann.init(10);
+    for (const char* text : {"status=ok operation=change budgets=ann requested=-33",
+                             "status=ok operation=change budgets=ann requested=-03",
+                             "status=ok operation=change budgets=bob requested=-3",
+                             "status=ok operation=rule budgets=ann requested=-3",
+                             "status=ok operation=move budgets=ann requested=-3", "", "garbage"}) {
+        c("SET", ann.keys().record("a"), text);
+        EXPECT_EQ(withdraw(3, "a"), "-idempotency_mismatch") << text;
+    }
+    EXPECT_EQ(ann.recorded("a"), "-wrong_type");
+    EXPECT_EQ(c("GET", ann.keys().balance), "'10'");
+}
+
 TEST_P(memory_safe_strategies, missing_account_is_not_recorded) {
     EXPECT_EQ(withdraw(3, "a"), "missing");
     EXPECT_EQ(c("DBSIZE"), "0");
@@ -146,15 +158,16 @@ TEST_F(memory_ledger, deposit_returns_every_status) {
     EXPECT_EQ(ann.deposit(1), "missing");
     ann.init(10);
     EXPECT_EQ(ann.deposit(5), "ok 15");
-    EXPECT_EQ(ann.deposit(max), "overflow 15");
-    EXPECT_EQ(ann.deposit(max - 15), "ok 9223372036854775807");
-    EXPECT_EQ((*ann.history())[0].amount, max - 15);
+    ann.init(max_balance - max_exact_amount + 1);
+    EXPECT_EQ(ann.deposit(max_exact_amount), "overflow 8007199254740993");
+    EXPECT_EQ(ann.deposit(max_exact_amount - 1), "ok 9007199254740991");
+    EXPECT_EQ((*ann.history())[0].amount, max_exact_amount - 1);
     EXPECT_EQ((*ann.history())[0].strategy, "deposit");
-    EXPECT_EQ(ann.deposit(1, "a"), "overflow 9223372036854775807");
+    EXPECT_EQ(ann.deposit(1, "a"), "overflow 9007199254740991");
     ann.withdraw(strategy::lua, 100);
-    EXPECT_EQ(ann.deposit(1, "a"), "=overflow 9223372036854775807");
-    EXPECT_EQ(ann.deposit(1, "b"), "ok 9223372036854775708");
-    EXPECT_EQ(ann.deposit(1, "b"), "=ok 9223372036854775708");
+    EXPECT_EQ(ann.deposit(1, "a"), "=overflow 9007199254740991");
+    EXPECT_EQ(ann.deposit(1, "b"), "ok 9007199254740892");
+    EXPECT_EQ(ann.deposit(1, "b"), "=ok 9007199254740892");
     EXPECT_EQ(ann.deposit(2, "b"), "-idempotency_mismatch");
     EXPECT_EQ(ann.withdraw(strategy::watch, 1, "b"), "-idempotency_mismatch");
     c("SET", ann.keys().history(), "x");
@@ -167,8 +180,10 @@ TEST_F(memory_ledger, deposit_naive_returns_every_status) {
     EXPECT_EQ(ann.deposit_naive(1), "missing");
     ann.init(10);
     EXPECT_EQ(ann.deposit_naive(5), "ok 15");
-    EXPECT_EQ(ann.deposit_naive(max), "overflow 15");
     EXPECT_EQ((*ann.history())[0].strategy, "deposit_naive");
+    ann.init(max_balance - 1);
+    EXPECT_EQ(ann.deposit_naive(2), "overflow 9007199254740990");
+    EXPECT_EQ(ann.deposit_naive(1), "ok 9007199254740991");
 }
 
 TEST_F(memory_ledger, init_replaces_and_remove_deletes) {

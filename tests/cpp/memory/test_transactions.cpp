@@ -81,11 +81,14 @@ TEST_F(memory_transactions, every_change_of_a_watched_key_is_a_conflict) {
         {"DEL", "k"},
         {"PEXPIRE", "k", "1000"},
         {"FLUSHALL"},
-        {"EVALSHA", std::string(accounts::scripts::change.sha1), "3", "k", "h", "r", "-1", "1", "10", "lua"},
-        {"EVALSHA", std::string(accounts::scripts::change.sha1), "3", "k", "h", "r", "1", "1000", "10",
-         "deposit"},
-        {"EVALSHA", std::string(accounts::scripts::init.sha1), "3", "k", "h", "r", "1", "", ""},
-        {"EVALSHA", std::string(accounts::scripts::remove.sha1), "3", "k", "h", "r"},
+        {"EVALSHA", std::string(accounts::scripts::change.sha1), "3", "k", "h", "r", "lua", "ann", "-1", "0",
+         "10"},
+        {"EVALSHA", std::string(accounts::scripts::change.sha1), "3", "k", "h", "r", "deposit", "ann", "1",
+         "0", "10"},
+        {"EVALSHA", std::string(accounts::scripts::init.sha1), "4", "k", "h", "r", "unused", "init", "ann",
+         "1", "0", "10", "", "0", "", "replaces=yes"},
+        {"EVALSHA", std::string(accounts::scripts::remove.sha1), "4", "k", "h", "r", "unused", "delete",
+         "ann", "0", "0", "10", "", "0", "", "replaces=yes"},
     };
     for (const auto* script :
          {&accounts::scripts::change, &accounts::scripts::init, &accounts::scripts::remove}) {

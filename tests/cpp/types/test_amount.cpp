@@ -48,6 +48,14 @@ TEST(amount, other_texts_are_not_balances) {
     }
 }
 
+TEST(amount, stored_balances_have_53_bits_and_a_sign) {
+    EXPECT_EQ(parse_balance("0"), 0);
+    EXPECT_EQ(parse_balance("9007199254740991"), max_balance);
+    EXPECT_EQ(parse_balance("-9007199254740991"), -max_balance);
+    for (auto text : {"9007199254740992"sv, "-9007199254740992"sv, "-0"sv, "-"sv, "--1"sv, "-01"sv, ""sv})
+        EXPECT_FALSE(parse_balance(text)) << "'" << text << "'";
+}
+
 TEST(amount, integers_may_be_negative_but_not_followed_by_text) {
     EXPECT_EQ(parse_integer("-9223372036854775808"), std::numeric_limits<std::int64_t>::min());
     EXPECT_EQ(parse_integer("9223372036854775807"), max_amount);

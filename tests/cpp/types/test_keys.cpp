@@ -1,12 +1,16 @@
 // Key names: no two accounts share a key, and all keys of an account are in one cluster slot.
 #include "types/keys.hpp"
 
+#include <fnmatch.h>
+
 #include <gtest/gtest.h>
 
 #include <initializer_list>
 #include <set>
 #include <string>
 #include <vector>
+
+#include "types/amount.hpp"
 
 namespace redislock {
 namespace {
@@ -236,6 +240,59 @@ TEST(keys, accounts_are_found_by_their_keys) {
             const auto found = scheme.identify(other);
             EXPECT_TRUE(!found || scheme.keys_of(found->user)->balance == other) << pattern << " " << other;
         }
+    }
+}
+
+// Whether a pattern of the layout matches the key. SCAN and fnmatch have the same syntax.
+bool is_in_layout(std::string_view layout, const std::string& key) {
+    while (!layout.empty()) {
+        if (fnmatch(decode_name(take_until(',', layout)).value().c_str(), key.c_str(), 0) == 0) return true;
+    }
+    return false;
+}
+
+TEST(keys, layout_matches_only_what_a_relay_restores) {
+    struct example {
+        const char* prefix;
+        const char* balance_key;
+        const char* tag;
+        const char* name;
+    };
+    for (const auto& [prefix, balance_key, tag, name] :
+         {example{"p", "", "", "ann"}, example{"", "", "", "a}b"}, example{"a*, [b]", "", "", "ann"},
+          example{"p", "", "", "{t}:ann"}, example{"p", "", "{t}", "{t}:ann"},
+          example{"p", "acct:{user}", "", "ann"}, example{"p", "acct:{{user}}:bal", "", "ann"},
+          example{"p", "acct:{user}:{t}", "", "ann"}, example{"p", "{t}:[x]:{user}", "", "ann"}}) {
+        const auto scheme = make_scheme(prefix, balance_key);
+        const auto stream = scheme.changes(tag);
+        const auto layout = scheme.layout(stream);
+        ASSERT_TRUE(layout.has_value()) << balance_key;
+        EXPECT_EQ(layout->find(' '), std::string::npos) << "it is the value of a field";
+        const auto keys = *scheme.keys_of(name);
+        for (const auto& key :
+             {keys.balance, keys.record("a"), keys.reservations(), keys.reservation("a"),
+              scheme.quota_of(name, "day", "1-2")->balance, scheme.quota_of(name, "day")->record("a")})
+            EXPECT_TRUE(is_in_layout(*layout, key)) << *layout << " " << key;
+        const auto stock = *scheme.stock_of(name);
+        for (const auto& key : {keys.lock(), keys.history(), stream, recovery_key_of(stream), stock.level,
+                                stock.reservations, stock.outbox, stock.order("a"), "other:{ann}:balance"s})
+            EXPECT_FALSE(is_in_layout(*layout, key)) << *layout << " " << key;
+    }
+}
+
+TEST(keys, layout_of_a_stream_with_a_hash_tag_matches_only_this_tag) {
+    const auto scheme = make_scheme("p");
+    const auto layout = *scheme.layout(scheme.changes("{t}"));
+    for (const auto* name : {"ann", "{u}:ann"})
+        EXPECT_FALSE(is_in_layout(layout, scheme.keys_of(name)->balance)) << name;
+}
+
+TEST(keys, layout_refuses_a_balance_key_that_matches_other_keys) {
+    for (const auto* balance_key : {"{user}", "p:{user}", "{user}:lock", "{user}:recovery"}) {
+        const auto rejected = make_scheme("p", balance_key).layout("p:changes");
+        ASSERT_FALSE(rejected.has_value()) << balance_key;
+        EXPECT_EQ(rejected.error().code, errc::configuration);
+        EXPECT_NE(rejected.error().message.find("balance_key"), std::string::npos);
     }
 }
 
