@@ -25,9 +25,9 @@ CONNECTIONS = 64
 POOL_TIMEOUT = 60
 
 
-def is_ok(reply: int | bytes) -> bool:
-    """Whether the withdrawal succeeded. The script's fast path replies only with the new balance."""
-    return isinstance(reply, int) or reply.startswith(b"status=ok ")
+def is_ok(reply: bytes) -> bool:
+    """Whether the withdrawal succeeded."""
+    return reply.startswith(b"status=ok ")
 
 
 def _without_key(client: Any, user: str, *, cluster: bool) -> Call:

@@ -38,7 +38,7 @@ COMMANDS: Final = {
         *("EVAL", WITH_HISTORY + "return balance", 2),
         *(keys_of(USER).balance, keys_of(USER).history, AMOUNT),
     ],
-    "increx": ["INCREX", keys_of(USER).balance, "BYINT", -AMOUNT, "LBOUND", 0],
+    "increx": ["INCREX", keys_of(USER).balance, "BYINT", -AMOUNT, "LBOUND", 0, "UBOUND", 2**53 - 1 - AMOUNT],
 }
 
 

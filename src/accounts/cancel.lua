@@ -14,7 +14,7 @@ local function check_record(request)
 end
 
 local function cancel(request)
-  if not end_reservation(request) then
+  if not end_reservation(request) then  -- the caller learns that it had expired; the record forbids a late `confirm`
     store_settlement(request, {status = 'missing', state = 'cancelled'})
     return {status = 'missing', state = 'expired'}
   end

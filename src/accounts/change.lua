@@ -37,7 +37,7 @@ local function change_quickly()
   if is_refused then  -- undo the writes; the general code reports the error
     local is_pushed = time and type(length) == 'number'
     if is_pushed and redis.pcall('LTRIM', history_key, 1, -1).err then redis.pcall('LPOP', history_key) end
-    redis.pcall('INCRBY', balance_key, -amount)
+    redis.pcall('INCRBY', balance_key, string.format('%.0f', -amount))
     return nil
   end
   if lock_key then redis.pcall('DEL', lock_key) end
@@ -82,7 +82,7 @@ local function change(request)
 end
 
 local reply, request = run({from_record = answer_repetition, from_balances = change})
--- After `more` or `recovering`, the same request comes again, and needs the lock. If an ACL forbids DEL, the lock ends
--- with its lease.
-if request.holds_lock and not request.options.expected and not reply.ok then redis.pcall('DEL', request.lock_key) end
+local comes_again = reply.ok == 'more' or reply.ok == 'recovering'  -- then it still needs the lock
+-- If an ACL forbids DEL, the lock ends with its lease.
+if request.holds_lock and not request.options.expected and not comes_again then redis.pcall('DEL', request.lock_key) end
 return reply

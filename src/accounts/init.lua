@@ -10,7 +10,8 @@ local function init(request)
   if account.balance then return {status = 'ok', balances = list_balances(request), created = request.record and 'yes'} end
   account.is_replaced, account.balance, account.expires_at = true, 0, expires_at
   add(account, request.budgets[1].amount)
-  if request.options.if_missing then request.new_record, request.id = {status = 'ok', operation = 'init'}, nil end
+  if request.options.if_missing then request.new_record = {status = 'ok', operation = 'init'} end
+  request.id = nil  -- it is no idempotency key, so the change stream must not show it
   return {status = 'ok', balances = list_balances(request), created = not account.existed and 'yes'}
 end
 

@@ -6,9 +6,10 @@
 -- Load: the sum of all open reservations.
 local function load_reserved(request)
   local quota = request.accounts[1]
+  request.all_reserved = 0
   if request.budgets[1].amount <= 0 then return end
   for _, member in ipairs(call('ZRANGEBYSCORE', quota.reservations_key, '(' .. request.now_text, '+inf')) do
-    quota.reserved = quota.reserved + string.match(member, '^%d+')
+    request.all_reserved = request.all_reserved + string.match(member, '^%d+')
   end
 end
 
@@ -21,7 +22,7 @@ local function decide(request)
   if request.has_other_period then return 'other_period' end
   if mode ~= 'adjust' and available(quota) < -amount then return 'insufficient' end
   if mode == 'peek' then return 'ok' end
-  add(quota, math.min(amount, -quota.balance - quota.reserved))  -- the usage never falls below what is reserved
+  add(quota, math.min(amount, -quota.balance - request.all_reserved))  -- the usage never falls below what is reserved
   request.new_record = {status = 'ok', operation = 'quota', requested = request.amounts}
   return 'ok'
 end

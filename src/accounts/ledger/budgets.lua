@@ -44,8 +44,11 @@ local function find_refusal(request, sign)
   if request.has_other_period then return {status = 'other_period', now = request.now_text} end
   for index, budget in ipairs(request.budgets) do
     local change, limit = sign * budget.amount, can_pay(budget)
-    local status = not limit and 'missing' or limit < -change and 'insufficient' or
-        change > 0 and budget.last.balance + change > MAX_BALANCE and 'overflow'
+    local status
+    if not limit then status = 'missing'
+    elseif limit < -change then status = 'insufficient'
+    elseif change > 0 and budget.last.balance + change > MAX_BALANCE then status = 'overflow'
+    end
     if status then return {status = status, balances = list_balances(request), refused_by = index} end
   end
   if request.is_stream_full then return {status = 'retry_later', balances = list_balances(request)} end

@@ -153,6 +153,7 @@ local function load_expired(request, account)
     end
     request.may_return, account.balance = request.may_return - 1, account.balance + amount
     account.removed[#account.removed + 1] = {member = member, score = score}
+    -- If this request's own reservation has expired, its money is in the balance again, and nothing is reserved.
     if member == account.member then account.reserved, account.reserved_until = 0, nil end
   end
 end

@@ -33,10 +33,11 @@ local function is_open(request)
   return request.record.state == 'reserved' and request.reserved_until > request.now
 end
 
--- Returns the result if there is no record, or if the client has not sent the keys of all accounts in the record.
+-- Returns the result unless there is exactly one record, or if the client has not sent the keys of all accounts in the record.
 local function require_record(request)
   local record = request.record
   if not record then return {status = 'missing'} end
+  if request.has_two_records then return {status = 'mismatch'} end
   if record.budgets == request.names then return nil end
   return {status = 'other_budgets', budgets = record.budgets, floors = record.floors}
 end
@@ -56,6 +57,7 @@ local function end_reservation(request)
   local floors, was_reserved = split(request.record.floors), false
   for index, account in ipairs(request.accounts) do
     account.floor = floors[index]  -- that of `reserve`, even if the limit of a quota has changed since
+    -- If the account is gone, `load_expired` has not run, so an expired part still seems reserved.
     if not account.balance and (account.reserved_until or 0) <= request.now then account.reserved = 0 end
     account.balance = account.balance and account.balance + account.reserved
     account.removed = account.removed or {}

@@ -32,7 +32,7 @@ local function load_decide_save(request, operation)
   if not result then
     load_balances(request)
     if request.is_unfinished then  -- the client sends the same request again
-      save(request, {status = 'retry_later'})
+      save(request, {status = 'retry_later'})  -- only returns the expired reservations; this result is not sent
       return {ok = 'more'}
     end
     result = operation.from_balances(request)

@@ -18,8 +18,12 @@ end
 
 local function undo_writes(request)
   for i = #request.undo, 1, -1 do
-    local command, key = unpack(request.undo[i])
-    local reply = redis.pcall(unpack(request.undo[i]))
+    local undo = request.undo[i]
+    for position, argument in ipairs(undo) do  -- some versions of Redis would turn a large number into '1e+8'
+      if type(argument) == 'number' then undo[position] = digits(argument) end
+    end
+    local command, key = unpack(undo)
+    local reply = redis.pcall(unpack(undo))
     if type(reply) == 'table' and reply.err then  -- the ACL may allow another command with the same effect
       if command == 'LTRIM' then redis.pcall('LPOP', key) end
       if command == 'DEL' then redis.pcall('PEXPIREAT', key, 1) end
@@ -128,7 +132,7 @@ local function save_record(request, text)
 end
 
 -- Returns the reply. With acks="database", each result needs an entry: only then does a former master notice that it was
--- replaced. A full stream gets no further entries for this.
+-- replaced. But `retry_later` gets none, because the stream is full.
 local function save(request, result)
   for _, account in ipairs(request.accounts) do save_account(request, account) end
   local record = request.new_record and encode(request.new_record)

@@ -38,7 +38,7 @@ TEST(codec, reads_every_status) {
         EXPECT_TRUE(with_balance->replayed);
     }
     EXPECT_EQ(to_text(*decode_outcome(wire::simple("status=ok balances=97"))), "ok 97");
-    EXPECT_EQ(to_text(*decode_outcome(wire::number(97))), "ok 97");
+    EXPECT_EQ(decode_outcome(wire::number(97)).error().code, errc::protocol);
 }
 
 TEST(codec, reads_every_error) {

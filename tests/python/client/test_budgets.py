@@ -168,3 +168,14 @@ def test_reserved_credits_can_be_charged_after_the_account_has_expired(client, u
     result = client.confirm(user, "r", 25)
     assert (result.status, result.amounts, result.shortfalls) == ("partial", {user: 20}, {user: 5})
     assert client.balance(user) is None
+
+
+@pytest.mark.parametrize("method", ["confirm", "cancel"])
+def test_budgets_of_two_requests_with_the_same_id_are_refused(client, user, method):
+    amounts = {f"{user}-a": 5, f"{user}-b": 7}
+    for name, amount in amounts.items():
+        client.init(name, 100)
+        client.reserve(name, amount, "x")
+    with pytest.raises(redislock.IdempotencyMismatchError):
+        getattr(client, method)(amounts, "x")
+    assert [client.reservation(name, "x").state for name in amounts] == ["reserved", "reserved"]
