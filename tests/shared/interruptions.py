@@ -1,5 +1,6 @@
 """Exceptions like those of a signal handler, which Python runs when it calls a function."""
 
+import gc
 import sys
 
 
@@ -28,6 +29,7 @@ def _interrupt(function, number):
             if len(calls) > number:
                 raise InterruptionError
 
+    gc.disable()  # otherwise, the finalizer of an earlier test's client could be interrupted instead
     sys.setprofile(count)
     try:
         function(number)
@@ -35,4 +37,5 @@ def _interrupt(function, number):
         return calls[-1]
     finally:
         sys.setprofile(None)
+        gc.enable()
     return None

@@ -184,7 +184,7 @@ def test_stepper_refuses_unknown_buyers_and_calls_after_close(user):
     assert stepper.next(0)["commands"] == [
         ["GET", f"{user}:{{a}}:balance"],
         ["TIME"],
-        ["EXISTS", f"{user}:{{a}}:reservations"],
+        ["EXISTS", f"{user}:{{a}}:reservations", f"{user}:changes:recovery"],
     ]
     assert stepper.last(0) is None
     assert stepper.outcome(0) is None
