@@ -22,8 +22,9 @@ local function check_record(request)
   return request.is_replayed and record or {status = 'mismatch'}
 end
 
--- A budget pays first with what was reserved, then from its balances, both in the order of its accounts. A quota that is
--- not in a tuple also pays beyond its limit. Returns what the budget could not pay.
+-- `end_reservation` has returned all reserved money to the balances. The budget first pays as much as each account had
+-- reserved, then the rest, both in the order of its accounts. A quota that is not in a tuple also pays beyond its limit.
+-- Returns what the budget could not pay.
 local function charge(budget)
   local rest = budget.amount
   for _, account in ipairs(budget.accounts) do

@@ -72,7 +72,7 @@ local function read_request()
   local request = {
     action = action,    -- for history and change stream: 'lua', 'deposit', 'confirm', ...
     names = names, budgets = {}, accounts = {},
-    amounts = amounts,  -- one for each budget
+    amounts = amounts,  -- one for each budget; in a record, they are called `requested`
     floors = floors,    -- one for each account
     history_limit = tonumber(history_limit),
     id = id ~= '' and id,  -- the idempotency key or reservation id

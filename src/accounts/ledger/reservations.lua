@@ -9,7 +9,8 @@ local function member_of(request, budget, account, amount)
   return digits(amount) .. (account == budget.last and ' ' or '@' .. budget.last.name .. ' ') .. request.id
 end
 
--- Load: finds what is still reserved in each account. `request.reserved_until` is when the last part expires.
+-- Load: finds the part of the reservation in each account's sorted set. If a part has expired, `load_expired` later moves it
+-- from `account.reserved` to the balance. `request.reserved_until` is when the last part expires.
 local function load_reservation(request)
   local record, index = request.record, 0
   request.reserved_until = 0
@@ -33,7 +34,7 @@ local function is_open(request)
   return request.record.state == 'reserved' and request.reserved_until > request.now
 end
 
--- Returns the result unless there is exactly one record, or if the client has not sent the keys of all accounts in the record.
+-- Returns nil if the request has one record, and the client has sent the keys of its accounts. Otherwise returns the refusal.
 local function require_record(request)
   local record = request.record
   if not record then return {status = 'missing'} end
@@ -52,7 +53,7 @@ local function prolong(request, time)
 end
 
 -- Removes the reservation from all accounts, and returns its money. `account.reserved` still says how much that was.
--- Returns whether anything was reserved.
+-- Returns whether anything was reserved. A member is removed even if it is gone: after ZREM, a full server allows all writes.
 local function end_reservation(request)
   local floors, was_reserved = split(request.record.floors), false
   for index, account in ipairs(request.accounts) do

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import re
 import signal
 import threading
 
@@ -321,3 +322,24 @@ def test_limit_holds_if_callers_are_interrupted(client, user, burst):
             used += cost
             # The documented limit, and one microsecond more, because start times are rounded.
             assert used <= burst + 1 + RATE * (end - begin + 1) / 1e6
+
+
+def test_new_limit_gets_new_ids_after_the_clock_was_set_back(server, raw, user):
+    """A caller gives its numbers back to all limits that know its id. So no id may be used twice."""
+    key, future = f"{{{user}}}:redislock:rate", 4 * 10**15  # ids are times in microseconds
+
+    async def main():
+        async with redislock.asyncio.Client(server.url) as client:
+            old = client.rate_limit(user, 1, HOUR)
+            assert await old.acquire()
+            waiting = await start_waiting(old)
+            raw.set(key, re.sub(r";\d+;", f";{future};", raw.get(key), count=1), keepttl=True)
+            other = await start_waiting(client.rate_limit(user, 2, HOUR))
+            state = raw.get(key)
+            await cancel(waiting, other)
+            return state
+
+    ids = [
+        (int(own), int(previous)) for own, previous in re.findall(r"\d;(\d+);(\d+);\d+", asyncio.run(main()))
+    ]
+    assert sorted(ids) == [(future + 1, future), (future + 2, future)]
