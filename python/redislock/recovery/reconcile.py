@@ -48,12 +48,13 @@ def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> 
     stream = relay.stream
     state, view = _retry(_read, relay)
     _check_other_streams(stream, view)
-    if warning := _dangers_of_trusting_redis(state, view, layout):
+    if warning := _dangers_of_trusting_redis(relay, state, view, layout):
         confirm(warning)
     view = _take_over(stream, view)
+    start = _retry(_reset, relay, view, layout)
+    # Only now: as long as the old copy can be trusted, it needs the writes of these entries.
     while _retry(lambda: relay.append(stream.read(ZERO, relay.batch, expected=view))):
         pass
-    start = _retry(_reset, relay, view, layout)
     view = view._replace(guard=stream.open(view, start, layout))
     # The images go through the stream, so they are in the right order with the writes of clients.
     for keys in stream.scan(view, layout):
@@ -78,14 +79,17 @@ def _check_other_streams(stream: Stream, view: View) -> None:
         )
 
 
-def _dangers_of_trusting_redis(state: State | None, view: View, layout: str) -> str:
+def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View, layout: str) -> str:
     found = []
+    others, default = relay.tables.states(), Stream(relay.stream.client).key
+    if state is None and (default in others if relay.stream.tag else others):  # Redis may have lost its hash
+        found.append("The database has a copy of another stream for these accounts; check --stream.")
     if state is None and view.token:
         found.append("Redis was copied to another database so far. Its relays will stop working.")
     if state is not None and state.complete:
         found.append("The complete copy in the database will be deleted.")
-        if not refusals.follows(state, view):
-            found.append("Redis may have lost changes that only this copy contains.")
+    if state is not None and (state.complete or state.digest) and not refusals.follows(state, view):
+        found.append("Redis may have lost changes that only this copy contains.")
     if state is not None and state.layout != layout:
         found.append("--balance-key is not the same as last time.")
     if view.restoring:

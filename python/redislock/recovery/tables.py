@@ -228,18 +228,20 @@ class Tables:
         self.report_late(state, entries)
 
     def report_late(self, state: State, entries: Sequence[Entry]) -> None:
-        """Store the changes of entries that come after the end of their epoch, or reuse a copied position."""
+        """Store the changes of entries that were never copied, and follow their epoch or reuse a position."""
         ends = {epoch_of(end): end for end in self.epoch_ends(state).values()}
         changes = account_changes.c
         # PostgreSQL refuses BETWEEN with parameters that have a collation.
         positions = (changes.entry_id >= entries[0].position) & (changes.entry_id <= entries[-1].position)
         query = sa.select(changes.entry_id, changes.digest).where(changes.stream == self._stream, positions)
-        copied = {row.entry_id: row.digest for row in self.database.read(query)}
+        # A position can have several digests: epochs begin again if the row of the state was deleted.
+        copied = {(row.entry_id, row.digest) for row in self.database.read(query)}
+        used = {position for position, _ in copied}
         late = [
             each
             for each in entries
-            if each.position > ends.get(epoch_of(each.position), ZERO)
-            or copied.get(each.position, each.digest) != each.digest
+            if (each.position, each.digest) not in copied
+            and (each.position in used or each.position > ends.get(epoch_of(each.position), ZERO))
         ]
         with self._change(state, state) as db:
             self.database.upsert(db, late_changes, self._change_rows(late))
