@@ -1,6 +1,7 @@
 #include "types/keys.hpp"
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <vector>
 
@@ -306,10 +307,13 @@ result<std::string> key_scheme::layout(std::string_view stream) const {
         if (balance_.empty()) add(stem + ":balance");
     }
     if (!balance_.empty()) {
-        const auto lock = keys_of("name")->lock();
-        if (balance_.matches(lock) || balance_.matches(stream) || balance_.matches(recovery_key_of(stream))) {
+        const std::array<std::string, 4> others{keys_of("name")->lock(), std::string(stream),
+                                                recovery_key_of(stream), "other-prefix:{name}:balance"};
+        if (std::any_of(others.begin(), others.end(),
+                        [&](const auto& key) { return balance_.matches(key); })) {
             return {errc::configuration,
-                    "balance_key also matches keys that are no balances, so recovery cannot tell them apart; "
+                    "balance_key also matches keys of other kinds or prefixes, so recovery cannot tell them "
+                    "apart; "
                     "give it a beginning and an end of its own, e.g. 'shop:{user}:balance'"};
         }
         add(balance_.pattern(""));

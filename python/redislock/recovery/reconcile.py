@@ -62,6 +62,7 @@ def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> 
         _catch_up(relay, view)
     stream.call("complete", view)
     _catch_up(relay, view)
+    _retry(_read_complete, relay)  # refuses if somebody has deleted the entries meanwhile
 
 
 def _check_other_streams(stream: Stream, view: View) -> None:
@@ -111,7 +112,8 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
     """Delete the keys on Redis, and restore all of them. Clients wait meanwhile. See `trust_redis`."""
     stream = relay.stream
     state, view = _retry(_read_complete, relay)
-    confirm("All accounts on Redis will be deleted, and restored from the database.")
+    lacks = "" if refusals.follows(state, view) else " Redis may contain changes that this database lacks."
+    confirm("All accounts on Redis will be deleted, and restored from the database." + lacks)
     view = _take_over(stream, view)
     while _retry(_save_entries, relay, view):
         pass

@@ -89,7 +89,8 @@ def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> 
         )
     if not view.copied and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
         raise RefusedError(
-            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}"
+            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}. After a "
+            "loss, or after that second command was interrupted, the database is right"
         )
     if view.token and view.copied < state.complete and not follows(state, view):
         raise RefusedError(f"Redis has old data from the time of the first copy; run `{TRUST_DATABASE}`")

@@ -3,6 +3,7 @@
 import pytest
 from relay_steps import HASH, STREAM, before_next, crash, execute, finish
 
+import redislock
 from redislock.recovery.reconcile import trust_database, trust_redis
 
 
@@ -73,3 +74,9 @@ def test_wrong_stream_needs_confirmation_after_a_loss(make_relay, raw, right, wr
     make_relay(stream=right, switch_on=True)
     raw.flushall()
     assert "check --stream" in switch_on(make_relay(stream=wrong))
+
+
+@pytest.mark.parametrize("balance_key", ["{user}", "{user}:balance", "redislock:{user}"])
+def test_balance_key_that_matches_foreign_keys_is_refused(balance_key):
+    with pytest.raises(redislock.ConfigurationError, match="balance_key"):
+        redislock.Client("redis://127.0.0.1:1", recovery=True, balance_key=balance_key)
