@@ -267,7 +267,7 @@ class BudgetMachine(RuleBasedStateMachine):
             request = call("reserve", *next(iter(named.items())), name, hold=hold, floor=floor)
         self.call("reserve", named, name, hold=hold, floor=floor, request=request)
         if hold == SHORT_HOLD:
-            self.pass_time(1)
+            self.pass_time(60)  # more than the real time that has passed since the clock was last set
         else:
             self.compare()
 
