@@ -9,13 +9,11 @@
 namespace redislock::accounts {
 namespace {
 
-// All periods of a quota share its records. Only the last account of a budget has the record itself.
-std::string record_key_of(const settings& settings, const budget& budget, const source& source,
-                          const request& request, const call& call) {
+// Only the last account of a budget has the record itself.
+std::string record_key_of(const budget& budget, const source& source, const request& request,
+                          const call& call) {
     const record_key key = &source == &budget.sources.back() ? call.record : &account_keys::period;
-    if (!source.period) return (source.keys.*key)(request.id);
-    const auto keys = settings.client->scheme.quota_of(source.keys.name, source.period->per);
-    return ((*keys).*key)(request.id);
+    return ((source.period ? source.records : source.keys).*key)(request.id);
 }
 
 // Without recovery, quotas have no entries, so they need not be in the slot of the stream.
@@ -34,7 +32,7 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
             keys.push_back(each.keys.balance);
             keys.push_back(each.keys.history());
             keys.push_back(each.keys.reservations());
-            if (!request.id.empty()) keys.push_back(record_key_of(settings, budget, each, request, call));
+            if (!request.id.empty()) keys.push_back(record_key_of(budget, each, request, call));
         }
     }
     const auto first_foreign = static_cast<std::ptrdiff_t>(keys.size());

@@ -13,6 +13,7 @@ namespace redislock::accounts {
 /// Returns the key of a request's record.
 using record_key = std::string (account_keys::*)(std::string_view id) const;
 
+// NOLINTBEGIN(readability-redundant-member-init): with these, callers can omit members without a warning
 /// What a script needs besides the request.
 struct call {
     const engine::script* script = nullptr;
@@ -26,6 +27,7 @@ struct call {
     bool replaces = false;       ///< it deletes history and reservations
     bool is_in_transaction = false;
 };
+// NOLINTEND(readability-redundant-member-init)
 
 /// Appends the call to a batch, and sets the resend policy.
 void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings,

@@ -21,7 +21,7 @@ local function change_quickly()
     return not has_id and not lock_key and 'status=insufficient balances=' .. stored or nil
   end
 
-  local limit, text = tonumber(history_limit), string.format(balance < 2^31 and balance >= 0 and '%d' or '%.0f', balance)
+  local limit, text = tonumber(history_limit), string.format(balance < 2e9 and balance >= 0 and '%d' or '%.0f', balance)
   local time = limit > 0 and redis.call('TIME')
   if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
   local length = 0

@@ -99,9 +99,9 @@ result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& 
     budget_receipt receipt;
     receipt.has_other_period = field(text, "status") == "other_period";
     receipt.server_ms = parse_canonical(field(text, "now")).value_or(0);
-    if (!read_common_fields(text, request.id, receipt) &&
-        !(receipt.has_other_period && receipt.server_ms > 0))
-        return script_error(reply, request.id);
+    const bool has_status = read_common_fields(text, request.id, receipt);
+    const bool names_period = receipt.has_other_period && receipt.server_ms > 0;
+    if (!has_status && !names_period) return script_error(reply, request.id);
     const auto stored = field(text, "budgets");
     if (receipt.replayed && !stored.empty() && stored != names_of(request.budgets)) {
         auto budgets = parse_budgets(settings.client->scheme, stored);

@@ -29,11 +29,12 @@ std::optional<source> parse_source(const key_scheme& scheme, std::string_view te
 
 result<source> make_source(const key_scheme& scheme, std::string_view name,
                            std::optional<quota_period> period, amount floor) {
-    auto keys = period ? scheme.quota_of(name, period->per,
-                                         std::to_string(period->begin) + "-" + std::to_string(period->end))
-                       : scheme.keys_of(name);
+    auto keys = period ? scheme.quota_of(name, period->per) : scheme.keys_of(name);
     if (!keys) return std::move(keys.error());
-    return source{std::move(*keys), std::move(period), floor};
+    if (!period) return source{std::move(*keys), {}, floor};
+    const std::string times = std::to_string(period->begin) + "-" + std::to_string(period->end);
+    auto in_period = scheme.quota_of(name, period->per, times);
+    return source{std::move(*in_period), std::move(period), floor, std::move(*keys)};
 }
 
 request request_of(const account_keys& keys, amount amount, std::string id, redislock::amount floor) {

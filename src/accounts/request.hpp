@@ -24,11 +24,13 @@ struct quota_period {
     std::int64_t end = 0;
 };
 
+// NOLINTBEGIN(readability-redundant-member-init): with these, callers can omit members without a warning
 /// An account, or a quota in one period.
 struct source {
     account_keys keys;                        ///< of a quota: in this period
     std::optional<quota_period> period = {};  ///< only of a quota
     redislock::amount floor = 0;              ///< the lowest balance; of a quota: -limit
+    account_keys records = {};                ///< only of a quota: all its periods share their records
 };
 
 struct budget {
@@ -44,6 +46,7 @@ struct request {
     std::string token = {};  ///< random; identifies a call of `reserve`
     nanos hold = 0;          ///< how long a new or extended reservation lasts
 };
+// NOLINTEND(readability-redundant-member-init)
 
 enum class reservation_state : std::uint8_t { none, reserved, confirmed, cancelled, expired };
 inline constexpr std::array<std::string_view, 5> reservation_state_names{"", "reserved", "confirmed",

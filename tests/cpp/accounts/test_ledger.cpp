@@ -155,7 +155,7 @@ TEST_F(ledger_test, default_recovery_hash_is_omitted_if_it_is_in_another_slot) {
     EXPECT_TRUE(reactor.shared().oldest().ends_with(":reservations p:changes:recovery deposit a 3 0 1000"));
     answer({wire::error_reply("CROSSSLOT Keys in request don't hash to the same slot")});
     ASSERT_TRUE(reactor.shared().oldest().ends_with(":reservations deposit a 3 0 1000"));
-    answer({number(103)});
+    answer({bulk("status=ok balances=103")});
     EXPECT_EQ(call->text(), "ok 103");
 }
 
