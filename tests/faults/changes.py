@@ -102,8 +102,9 @@ def warm_up(client: Client, operation: str) -> None:
 def count_bytes(
     client: Client, proxy: Proxy, operation: str, user: str, key: str | None
 ) -> dict[Direction, int]:
-    """Count the bytes of one operation on an open connection, with its script loaded."""
+    """Count the bytes of one operation on an open connection, with its scripts loaded."""
     change(client, operation, user)
+    client.outcome(user, "unused")  # a rule with a key calls this script first
     prepare(client, operation, user, key)
     warm_up(client, operation)
 
