@@ -23,7 +23,7 @@ async def cooperative(job: Job) -> AsyncIterator[Callable[[int], Callable[[], Aw
     """Return a function that makes calls for tasks, with one shared client.
 
     A call reserves an amount in each of `job.options["accounts"]` accounts, and confirms less. If this is 0,
-    it is `acquire` of a quota.
+    it is `acquire` of a quota. With `job.options["move"]`, it moves an amount from one account to another.
     """
     accounts = job.options["accounts"]
     numbers = itertools.count(time.time_ns())  # no run on this server has used them
@@ -37,6 +37,8 @@ async def cooperative(job: Job) -> AsyncIterator[Callable[[int], Callable[[], Aw
                 quota = client.quota(str(index), BALANCE, per="month")
                 return lambda: quota.acquire(AMOUNT)
             names = [f"{index}:{part}" for part in range(accounts)]
+            if job.options.get("move"):
+                return lambda: client.transfer(names[0], names[1], AMOUNT)
             budgets = (names[0], AMOUNT + 1) if accounts == 1 else (dict.fromkeys(names, AMOUNT + 1),)
 
             async def reserve_and_confirm() -> Any:

@@ -170,9 +170,9 @@ def _server_cost() -> Row:
     return Row("a withdrawal", tuple(clients), users=1)
 
 
-def _budgets(**accounts: int) -> Row:
+def _budgets(*, move: bool = False, **accounts: int) -> Row:
     clients = (
-        Client(name.replace("_", " "), "budgets", "asyncio", {"accounts": count})
+        Client(name.replace("_", " "), "budgets", "asyncio", {"accounts": count, "move": move})
         for name, count in accounts.items()
     )
     # One user: the server handles concurrent requests together, and more of them if the client is faster.
@@ -218,6 +218,7 @@ ROWS: Final = {
     "server-cost": _server_cost(),
     "budgets": _budgets(one_account=1, four_accounts=4),
     "quota": _budgets(one_quota=0),
+    "move": _budgets(move=True, two_accounts=2),
     "lock-sync": Row(
         "1 thread", _locks("sync", "python-redis-lock", "pottery"), users=1, check_balance=False
     ),

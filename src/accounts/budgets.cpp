@@ -185,7 +185,7 @@ budget_outcome change_quota(engine::context& ctx, const settings& settings, cons
                   .action = "quota",
                   .policy = mode == "peek" ? engine::resend::read : engine::resend::recorded,
                   .ttl = settings.idempotency_ttl};
-    add_field(changing.options, "mode", mode);
+    if (mode != "use") add_field(changing.options, "mode", mode);
     const auto reply = co_await run_call(ctx, settings, request, changing);
     if (!reply) co_return reply.error();
     auto receipt = decode_budgets(*reply, settings, request);

@@ -1,6 +1,8 @@
 #include "accounts/call.hpp"
 
 #include <algorithm>
+#include <array>
+#include <span>
 #include <utility>
 
 #include "accounts/fields.hpp"
@@ -114,17 +116,18 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
     const digits history_limit(settings.history_limit);
     const digits ttl(call.ttl / millisecond);
     const bool needs_ttl = !request.id.empty() || !call.lock_token.empty() || !options.empty();
-    std::vector<std::string_view> arguments{call.action,
-                                            names,
-                                            amounts,
-                                            floors,
-                                            history_limit.view(),
-                                            request.id,
-                                            needs_ttl ? ttl.view() : "",
-                                            call.lock_token,
-                                            options,
-                                            client.unchecked};
-    while (arguments.back().empty()) arguments.pop_back();
+    const std::array<std::string_view, 10> all{call.action,
+                                               names,
+                                               amounts,
+                                               floors,
+                                               history_limit.view(),
+                                               request.id,
+                                               needs_ttl ? ttl.view() : "",
+                                               call.lock_token,
+                                               options,
+                                               client.unchecked};
+    std::span<const std::string_view> arguments = all;
+    while (arguments.back().empty()) arguments = arguments.first(arguments.size() - 1);
     batch.policy = call.policy;
     batch.evalsha(*call.script, keys_of_call(ctx, settings, request, call), arguments);
     if (client.check && !call.is_in_transaction) batch.require(client.check, client.unchecked);

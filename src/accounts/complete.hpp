@@ -40,15 +40,19 @@ error not_in_database(std::string reason);
 template <class T>
 using attempt_of = std::function<engine::task<result<T>>()>;
 
-/// Runs `attempt()`. If the server refuses the default recovery hash because it is in another slot, runs it
-/// again without this key. Recovery does not work with the default stream on such a server anyway.
+/// Runs `attempt()`, and settles the result of a change. If the server refuses the default recovery hash
+/// because it is in another slot, runs it again without this key. Recovery does not work with the default
+/// stream on such a server anyway.
 template <class T>
-engine::task<result<T>> in_one_slot(const settings& settings, attempt_of<T> attempt) {
+engine::task<result<T>> in_one_slot(engine::context& ctx, const settings& settings, attempt_of<T> attempt) {
     const bool had_shards = settings.client->has_shards;
     result<T> ended = co_await attempt();
-    if (ended || ended.error().code != errc::cross_slot || had_shards) co_return ended;
-    settings.client->has_shards = true;
-    co_return co_await attempt();
+    if (!ended && ended.error().code == errc::cross_slot && !had_shards) {
+        settings.client->has_shards = true;
+        ended = co_await attempt();
+    }
+    if constexpr (std::derived_from<T, receipt>) co_return settle(ctx, std::move(ended));
+    else co_return ended;
 }
 
 /// Runs `attempt()` until the database contains its result. Once an attempt may have been applied, the only
@@ -57,7 +61,7 @@ template <class Receipt>
 engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings,
                                            attempt_of<Receipt> attempt) {
     for (bool is_repeated = false;; is_repeated = true) {
-        result<Receipt> ended = co_await in_one_slot<Receipt>(settings, attempt);
+        result<Receipt> ended = co_await in_one_slot<Receipt>(ctx, settings, attempt);
         if (!ended || ended->entry.id.empty()) {
             if (!is_repeated && !ctx.in_doubt && (ended || !is_unknown_outcome(ended.error().code)))
                 co_return ended;
@@ -65,7 +69,7 @@ engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings&
         }
         const auto copied = co_await wait_until_copied(ctx, settings, ended->entry);
         if (!copied) co_return not_in_database(copied.error().message);
-        if (*copied) co_return ended;
+        if (*copied) co_return settle(ctx, std::move(ended));
         if (!ended->entry.is_repeatable) co_return not_in_database("the server may have lost data since");
     }
 }
@@ -74,14 +78,10 @@ engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings&
 template <class T>
 engine::task<result<T>> complete(engine::context& ctx, const settings& settings, attempt_of<T> attempt) {
     if constexpr (std::derived_from<T, receipt>) {
-        auto running = settings.waits_for_database && settings.client->check
-                           ? until_copied<T>(ctx, settings, attempt)
-                           : in_one_slot<T>(settings, attempt);
-        auto ended = co_await std::move(running);
-        co_return settle(ctx, std::move(ended));
-    } else {
-        co_return co_await in_one_slot<T>(settings, attempt);
+        if (settings.waits_for_database && settings.client->check)
+            return until_copied<T>(ctx, settings, std::move(attempt));
     }
+    return in_one_slot<T>(ctx, settings, std::move(attempt));
 }
 
 }  // namespace redislock::accounts

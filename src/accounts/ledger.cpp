@@ -66,11 +66,7 @@ outcome init(engine::context& ctx, const settings& settings, const change& chang
 }
 
 outcome deposit(engine::context& ctx, const settings& settings, const change& change) {
-    const request account = request_of(change.keys, change.amount, change.idempotency_key);
-    const call depositing = change_call(settings, "deposit", account.id);
-    const auto reply = co_await run_call(ctx, settings, account, depositing);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply, account.id);
+    return change_by_script(ctx, settings, change, change.amount, "deposit");
 }
 
 outcome remove(engine::context& ctx, const settings& settings, const request& request) {

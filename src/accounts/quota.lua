@@ -1,6 +1,32 @@
 -- Uses one quota, or corrects its usage. The amount is negative for a use. Each reply contains the server's time.
 --
--- The option `mode` is `use`; `peek`, which changes nothing; or `adjust`, which may exceed the limit.
+-- The option `mode` is `peek`, which changes nothing, or `adjust`, which may exceed the limit. A use has no mode.
+
+-- The fast path, as in change.lua, for the usual use: the quota was used before in this period, and has no reservations.
+local function change_quickly()
+  local _, name, amount, floor, _, _, ttl, _, options = unpack(ARGV)
+  local balance_key, _, _, record_key = unpack(KEYS)
+  -- reservations, the record, and the hashes of recovery
+  if options or redis.pcall('EXISTS', unpack(KEYS, 3)) ~= 0 then return nil end
+  local stored = redis.pcall('GET', balance_key)
+  if type(stored) ~= 'string' or #stored > 15 or not string.find(stored, '^%-[1-9]%d*$') then return nil end
+  local seconds, microseconds = unpack(redis.call('TIME'))
+  local now, begins_at, ends_at = seconds .. string.sub('00000' .. microseconds, -6, -4), string.match(name, '~(%d+)~(%d+)$')
+  if tonumber(now) < tonumber(begins_at) or tonumber(now) >= tonumber(ends_at) then return nil end
+  local left = math.max(0, stored - floor)
+  if left + amount < 0 then return string.format('status=insufficient balances=%.0f now=%s', left, now) end
+
+  if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
+  if redis.pcall('SET', record_key, 'status=ok operation=quota requested=' .. amount, 'PX', ttl).err then
+    redis.pcall('INCRBY', balance_key, string.format('%.0f', -amount))  -- the general code reports the error
+    return nil
+  end
+  return string.format('status=ok balances=%.0f now=%s', left + amount, now)
+end
+
+local quick_reply = change_quickly()
+if quick_reply then return quick_reply end
+
 -- include ledger/run
 
 -- Load: the sum of all open reservations.

@@ -15,9 +15,9 @@ using outcome = engine::task<result<receipt>>;
 /// One script does everything. One round trip.
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change);
 
-/// The same script, with another strategy in the history.
-outcome withdraw_by_script(engine::context& ctx, const settings& settings, const change& change,
-                           strategy strategy);
+/// The same script for any change. `action` appears in the history.
+outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+                         std::string_view action);
 
 /// Acquires the account's lock, then commits with a script that checks that the lock is still held. Two round
 /// trips, plus the wait for a busy lock.

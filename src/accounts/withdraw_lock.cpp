@@ -51,7 +51,7 @@ outcome withdraw_lock(engine::context& ctx, const settings& settings, const chan
         auto ended = co_await protocols::under_lock<receipt>(
             ctx, {lock, settings.lock_wait, settings.lock_lease}, locked_withdrawal(ctx, settings, change));
         if (ended && ended->status == status::lock_busy && ended->replayed)
-            co_return co_await withdraw_by_script(ctx, settings, change, strategy::lock);
+            co_return co_await change_by_script(ctx, settings, change, -change.amount, "lock");
         // If the connection was lost during the commit, the next attempt finds out whether it was applied.
         const bool repeat =
             ctx.in_doubt && !change.idempotency_key.empty() && ended && ended->status == status::lock_lost;

@@ -5,17 +5,17 @@
 
 namespace redislock::accounts {
 
-outcome withdraw_by_script(engine::context& ctx, const settings& settings, const change& change,
-                           strategy strategy) {
-    const request account = request_of(change.keys, -change.amount, change.idempotency_key, settings.floor);
-    const call withdrawing = change_call(settings, to_string(strategy), account.id);
-    const auto reply = co_await run_call(ctx, settings, account, withdrawing);
+outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+                         std::string_view action) {
+    const request account = request_of(change.keys, added, change.idempotency_key, settings.floor);
+    const call changing = change_call(settings, action, account.id);
+    const auto reply = co_await run_call(ctx, settings, account, changing);
     if (!reply) co_return reply.error();
     co_return decode_outcome(*reply, account.id);
 }
 
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change) {
-    return withdraw_by_script(ctx, settings, change, strategy::lua);
+    return change_by_script(ctx, settings, change, -change.amount, "lua");
 }
 
 withdraw_function function_of(strategy value) noexcept {

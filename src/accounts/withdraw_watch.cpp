@@ -114,7 +114,7 @@ outcome withdraw_watch(engine::context& ctx, const settings& settings, const cha
     auto tried = co_await protocols::optimistic<receipt>(ctx, change.keys.balance, settings.max_retries,
                                                          optimistic_withdrawal(ctx, settings, change));
     if (!tried || optimistic_withdrawal::is_final(*tried)) co_return tried;
-    auto completed = co_await withdraw_by_script(ctx, settings, change, strategy::watch);
+    auto completed = co_await change_by_script(ctx, settings, change, -change.amount, "watch");
     if (completed) completed->attempts = tried->attempts;
     co_return completed;
 }

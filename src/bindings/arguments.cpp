@@ -60,13 +60,14 @@ std::string to_name(const py::object& object, const char* name) {
     return text;
 }
 
-amount to_amount(const py::object& object, const char* name, amount min, const char* expected) {
+amount to_amount(const py::object& object, const char* name, amount min, const char* expected, amount max) {
     if (!is_integer(object)) wrong_type(name, expected, object);
     const auto integer = to_integer(object);
     int overflow = 0;
     const long long value = PyLong_AsLongLongAndOverflow(integer.ptr(), &overflow);
-    if (overflow > 0) {
-        PyErr_SetString(PyExc_OverflowError, (std::string(name) + " must be at most 2^63-1").c_str());
+    if (overflow > 0 || (overflow == 0 && value > max)) {
+        const char* limit = max == max_exact_amount ? "10^15-1" : max == max_balance ? "2^53-1" : "2^63-1";
+        PyErr_SetString(PyExc_OverflowError, (std::string(name) + " must be at most " + limit).c_str());
         throw py::error_already_set();
     }
     if (overflow < 0 || value < min) {
@@ -76,12 +77,7 @@ amount to_amount(const py::object& object, const char* name, amount min, const c
 }
 
 amount to_money(const py::object& object, const char* name, amount min, amount max) {
-    if (is_integer(object) && to_integer(object) > py::int_(max)) {
-        const char* limit = max == max_balance ? " must be at most 2^53-1" : " must be at most 10^15-1";
-        PyErr_SetString(PyExc_OverflowError, (std::string(name) + limit).c_str());
-        throw py::error_already_set();
-    }
-    return to_amount(object, name, min);
+    return to_amount(object, name, min, amount_of_money, max);
 }
 
 amount to_exact_amount(const py::object& object, const char* name, amount min, const char* expected) {

@@ -161,7 +161,7 @@ std::string to_name(const py::object& object, const char* name);
 /// How error messages describe an amount of money.
 inline constexpr const char* amount_of_money = "an int in the smallest unit, like cents";
 amount to_amount(const py::object& object, const char* name, amount min,
-                 const char* expected = amount_of_money);
+                 const char* expected = amount_of_money, amount max = max_amount);
 /// Like `to_amount`, but at most `max_exact_amount`.
 amount to_exact_amount(const py::object& object, const char* name, amount min,
                        const char* expected = "an int");

@@ -1,4 +1,4 @@
-"""The fast path of change.lua has the same results and writes the same data as the ledger's general code.
+"""The fast paths have the same results and write the same data as the ledger's general code.
 
 A client with a change stream never takes the fast path.
 """
@@ -82,3 +82,33 @@ def test_fast_path_agrees_with_the_general_code(start_server):
                         fast_calls += is_new and count_general_calls(raw) == before
                     assert data_of(raw, "fast") == data_of(raw, "general"), seed
     assert fast_calls > 20
+
+
+def test_fast_path_of_quotas_agrees_with_the_general_code(start_server):
+    url = start_server(port=0).url
+    seed = random.randrange(2**32)
+    rng = random.Random(seed)
+    fast_calls = 0
+    with (
+        redis.Redis.from_url(url, decode_responses=True) as raw,
+        redislock.Client(url, prefix="fast", timeout=60) as fast,
+        redislock.Client(url, prefix="general", timeout=60) as general,
+    ):
+        for limit in (10, *rng.choices((1, 100, 2**31, MAX_AMOUNT), k=100 if LONG else 3)):
+            raw.flushall()
+            # Both quotas begin with a usage of 1. The one with a reservation never takes the fast path.
+            assert general.reserve(general.quota(NAME, limit, "year"), 1, "open", hold=3600)
+            assert fast.quota(NAME, limit, "year").acquire()
+            left = limit - 1
+            for _ in range(15):
+                now_limit = rng.choice((limit, limit, limit // 2))
+                cost = max(1, rng.choice((1, 1, 2, left // 2, left, left + 1)))
+                expected = general.quota(NAME, now_limit, "year").acquire(cost)
+                before = count_general_calls(raw)
+                result = fast.quota(NAME, now_limit, "year").acquire(cost)
+                fast_calls += count_general_calls(raw) == before
+                assert (result.allowed, result.remaining) == (expected.allowed, expected.remaining), seed
+                left -= cost * result.allowed
+            [used], [expected_use] = (raw.keys(f"{each}:*:year:*-*[0-9]") for each in ("fast", "general"))
+            assert int(raw.get(used)) == int(raw.get(expected_use)) == left - limit, seed
+    assert fast_calls > 10

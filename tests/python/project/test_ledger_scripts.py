@@ -13,6 +13,7 @@ SCRIPTS = sorted([*SOURCES.glob("accounts/*.lua"), *SOURCES.glob("recovery/*.lua
 SHARED = sorted(SOURCES.glob("accounts/ledger/*.lua"))
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
 FAST_PATH = "change_quickly"
+WITH_FAST_PATH = ("accounts/change.lua", "accounts/quota.lua")
 
 
 def lines_of(path):
@@ -50,9 +51,9 @@ def functions_of(path):
 
 
 def after_fast_path(path):
-    """Return the lines of a file, in change.lua only those after the fast path and its call."""
+    """Return the lines of a file, but only those after its fast path, if it has one."""
     lines = lines_of(path)
-    if name_of(path) != "accounts/change.lua":
+    if name_of(path) not in WITH_FAST_PATH:
         return lines
     return lines[lines.index("if quick_reply then return quick_reply end") + 1 :]
 
@@ -119,9 +120,8 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         return [line for line in lines if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
 
     found = {name_of(path): reading(lines_of(path)) for path in SOURCES.glob("accounts/**/*.lua")}
-    assert found.pop("accounts/change.lua") == reading(
-        functions_of(SOURCES / "accounts/change.lua")[FAST_PATH]
-    )
+    for name in WITH_FAST_PATH:
+        assert found.pop(name) == reading(functions_of(SOURCES / name)[FAST_PATH])
     assert {name for name, lines in found.items() if lines} == {
         "accounts/check.lua",
         "accounts/ledger/load.lua",
