@@ -37,7 +37,6 @@ redislock_layer(coordination USES engine)
 redislock_layer(locks USES protocols)
 redislock_layer(memory USES engine)
 redislock_layer(recovery USES engine)
-redislock_layer(stock USES protocols)
 redislock_layer(load USES accounts)
 
 # Only wire can include hiredis and OpenSSL, and only memory can include Lua.

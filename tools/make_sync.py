@@ -70,7 +70,6 @@ MODULES = (
         "_client/accounts.py",
         words={' With the strategy "lock", it may be a coroutine function.': ""},
     ),
-    Module("_client/async_cart.py", "_client/cart.py"),
     Module("_client/async_reservation.py", "_client/reservation.py"),
     Module("_client/async_stock.py", "_client/stock.py"),
     Module(

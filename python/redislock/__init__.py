@@ -13,7 +13,6 @@ methods of `default_client()`, which takes its settings from environment variabl
 
 from __future__ import annotations
 
-from redislock._base.budget_result import BudgetResult
 from redislock._base.errors import (
     AuthenticationError,
     ClosedError,
@@ -39,15 +38,14 @@ from redislock._base.errors import (
     TimeoutError,  # noqa: A004
     WrongTypeError,
 )
+from redislock._base.result import BudgetName, Result
 from redislock._base.statistics import Durations, Statistics
-from redislock._base.status import Status, StockStatus
+from redislock._base.status import Status
 from redislock._client.account_types import (
     Account,
-    FoundReservation,
     OpenReservation,
     OpenReservations,
 )
-from redislock._client.cart import Cart
 from redislock._client.client import Client
 from redislock._client.default import (
     accounts,
@@ -59,13 +57,15 @@ from redislock._client.default import (
     delete,
     deposit,
     deposit_naive,
+    expire,
+    expires_at,
     extend,
     health,
     history,
     init,
     move,
     outcome,
-    reservation,
+    refund,
     reservations,
     reserve,
     transfer,
@@ -76,17 +76,17 @@ from redislock._client.default import (
     withdraw_naive,
     withdraw_watch,
 )
-from redislock._client.reservation import Reservation, StockReservation
+from redislock._client.reservation import Reservation
 from redislock._client.stock import Stock
 from redislock._coordination.entity import Entity
 from redislock._coordination.entity_base import ANYTHING, Versioned
 from redislock._coordination.once import Once
 from redislock._coordination.once_base import OnceResult, OnceTurn
 from redislock._coordination.quota import Quota
-from redislock._coordination.quota_base import QuotaName, QuotaResult
+from redislock._coordination.quota_base import QuotaResult
 from redislock._coordination.rate_limit import RateLimit
 from redislock._coordination.rate_limit_base import RateLimitResult
-from redislock._core import Health, HistoryEntry, Result, StockResult, build_info
+from redislock._core import Health, HistoryEntry, build_info
 from redislock._locks.held import HeldLock
 from redislock._locks.holders import LockOwner
 from redislock._locks.listing import ListedLock, LockHolder, LockWaiter
@@ -97,8 +97,7 @@ __all__ = [
     "ANYTHING",
     "Account",
     "AuthenticationError",
-    "BudgetResult",
-    "Cart",
+    "BudgetName",
     "Client",
     "ClosedError",
     "ConcurrencyError",
@@ -109,7 +108,6 @@ __all__ = [
     "Durations",
     "Entity",
     "Error",
-    "FoundReservation",
     "Health",
     "HeldLock",
     "HistoryEntry",
@@ -135,7 +133,6 @@ __all__ = [
     "PermissionDeniedError",
     "ProtocolError",
     "Quota",
-    "QuotaName",
     "QuotaResult",
     "RWLock",
     "RateLimit",
@@ -151,9 +148,6 @@ __all__ = [
     "Statistics",
     "Status",
     "Stock",
-    "StockReservation",
-    "StockResult",
-    "StockStatus",
     "TimeoutError",
     "Versioned",
     "WriteLock",
@@ -169,13 +163,15 @@ __all__ = [
     "delete",
     "deposit",
     "deposit_naive",
+    "expire",
+    "expires_at",
     "extend",
     "health",
     "history",
     "init",
     "move",
     "outcome",
-    "reservation",
+    "refund",
     "reservations",
     "reserve",
     "transfer",

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from redislock._client.async_cart import Cart
 from redislock._client.async_client import Client
-from redislock._client.async_reservation import Reservation, StockReservation
+from redislock._client.async_reservation import Reservation
 from redislock._client.async_stock import Stock
 from redislock._coordination.async_entity import Entity
 from redislock._coordination.async_once import Once
@@ -15,7 +14,6 @@ from redislock._locks.async_lock import Lock
 from redislock._locks.async_mutex import MultiLock, Mutex, ReadLock, RWLock, Semaphore, WriteLock
 
 __all__ = [
-    "Cart",
     "Client",
     "Entity",
     "HeldLock",
@@ -30,7 +28,6 @@ __all__ = [
     "Reservation",
     "Semaphore",
     "Stock",
-    "StockReservation",
     "WriteLock",
 ]
 

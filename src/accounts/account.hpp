@@ -1,6 +1,7 @@
 // The types of this layer: settings, requests and results.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstdint>
 #include <map>
@@ -52,6 +53,8 @@ struct settings {
     amount floor = 0;                          ///< lowest balance that withdrawals may leave; at most 0
     std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
     bool waits_for_database = false;           ///< acks="database"
+    std::string memo;                          ///< for history and change stream; empty: none
+    bool is_memo_buyer = false;                ///< then a repetition must have the same memo
 };
 
 /// A request to change a balance.
@@ -68,6 +71,10 @@ struct stream_entry {
     bool is_repeatable = false;  ///< whether the request may be sent again if the entry is lost
 };
 
+enum class request_state : std::uint8_t { none, reserved, confirmed, cancelled, expired, refunded };
+inline constexpr std::array<std::string_view, 6> request_state_names{"",          "reserved", "confirmed",
+                                                                     "cancelled", "expired",  "refunded"};
+
 /// The result of a change.
 struct receipt {
     redislock::status status = status::ok;
@@ -76,8 +83,9 @@ struct receipt {
     nanos elapsed = 0;
     bool replayed = false;  ///< this is the recorded result of an earlier request
     bool created = false;   ///< the request has created the account
-    /// The change of the balance, if a stored result or a custom rule has determined it.
-    std::optional<redislock::amount> amount = std::nullopt;
+    std::optional<redislock::amount> amount = std::nullopt;  ///< the change of the balance, if there was one
+    request_state state = request_state::none;
+    bool is_refused_order = false;  ///< the server has not stored this refusal
     stream_entry entry = {};
 };
 
@@ -93,6 +101,7 @@ struct history_entry {
     std::int64_t time_ms = 0;  ///< the server's time
     std::string strategy;
     std::string idempotency_key;
+    std::string memo;
 };
 
 /// State of a server, and warnings about its settings.

@@ -16,7 +16,6 @@ namespace {
 call reservation_call(const engine::script& script, const settings& settings, const request& request) {
     call made{.script = &script,
               .action = script.name,
-              .record = &account_keys::reservation,
               .ttl = std::max(settings.idempotency_ttl, 2 * request.hold + 60 * second)};
     if (request.hold > 0) add_field(made.options, "hold", digits(request.hold / millisecond).view());
     if (!request.token.empty()) add_field(made.options, "token", request.token);
@@ -52,18 +51,16 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
 
 // Calls a script that needs all budgets of a stored request. If the caller has not named them all, the script
 // names them, and is called again.
-budget_outcome call_stored(engine::context& ctx, const settings& settings, request current,
-                           const engine::script& script, engine::resend policy,
+budget_outcome call_stored(engine::context& ctx, const settings& settings, request current, call planned,
                            const charges* charges = nullptr) {
+    if (charges != nullptr && charges->is_one_number) add_field(planned.options, "same");
     for (bool is_stored = false;; is_stored = true) {
-        call calling = reservation_call(script, settings, current);
-        calling.policy = policy;
+        call calling = planned;
         result<done> checked = done{};
         if (charges != nullptr) checked = set_charges(current.budgets, *charges);
-        if (charges != nullptr && charges->all) add_field(calling.options, "same");
         if (!checked && is_stored) co_return checked.error();
         // A charge is for a budget that the caller has not named. First find out whether the request has it.
-        if (!checked) calling.script = &scripts::find;
+        if (!checked) calling.script = &scripts::outcome;
         const auto reply = co_await run_call(ctx, settings, current, calling);
         if (!reply) co_return reply.error();
         if (auto stored = find_stored_request(*reply, settings, current)) {
@@ -71,41 +68,37 @@ budget_outcome call_stored(engine::context& ctx, const settings& settings, reque
             continue;
         }
         auto receipt = decode_budgets(*reply, settings, current);
-        if (!checked && receipt && receipt->status != status::missing) co_return checked.error();
+        if (!checked && receipt && receipt->replayed) co_return checked.error();
         if (receipt && is_stored) receipt->budgets = std::move(current.budgets);
         co_return receipt;
     }
 }
 
-// The period of `quota` in a record, if its request was charged.
-std::optional<quota_period> find_period(std::string_view record, const key_scheme& scheme,
-                                        const source& quota) {
-    const bool has_moved = field(record, "operation") == "move" && field(record, "status") == "ok";
-    const auto budgets = parse_budgets(scheme, field(record, "budgets"));
-    if (!budgets || (!has_moved && field(record, "state") != "confirmed")) return std::nullopt;
-    for (const auto& budget : *budgets) {
-        for (const auto& each : budget.sources) {
-            if (each.keys.name == quota.keys.name && each.period && each.period->per == quota.period->per)
-                return each.period;
-        }
-    }
-    return std::nullopt;
-}
-
 }  // namespace
 
 result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
-    for (auto& each : budgets) each.amount = charges.all;
-    for (const auto& [name, amount] : charges.by_budget) {
-        const auto found = std::find_if(budgets.begin(), budgets.end(), [&name = name](const budget& each) {
-            return identity_of(each) == name;
-        });
-        if (found == budgets.end()) {
-            return {errc::invalid_argument,
-                    "amount names the budget '" + decode_name(name).value_or(name) +
-                        "', which is not a part of this request; nothing was changed"};
+    const auto find_charge = [&](const budget& budget) -> std::optional<amount> {
+        for (const auto& [name, amount] : charges.by_budget) {
+            if (name == identity_of(budget)) return amount;
         }
-        found->amount = amount;
+        return std::nullopt;
+    };
+    for (auto& each : budgets) {
+        const account_keys& keys = each.sources.back().keys;
+        each.amount = find_charge(each);
+        for (const auto& other : budgets) {
+            const account_keys& stock = other.sources.back().keys;
+            if (!each.amount && keys.is_limit() && stock.is_stock() && stock.name == keys.name)
+                each.amount = find_charge(other);
+        }
+        if (!each.amount) each.amount = charges.others;
+    }
+    for (const auto& [name, amount] : charges.by_budget) {
+        if (std::any_of(budgets.begin(), budgets.end(),
+                        [&name = name](auto& each) { return identity_of(each) == name; }))
+            continue;
+        return {errc::invalid_argument, "amount names the budget '" + decode_name(name).value_or(name) +
+                                            "', which is not a part of this request; nothing was changed"};
     }
     return done{};
 }
@@ -132,21 +125,31 @@ budget_outcome reserve(engine::context& ctx, const settings& settings, const req
 
 budget_outcome confirm(engine::context& ctx, const settings& settings, const request& request,
                        const charges& charges) {
-    return call_stored(ctx, settings, request, scripts::confirm, engine::resend::recorded, &charges);
+    return call_stored(ctx, settings, request, reservation_call(scripts::confirm, settings, request),
+                       &charges);
+}
+
+budget_outcome refund(engine::context& ctx, const settings& settings, const request& request,
+                      const charges& refunds, const std::string& key) {
+    call refunding{.script = &scripts::refund, .action = "refund", .ttl = settings.idempotency_ttl};
+    if (!key.empty()) add_field(refunding.options, "key", encode_name(key, " /;"));
+    return call_stored(ctx, settings, request, std::move(refunding), &refunds);
 }
 
 budget_outcome cancel(engine::context& ctx, const settings& settings, const request& request) {
-    return call_stored(ctx, settings, request, scripts::cancel, engine::resend::recorded);
+    return call_stored(ctx, settings, request, reservation_call(scripts::cancel, settings, request));
 }
 
 budget_outcome extend(engine::context& ctx, const settings& settings, const request& request) {
-    return call_stored(ctx, settings, request, scripts::extend, engine::resend::recorded);
+    return call_stored(ctx, settings, request, reservation_call(scripts::extend, settings, request));
 }
 
 budget_outcome find(engine::context& ctx, const settings& settings, const request& request) {
-    auto found = co_await call_stored(ctx, settings, request, scripts::find, engine::resend::read);
-    if (found && found->status == status::ok && ctx.acks() > 0)  // `idempotent` waits for replicas
-        found = co_await call_stored(ctx, settings, request, scripts::find, engine::resend::idempotent);
+    call reading{.script = &scripts::outcome, .action = "outcome", .policy = engine::resend::read};
+    auto found = co_await call_stored(ctx, settings, request, reading);
+    reading.policy = engine::resend::idempotent;  // this waits for replicas
+    if (found && found->replayed && ctx.acks() > 0)
+        found = co_await call_stored(ctx, settings, request, reading);
     co_return found;
 }
 
@@ -179,38 +182,19 @@ engine::task<result<std::vector<open_reservation>>> open_reservations(engine::co
     co_return reservations;
 }
 
-budget_outcome change_quota(engine::context& ctx, const settings& settings, const request& request,
-                            const std::string& mode) {
-    call changing{.script = &scripts::quota,
+budget_outcome use_quota(engine::context& ctx, const settings& settings, const request& request,
+                         bool only_peeks) {
+    call counting{.script = &scripts::quota,
                   .action = "quota",
-                  .policy = mode == "peek" ? engine::resend::read : engine::resend::recorded,
+                  .policy = only_peeks ? engine::resend::read : engine::resend::recorded,
                   .ttl = settings.idempotency_ttl};
-    if (mode != "use") add_field(changing.options, "mode", mode);
-    const auto reply = co_await run_call(ctx, settings, request, changing);
+    if (only_peeks) add_field(counting.options, "peek");
+    const auto reply = co_await run_call(ctx, settings, request, counting);
     if (!reply) co_return reply.error();
     auto receipt = decode_budgets(*reply, settings, request);
-    if (receipt && (receipt->server_ms == 0 || receipt->balances.empty()) &&
-        receipt->status != status::overflow)
+    if (receipt && (receipt->server_ms == 0 || !parse_canonical(field(reply->text, "used"))))
         co_return wire::unexpected_reply(*reply);
     co_return receipt;
-}
-
-engine::task<result<std::optional<quota_period>>> charged_period(engine::context& ctx,
-                                                                 const settings& settings,
-                                                                 const request& request) {
-    static constexpr std::array<record_key, 3> keys{&account_keys::reservation, &account_keys::record,
-                                                    &account_keys::period};
-    for (const record_key key : keys) {
-        const call reading{
-            .script = &scripts::outcome, .action = "outcome", .policy = engine::resend::read, .record = key};
-        const auto reply = co_await run_call(ctx, settings, request, reading);
-        if (!reply) co_return reply.error();
-        if (!parse_status(field(reply->text, "status"))) co_return script_error(*reply);
-        auto period =
-            find_period(reply->text, settings.client->scheme, request.budgets.front().sources.front());
-        if (period) co_return period;
-    }
-    co_return std::optional<quota_period>{};
 }
 
 }  // namespace redislock::accounts

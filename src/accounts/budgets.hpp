@@ -1,4 +1,4 @@
-// Reservations, moves and quotas.
+// Reservations, moves, refunds and quotas.
 //
 // Arguments passed by reference must outlive the task.
 #pragma once
@@ -21,20 +21,27 @@ using budget_outcome = engine::task<result<budget_receipt>>;
 /// caller gives up before it has the result, the reservation is cancelled.
 budget_outcome reserve(engine::context& ctx, const settings& settings, const request& request);
 
-/// What a confirmation charges. Budgets that are not named are charged what was reserved.
+/// What a confirmation charges, or a refund gives back.
 struct charges {
-    std::optional<redislock::amount> all;                              ///< the same for all budgets
+    std::optional<redislock::amount> others;  ///< for the budgets that are not named; see `budget::amount`
+    bool is_one_number = false;               ///< then the budgets must have reserved or paid the same
     std::vector<std::pair<std::string, redislock::amount>> by_budget;  ///< by `identity_of`
 };
 
-/// Sets the amount of each budget. An error if a charge is for another budget.
+/// Sets the amount of each budget. That of a stock also applies to the buyer's limits, unless they are named.
+/// An error if a charge is for another budget.
 result<done> set_charges(std::vector<budget>& budgets, const charges& charges);
 
-/// Charges all budgets, also if the reservation has expired. Status: ok, partial, missing or overflow. Like
-/// the functions below, it needs only one of the request's budgets: it finds the others in the stored
-/// request.
+/// Charges all budgets, also if the reservation has expired. Status: ok, partial, missing, overflow,
+/// refunded, or for an order insufficient. Like the functions below, it needs only one of the request's
+/// budgets: it finds the others in the stored request.
 budget_outcome confirm(engine::context& ctx, const settings& settings, const request& request,
                        const charges& charges);
+
+/// Gives back what the request has charged. `key` is the idempotency key of the refund, or empty. Status: ok,
+/// partial, insufficient, missing or overflow.
+budget_outcome refund(engine::context& ctx, const settings& settings, const request& request,
+                      const charges& refunds, const std::string& key);
 
 /// Returns what is reserved; with a token, only what this call has reserved. Status: ok, missing or overflow.
 budget_outcome cancel(engine::context& ctx, const settings& settings, const request& request);
@@ -42,7 +49,8 @@ budget_outcome cancel(engine::context& ctx, const settings& settings, const requ
 /// Lets a reservation last for at least `request.hold` from now. Status: ok or missing.
 budget_outcome extend(engine::context& ctx, const settings& settings, const request& request);
 
-/// The state of a reservation, also after its end. Status: ok or missing. Changes nothing.
+/// The present state of any request; `replayed` if it is known. Changes nothing. If the operation has `acks`,
+/// replicas must acknowledge the record, so that no failover can undo what the caller relies on.
 budget_outcome find(engine::context& ctx, const settings& settings, const request& request);
 
 /// Changes all budgets, or none. Amounts are negative for payments. Status: ok, insufficient, overflow,
@@ -54,15 +62,9 @@ engine::task<result<std::vector<open_reservation>>> open_reservations(engine::co
                                                                       const settings& settings,
                                                                       const account_keys& keys);
 
-/// Uses the only quota of the request, or corrects its usage; `mode` is described in quota.lua. The request
-/// needs an id, which is remembered for `settings.idempotency_ttl`. Status: ok or insufficient.
-budget_outcome change_quota(engine::context& ctx, const settings& settings, const request& request,
-                            const std::string& mode);
-
-/// The period in which a request has charged its only quota; empty if the request is not known, or has
-/// charged nothing. Its id is a reservation id, or the idempotency key of a move.
-engine::task<result<std::optional<quota_period>>> charged_period(engine::context& ctx,
-                                                                 const settings& settings,
-                                                                 const request& request);
+/// Uses the only quota of the request, unless it `only_peeks`. The request needs a random id, which is
+/// remembered for `settings.idempotency_ttl`. Status: ok or insufficient.
+budget_outcome use_quota(engine::context& ctx, const settings& settings, const request& request,
+                         bool only_peeks);
 
 }  // namespace redislock::accounts

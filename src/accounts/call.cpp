@@ -5,22 +5,24 @@
 #include <span>
 #include <utility>
 
+#include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/scripts.hpp"
 
 namespace redislock::accounts {
 namespace {
 
-// Only the last account of a budget has the record itself.
-std::string record_key_of(const budget& budget, const source& source, const request& request,
-                          const call& call) {
-    const record_key key = &source == &budget.sources.back() ? call.record : &account_keys::period;
-    return ((source.period ? source.records : source.keys).*key)(request.id);
+// The ids of `add` are separate from those of all other requests.
+std::string record_key_of(const source& source, const request& request, const call& call) {
+    const account_keys& keys = source.period ? source.records : source.keys;
+    return call.action == "add" ? keys.delivery(request.id) : keys.record(request.id);
 }
 
 // Without recovery, quotas have no entries, so they need not be in the slot of the stream.
 bool uses_stream(const client_state& client, const request& request) {
-    const auto has_account = [](const budget& each) { return each.is_tuple || !each.sources.back().period; };
+    const auto has_account = [](const budget& each) {
+        return each.is_tuple || !each.sources.back().keys.is_quota();
+    };
     return !client.stream.empty() &&
            (client.check || std::any_of(request.budgets.begin(), request.budgets.end(), has_account));
 }
@@ -34,7 +36,7 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
             keys.push_back(each.keys.balance);
             keys.push_back(each.keys.history());
             keys.push_back(each.keys.reservations());
-            if (!request.id.empty()) keys.push_back(record_key_of(budget, each, request, call));
+            if (!request.id.empty()) keys.push_back(record_key_of(each, request, call));
         }
     }
     const auto first_foreign = static_cast<std::ptrdiff_t>(keys.size());
@@ -48,7 +50,7 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
     }
     const account_keys& first = request.budgets.front().sources.front().keys;
     const client_state& client = *settings.client;
-    if (call.replaces) keys.push_back(first.stem + ":unused");
+    if (call.has_trials) keys.push_back(first.stem + ":unused");
     if (client.check) keys.push_back(client.recovery_key);
     if (uses_stream(client, request)) keys.push_back(client.stream);
     if (!call.lock_token.empty()) keys.push_back(first.lock());
@@ -57,7 +59,8 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
 
 std::string options_of(const settings& settings, const request& request, const call& call) {
     std::string options = call.options;
-    if (call.replaces) add_field(options, "replaces");
+    if (call.has_trials) add_field(options, "trials");
+    if (settings.is_memo_buyer) add_field(options, "same_memo");
     if (!uses_stream(*settings.client, request)) return options;
     add_field(options, "stream");
     if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
@@ -82,7 +85,7 @@ result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::
         add_field(client->unchecked, "layout", *layout);
         client->check = std::make_shared<engine::connection_check>(engine::connection_check{
             &scripts::check, client->recovery_key, std::move(*layout), "recovering",
-            "recovery: run `redislock relay --accounts --database URL`; only if recovery was never switched "
+            "recovery: run `redislock relay --database URL`; only if recovery was never switched "
             "on for this server, run `redislock reconcile --trust redis --database URL`"});
     }
     client->scheme = std::move(scheme);
@@ -113,16 +116,18 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
     const client_state& client = *settings.client;
     const std::string names = names_of(request.budgets);
     const std::string options = options_of(settings, request, call);
+    const std::string memo = encode_memo(settings.memo);
     const digits history_limit(settings.history_limit);
     const digits ttl(call.ttl / millisecond);
     const bool needs_ttl = !request.id.empty() || !call.lock_token.empty() || !options.empty();
-    const std::array<std::string_view, 10> all{call.action,
+    const std::array<std::string_view, 11> all{call.action,
                                                names,
                                                amounts,
                                                floors,
                                                history_limit.view(),
                                                request.id,
                                                needs_ttl ? ttl.view() : "",
+                                               memo,
                                                call.lock_token,
                                                options,
                                                client.unchecked};

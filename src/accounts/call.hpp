@@ -10,21 +10,17 @@
 
 namespace redislock::accounts {
 
-/// Returns the key of a request's record.
-using record_key = std::string (account_keys::*)(std::string_view id) const;
-
 // NOLINTBEGIN(readability-redundant-member-init): with these, callers can omit members without a warning
 /// What a script needs besides the request.
 struct call {
     const engine::script* script = nullptr;
     std::string_view action = {};  ///< for history and change stream
     engine::resend policy = engine::resend::recorded;
-    record_key record = &account_keys::record;
     nanos ttl = 0;             ///< of the record
     std::string options = {};  ///< named fields, see the script
     std::string_view lock_token = {};
     bool obeys_backlog = false;  ///< a full change stream refuses it
-    bool replaces = false;       ///< it deletes history and reservations
+    bool has_trials = false;     ///< it first tries commands that it cannot undo, on a key that never exists
     bool is_in_transaction = false;
 };
 // NOLINTEND(readability-redundant-member-init)

@@ -5,12 +5,12 @@
 -- include ledger/reservations
 
 local function check_record(request)
-  local record, token, refusal = request.record, request.options.token, require_record(request)
+  local record, token, refusal = request.record, request.options.token, require_reservation(request)
   if refusal then return refusal end
-  if token and token ~= record.token or record.state == 'confirmed' then return {status = 'missing', state = record.state} end
+  if token and token ~= record.token or is_charged(record.state) then return {status = 'missing', state = record.state} end
   if record.state ~= 'cancelled' then return nil end
   request.is_replayed = record.status == 'ok'
-  return request.is_replayed and record or {status = 'missing', state = 'expired'}
+  return request.is_replayed and record or {status = 'missing', state = state_of(request)}
 end
 
 local function cancel(request)

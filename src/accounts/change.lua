@@ -1,38 +1,41 @@
--- Changes one or more budgets: all or none. This script withdraws, deposits and moves. Amounts are negative for payments.
+-- Changes one or more budgets: all or none. This script withdraws, deposits, moves and orders. Amounts are negative for payments.
 --
 -- With the token of a lock, it is the commit of the lock strategy: it checks that the token still holds the lock, and
 -- releases the lock. With the option `expected`, it is the commit of a custom rule: the balance must still be this one, and
 -- the lock stays held.
 
--- The fast path, for the usual withdrawal or deposit: one account with a positive balance, no reservations, no change
--- stream, and a new idempotency key, if any. It returns the reply, or nil if the general code must decide.
+-- The fast path, for the usual withdrawal, deposit or order: one account or stock, no reservations, no change stream, and a
+-- new idempotency key, if any. It returns the reply, or nil if the general code must decide.
 -- It stands first, because Lua needs time to create each function that it passes.
 local function change_quickly()
-  local action, name, amount, floor, history_limit, id, ttl, lock_token, options = unpack(ARGV)
+  local action, name, amount, floor, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)
   local balance_key, history_key, _, record_key = unpack(KEYS)
-  local lock_key, has_id = lock_token and KEYS[#KEYS], id and id ~= ''
-  if options or action == 'move' or lock_key and redis.pcall('GET', lock_key) ~= lock_token then return nil end
+  local lock_key, has_id, has_memo = lock_token and lock_token ~= '' and KEYS[#KEYS], id and id ~= '', memo and memo ~= ''
+  if options and options ~= 'same_memo=yes' or action == 'move' then return nil end
+  if lock_key and redis.pcall('GET', lock_key) ~= lock_token then return nil end
   -- reservations, the record, and the hashes of recovery
   if redis.pcall('EXISTS', unpack(KEYS, 3, lock_key and #KEYS - 1 or #KEYS)) ~= 0 then return nil end
   local stored = redis.pcall('GET', balance_key)
-  if type(stored) ~= 'string' or #stored > 15 or not string.find(stored, '^[1-9]%d*$') then return nil end
+  if type(stored) ~= 'string' or #stored > 15 or stored ~= '0' and not string.find(stored, '^%-?[1-9]%d*$') then return nil end
   local balance = stored + amount
-  if balance < 0 and balance < tonumber(floor) then
-    return not has_id and not lock_key and 'status=insufficient balances=' .. stored or nil
+  if balance < 0 and balance < tonumber(floor) and tonumber(amount) < 0 then
+    local is_order = action ~= 'add' and string.find(name, '~stock$')
+    if lock_key or has_id and not is_order then return nil end  -- the lock must be released, or the refusal stored
+    return 'status=insufficient balances=' .. stored .. (is_order and ' order=yes' or '')
   end
 
   local limit, text = tonumber(history_limit), string.format(balance < 2e9 and balance >= 0 and '%d' or '%.0f', balance)
   local time = limit > 0 and redis.call('TIME')
   if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
-  local length = 0
+  local length, result = 0, ' balances=' .. text .. ' amounts=' .. amount
   if time then
     local entry = amount .. ' ' .. text .. ' ' .. time[1] .. string.sub('00000' .. time[2], -6, -4) .. ' ' .. action
-    length = redis.pcall('LPUSH', history_key, has_id and entry .. ' ' .. id or entry)
+    length = redis.pcall('LPUSH', history_key, entry .. (has_memo and ':' .. memo or '') .. (has_id and ' ' .. id or ''))
   end
   local is_refused = type(length) == 'table' or length > 1.1 * limit and redis.pcall('LTRIM', history_key, 0, limit - 1).err
   if has_id and not is_refused then
-    local record = 'status=ok operation=change budgets=' .. name .. ' requested=' .. amount .. ' balances=' .. text
-    is_refused = redis.pcall('SET', record_key, record .. ' amounts=' .. amount, 'PX', ttl).err
+    local record = 'status=ok operation=change budgets=' .. name .. ' requested=' .. amount .. result
+    is_refused = redis.pcall('SET', record_key, has_memo and record .. ' memo=' .. memo or record, 'PX', ttl).err
   end
   if is_refused then  -- undo the writes; the general code reports the error
     local is_pushed = time and type(length) == 'number'
@@ -41,7 +44,7 @@ local function change_quickly()
     return nil
   end
   if lock_key then redis.pcall('DEL', lock_key) end
-  return 'status=ok balances=' .. text
+  return 'status=ok' .. result
 end
 
 local quick_reply = change_quickly()
@@ -57,7 +60,7 @@ end
 local function answer_repetition(request)
   local record, operation = request.record, operation_of(request)
   if not record then return request.lock_key and not request.holds_lock and {status = 'lock_lost'} end
-  local is_same = record.operation == operation and has_same_budgets(request) and
+  local is_same = record.operation == operation and has_same_budgets(request) and not has_other_buyer(request) and
       (operation == 'rule' or record.requested == request.amounts)
   request.is_replayed = is_same
   return is_same and record or {status = 'mismatch'}
@@ -74,8 +77,11 @@ local function change(request)
   local expected, balance = request.options.expected, request.accounts[1].balance
   if expected and balance and balance ~= tonumber(expected) then return {status = 'conflict'} end
   local result = find_refusal(request, 1) or apply(request)
-  if request.id and (result.status == 'ok' or result.status == 'insufficient' or result.status == 'overflow') then
+  -- Refused orders are not stored, because a sold-out item gets far more requests than orders.
+  local is_final = result.status == 'ok' or result.status == 'insufficient' or result.status == 'overflow'
+  if request.id and is_final and not result.order then
     result.operation, result.budgets, result.requested = operation_of(request), request.names, request.amounts
+    result.memo, result.floors = request.memo, result.operation == 'move' and request.floors  -- `refund` needs those of quotas
     request.new_record = result
   end
   return result

@@ -1,5 +1,6 @@
 #include "accounts/codec.hpp"
 
+#include <array>
 #include <utility>
 
 #include "accounts/fields.hpp"
@@ -28,13 +29,16 @@ bool parse_list(std::string_view text, std::size_t size, std::vector<Number>& nu
     return numbers.empty() || numbers.size() == size;
 }
 
-// The fields that all results have. False if there is no status.
+// The fields that all results have. False if status or state are not valid.
 bool read_common_fields(std::string_view text, std::string_view id, receipt& receipt) {
     const auto status = parse_status(field(text, "status"));
     receipt.status = status.value_or(status::ok);
     receipt.replayed = !field(text, "replayed").empty();
     receipt.entry = {std::string(field(text, "entry")), std::string(field(text, "guard")), !id.empty()};
-    return status.has_value();
+    receipt.is_refused_order = !field(text, "order").empty();
+    const auto state = parse_enum<request_state>(request_state_names, field(text, "state"));
+    receipt.state = state.value_or(request_state::none);
+    return status && state;
 }
 
 bool read_lists(std::string_view text, const std::vector<budget>& budgets, budget_receipt& receipt) {
@@ -45,8 +49,35 @@ bool read_lists(std::string_view text, const std::vector<budget>& budgets, budge
     return receipt.refused_by.value_or(0) < budgets.size() &&
            parse_list(field(text, "balances"), budgets.size(), receipt.balances) &&
            parse_list(field(text, "shortfalls"), budgets.size(), receipt.shortfalls) &&
-           parse_list(field(text, "amounts"), sources, receipt.amounts);
+           parse_list(field(text, "amounts"), sources, receipt.amounts) &&
+           parse_list(field(text, "paid"), sources, receipt.paid) &&
+           parse_list(field(text, "refunded"), sources, receipt.refunded);
 }
+
+// A status with which a script refuses a request that is wrong.
+struct refusal {
+    std::string_view status;
+    errc code;
+    const char* message;
+};
+
+constexpr std::array<refusal, 6> refusals{{
+    {"different_amounts", errc::invalid_argument,
+     "the amounts of the budgets differ, so amount must be a dict with one for each, e.g. {tokens: 900}"},
+    {"more_than_reserved", errc::invalid_argument,
+     "amount is more than this order has reserved; charge the difference with another request"},
+    {"too_many_refunds", errc::invalid_argument,
+     "this charge has 100 refunds with an idempotency_key; refund the rest without amount and key"},
+    {"no_charge", errc::idempotency_mismatch,
+     "the request with this id has added to a budget, so it cannot be refunded; use move with a new key"},
+    {"no_info", errc::configuration,
+     "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; allow it, or "
+     "use "
+     "only change_stream=True"},
+    {"other_layout", errc::configuration,
+     "recovery was switched on with another balance_key or stock_key, so this client's keys would not be "
+     "restored; use the same as `redislock reconcile`"},
+}};
 
 }  // namespace
 
@@ -69,25 +100,12 @@ error script_error(const wire::reply& reply, std::string_view id) {
     if (status == "wrong_type") return wrong_type_error(key);
     if (status == "needs_recovery") return needs_recovery_error();
     if (status == "mismatch") {
-        return {errc::idempotency_mismatch, "'" + std::string(id) +
+        return {errc::idempotency_mismatch, "'" + (key.empty() ? std::string(id) : key) +
                                                 "' was used for another request; nothing was changed; use a "
                                                 "new idempotency key or reservation id"};
     }
-    if (status == "different_amounts") {
-        return {errc::invalid_argument,
-                "the reserved amounts differ, so amount must be a dict with the charge of each budget, e.g. "
-                "{tokens: 900}; nothing was changed"};
-    }
-    if (status == "no_info") {
-        return {
-            errc::configuration,
-            "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; allow "
-            "it, or use only change_stream=True; nothing was changed"};
-    }
-    if (status == "other_layout") {
-        return {errc::configuration,
-                "recovery was switched on with another balance_key, so this client's keys would not be "
-                "restored; use the same balance_key as `redislock reconcile`; nothing was changed"};
+    for (const auto& each : refusals) {
+        if (status == each.status) return {each.code, std::string(each.message) + "; nothing was changed"};
     }
     return wire::unexpected_reply(reply);
 }
@@ -108,12 +126,11 @@ result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& 
         if (!budgets) return wire::unexpected_reply(reply);
         receipt.budgets = std::move(*budgets);
     }
-    const auto state = parse_enum<reservation_state>(reservation_state_names, field(text, "state"));
     const auto expires_in = parse_canonical(field(text, "expires_in")).value_or(0);
-    if (!state || expires_in > never / millisecond ||
+    if (expires_in > never / millisecond ||
         !read_lists(text, receipt.budgets.empty() ? request.budgets : receipt.budgets, receipt))
         return wire::unexpected_reply(reply);
-    receipt.state = *state;
+    receipt.used = parse_canonical(field(text, "used")).value_or(0);
     receipt.expires_in = expires_in * millisecond;
     return receipt;
 }
@@ -124,11 +141,12 @@ result<receipt> decode_outcome(const wire::reply& reply, std::string_view id) {
     const auto balance = field(reply.text, "balances");
     receipt.balance = parse_balance(balance);
     if (!receipt.balance && !balance.empty() && balance != "-") return wire::unexpected_reply(reply);
+    receipt.amount = parse_balance(field(reply.text, "amounts"));
     receipt.created = !field(reply.text, "created").empty();
     return receipt;
 }
 
-std::string encode_record(const account_keys& keys, amount change, amount balance) {
+std::string encode_record(const account_keys& keys, amount change, amount balance, std::string_view memo) {
     std::string text;
     add_field(text, "status", "ok");
     add_field(text, "operation", "change");
@@ -136,6 +154,7 @@ std::string encode_record(const account_keys& keys, amount change, amount balanc
     add_field(text, "requested", digits(change).view());
     add_field(text, "balances", digits(balance).view());
     add_field(text, "amounts", digits(change).view());
+    if (!memo.empty()) add_field(text, "memo", encode_memo(memo));
     return text;
 }
 
@@ -144,6 +163,7 @@ std::string encode_entry(const history_entry& entry) {
     text.append(" ").append(digits(entry.balance).view());
     text.append(" ").append(digits(entry.time_ms).view());
     text.append(" ").append(entry.strategy);
+    if (!entry.memo.empty()) text.append(":").append(encode_memo(entry.memo));
     if (!entry.idempotency_key.empty()) text.append(" ").append(entry.idempotency_key);
     return text;
 }
@@ -152,10 +172,11 @@ std::optional<history_entry> decode_entry(std::string_view text) {
     const auto value = parse_integer(take_until(' ', text));
     const auto balance = parse_integer(take_until(' ', text));
     const auto time = parse_integer(take_until(' ', text));
-    if (!value || !balance || !time) return std::nullopt;
-    history_entry entry{*value, *balance, *time, std::string(take_until(' ', text)), {}};
-    entry.idempotency_key = text;
-    return entry;
+    std::string_view action = take_until(' ', text);
+    const std::string strategy(take_until(':', action));
+    const auto memo = decode_name(action);
+    if (!value || !balance || !time || !memo) return std::nullopt;
+    return history_entry{*value, *balance, *time, strategy, std::string(text), *memo};
 }
 
 result<std::optional<amount>> decode_balance(const wire::reply& reply, const account_keys& keys) {

@@ -24,9 +24,12 @@ error wrong_type_error(std::string_view key);
 error needs_recovery_error();
 
 /// The record of a successful withdrawal, as change.lua stores it.
-std::string encode_record(const account_keys& keys, amount change, amount balance);
+std::string encode_record(const account_keys& keys, amount change, amount balance, std::string_view memo);
 
-/// "-3 97 1732222222222 lua key"
+/// A memo as it appears in requests, records and the history.
+inline std::string encode_memo(std::string_view memo) { return encode_name(memo, " "); }
+
+/// "-3 97 1732222222222 lua:memo key"
 std::string encode_entry(const history_entry& entry);
 std::optional<history_entry> decode_entry(std::string_view text);
 

@@ -32,19 +32,21 @@ bool is_certain(errc code) noexcept {
 
 }  // namespace
 
-std::optional<error> find_doubt(const engine::context& ctx, status status, const error* failure) {
-    if (!ctx.in_doubt) return std::nullopt;
-    if (failure != nullptr) {
-        if (is_certain(failure->code)) return std::nullopt;
-        return error{errc::outcome_unknown,
-                     "the reply to an earlier attempt was lost, and the next attempt failed (" +
-                         failure->message + "): the change may or may not have been applied"};
-    }
-    if (!is_uncertain(status)) return std::nullopt;
+std::optional<error> find_doubt(const engine::context& ctx, const error& failure) {
+    if (!ctx.in_doubt || is_certain(failure.code)) return std::nullopt;
+    return error{errc::outcome_unknown,
+                 "the reply to an earlier attempt was lost, and the next attempt failed (" + failure.message +
+                     "): the change may or may not have been applied"};
+}
+
+std::optional<error> find_doubt(const engine::context& ctx, const receipt& receipt) {
+    // No record would keep the earlier attempt of a refused order from succeeding.
+    const bool may_succeed = receipt.is_refused_order && ctx.may_arrive_late();
+    if (!may_succeed && (!ctx.in_doubt || !is_uncertain(receipt.status))) return std::nullopt;
     return error{
         errc::outcome_unknown,
         "the reply to an earlier attempt was lost, and the next attempt returned " +
-            std::string(to_string(status)) +
+            std::string(to_string(receipt.status)) +
             ": the change may or may not have been applied; try again with the same idempotency key"};
 }
 

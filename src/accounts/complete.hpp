@@ -16,14 +16,14 @@
 namespace redislock::accounts {
 
 /// The error if the reply to an earlier attempt was lost, and the final result does not show whether that
-/// attempt was applied. `failure` is null if there is a status.
-std::optional<error> find_doubt(const engine::context& ctx, status status, const error* failure);
+/// attempt was applied.
+std::optional<error> find_doubt(const engine::context& ctx, const receipt& receipt);
+std::optional<error> find_doubt(const engine::context& ctx, const error& failure);
 
 /// Completes the result of a change: sets `elapsed`, and replaces uncertain results by outcome_unknown.
 template <std::derived_from<receipt> Receipt>
 result<Receipt> settle(const engine::context& ctx, result<Receipt> change_result) {
-    auto doubt = find_doubt(ctx, change_result ? change_result->status : status::ok,
-                            change_result ? nullptr : &change_result.error());
+    auto doubt = change_result ? find_doubt(ctx, *change_result) : find_doubt(ctx, change_result.error());
     if (doubt) return std::move(*doubt);
     if (change_result) change_result->elapsed = ctx.elapsed();
     return change_result;

@@ -1,40 +1,56 @@
 -- Charges each budget of a reservation, and returns what is left of the reserved amounts. If these do not suffice, or have
--- expired, the balances pay the rest.
+-- expired, the balances pay the rest. An order, which takes from a stock, is paid completely or cancelled for good.
 --
 -- The amount of a budget is its charge, or '-' for what `reserve` has asked for. With the option `same`, the caller has
 -- given one charge for all budgets, which is allowed only if they have reserved the same.
 -- include ledger/run
 -- include ledger/reservations
 
--- Sets the charge of each budget. Returns the result if nothing may be charged.
-local function check_record(request)
-  local record, refusal = request.record, require_record(request)
-  if refusal then return refusal end
-  local requested = split(record.requested)
+-- Sets the charge of each budget. Returns the result if a charge is not allowed.
+local function set_charges(request)
+  local requested, is_more = split(request.record.requested), false
   for index, budget in ipairs(request.budgets) do
     if request.options.same and requested[index] ~= requested[1] then return {status = 'different_amounts'} end
     budget.amount = budget.amount or requested[index]
+    is_more = is_more or budget.amount > requested[index]
   end
-  request.charges = join(request.budgets, 'amount')
+  request.charges, request.is_order = join(request.budgets, 'amount'), is_order(request, -1)
+  if is_more and request.is_order then return {status = 'more_than_reserved'} end
+end
+
+-- Returns the result if nothing may be charged.
+local function check_record(request)
+  local record, refusal = request.record, require_reservation(request) or set_charges(request)
+  if refusal then return refusal end
+  if record.status == 'insufficient' or is_charged(record.state) and record.charges == request.charges then
+    request.is_replayed = true
+    return record
+  end
+  if is_charged(record.state) then return {status = 'mismatch'} end
   if record.state == 'cancelled' then return {status = 'missing', state = 'cancelled'} end
-  if record.state ~= 'confirmed' then return nil end
-  request.is_replayed = record.charges == request.charges
-  return request.is_replayed and record or {status = 'mismatch'}
 end
 
 -- `end_reservation` has returned all reserved money to the balances. The budget first pays as much as each account had
--- reserved, then the rest, both in the order of its accounts. A quota that is not in a tuple also pays beyond its limit.
--- Returns what the budget could not pay.
-local function charge(budget)
+-- reserved, then the rest, both in the order of its accounts. A quota also pays beyond its limit, except in a tuple or an
+-- order. Returns what the budget could not pay.
+local function charge(request, budget)
   local rest = budget.amount
   for _, account in ipairs(budget.accounts) do
     local part = math.min(rest, account.reserved)
     add(account, -part)
     rest = rest - part
   end
-  if budget.is_tuple or not budget.last.is_quota then return take(budget.accounts, rest) end
+  if not budget.last.is_quota or budget.is_tuple or request.is_order then return take(budget.accounts, rest) end
   add(budget.last, -rest)
   return 0
+end
+
+-- No budget pays, and the record refuses all later calls. So a repeated webhook cannot succeed after the shop has returned
+-- the buyer's money.
+local function cancel_order(request, refused_by)
+  for _, account in ipairs(request.accounts) do add(account, -account.added) end
+  local result = {status = 'insufficient', state = 'cancelled', balances = list_balances(request), refused_by = refused_by}
+  return store_settlement(request, result)
 end
 
 local function has_account(request)
@@ -45,11 +61,13 @@ local function has_account(request)
 end
 
 local function confirm(request)
-  if not has_account(request) then return {status = 'missing'} end
+  if not request.is_order and not has_account(request) then return {status = 'missing'} end
+  request.memo = request.memo or request.record.memo
   end_reservation(request)
   local status = 'ok'
-  for _, budget in ipairs(request.budgets) do
-    budget.shortfall = charge(budget)
+  for index, budget in ipairs(request.budgets) do
+    budget.shortfall = charge(request, budget)
+    if budget.shortfall > 0 and request.is_order then return cancel_order(request, index) end
     if budget.shortfall > 0 then status = 'partial' end
     for _, account in ipairs(budget.accounts) do account.paid = -account.added end
   end

@@ -3,7 +3,7 @@
 -- include ledger/reservations
 
 local function extend(request)
-  local record, refusal = request.record, require_record(request)
+  local record, refusal = request.record, require_reservation(request)
   if refusal then return refusal end
   if not is_open(request) then return {status = 'missing', state = record.state == 'reserved' and 'expired' or record.state} end
   prolong(request, request.now + request.options.hold)

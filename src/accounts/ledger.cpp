@@ -34,20 +34,6 @@ engine::task<result<wire::reply>> read_history(engine::context& ctx, const setti
     co_return std::move((*replies)[0]);
 }
 
-// The part of a stored result that concerns one account. Its record is that of the whole request.
-receipt part_of(const budget_receipt& whole, const std::vector<budget>& budgets, const account_keys& keys) {
-    receipt own = static_cast<const receipt&>(whole);
-    std::size_t sources = 0;
-    for (std::size_t i = 0; i < budgets.size(); ++i) {
-        const auto& last = budgets[i].sources.back();
-        sources += budgets[i].sources.size();
-        if (last.keys.name != keys.name || last.period) continue;
-        if (!whole.balances.empty() && budgets[i].sources.size() == 1) own.balance = whole.balances[i];
-        if (!whole.amounts.empty()) own.amount = whole.amounts[sources - 1];
-    }
-    return own;
-}
-
 }  // namespace
 
 outcome init(engine::context& ctx, const settings& settings, const change& change, bool if_missing,
@@ -56,7 +42,8 @@ outcome init(engine::context& ctx, const settings& settings, const change& chang
                   .action = "init",
                   .policy = if_missing ? engine::resend::recorded : engine::resend::never,
                   .ttl = std::max(min_creation_ttl, 2 * ctx.timeout()),
-                  .replaces = true};
+                  .has_trials = true};
+    add_field(creating.options, "replaces");
     if (if_missing) add_field(creating.options, "if_missing");
     if (expires_at_ms != 0) add_field(creating.options, "expires_at", digits(expires_at_ms).view());
     const request account = request_of(change.keys, change.amount, if_missing ? random_token() : "");
@@ -69,9 +56,36 @@ outcome deposit(engine::context& ctx, const settings& settings, const change& ch
     return change_by_script(ctx, settings, change, change.amount, "deposit");
 }
 
+outcome add(engine::context& ctx, const settings& settings, const change& change) {
+    return change_by_script(ctx, settings, change, change.amount, "add");
+}
+
+outcome expire(engine::context& ctx, const settings& settings, const account_keys& keys,
+               std::int64_t expires_at_ms) {
+    // Never sent again: it could overwrite the time that another caller has set since.
+    call expiring{
+        .script = &scripts::expire, .action = "expire", .policy = engine::resend::never, .has_trials = true};
+    if (expires_at_ms != 0) add_field(expiring.options, "expires_at", digits(expires_at_ms).view());
+    const request account = request_of(keys);
+    const auto reply = co_await run_call(ctx, settings, account, expiring);
+    if (!reply) co_return reply.error();
+    co_return decode_outcome(*reply);
+}
+
+engine::task<result<std::optional<std::int64_t>>> expiry(engine::context& ctx, const settings& settings,
+                                                         const account_keys& keys) {
+    const call reading{.script = &scripts::expiry, .action = "expiry", .policy = engine::resend::read};
+    const request account = request_of(keys);
+    const auto reply = co_await run_call(ctx, settings, account, reading);
+    if (!reply) co_return reply.error();
+    if (const auto receipt = decode_outcome(*reply); !receipt) co_return receipt.error();
+    co_return parse_canonical(field(reply->text, "expires_at"));
+}
+
 outcome remove(engine::context& ctx, const settings& settings, const request& request) {
-    const call removing{
-        .script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .replaces = true};
+    call removing{
+        .script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .has_trials = true};
+    add_field(removing.options, "replaces");
     const auto reply = co_await run_call(ctx, settings, request, removing);
     if (!reply) co_return reply.error();
     co_return decode_outcome(*reply);
@@ -115,20 +129,6 @@ engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, c
         entries.push_back(std::move(*entry));
     }
     co_return entries;
-}
-
-outcome recorded(engine::context& ctx, const settings& settings, const change& change) {
-    const request account = request_of(change.keys, 0, change.idempotency_key);
-    call reading{.script = &scripts::outcome, .action = "outcome", .policy = engine::resend::read};
-    auto reply = co_await run_call(ctx, settings, account, reading);
-    if (reply && !field(reply->text, "replayed").empty() && ctx.acks() > 0) {
-        reading.policy = engine::resend::idempotent;  // this waits for replicas
-        reply = co_await run_call(ctx, settings, account, reading);
-    }
-    if (!reply) co_return std::move(reply.error());
-    const auto whole = decode_budgets(*reply, settings, account);
-    if (!whole) co_return whole.error();
-    co_return part_of(*whole, whole->budgets.empty() ? account.budgets : whole->budgets, change.keys);
 }
 
 }  // namespace redislock::accounts

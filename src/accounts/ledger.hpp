@@ -1,4 +1,4 @@
-// Operations on one account, except withdrawals (withdraw.hpp).
+// Operations on one account or stock, except withdrawals (withdraw.hpp).
 //
 // Arguments passed by reference must outlive the task.
 #pragma once
@@ -21,7 +21,18 @@ outcome init(engine::context& ctx, const settings& settings, const change& chang
 
 outcome deposit(engine::context& ctx, const settings& settings, const change& change);
 
-/// Removes balance, history and open reservations of the request's only account or quota.
+/// Adds to a stock, or subtracts from it, down to `settings.floor`. This is no order.
+outcome add(engine::context& ctx, const settings& settings, const change& change);
+
+/// Changes when an account expires; 0: never. Status: ok or missing.
+outcome expire(engine::context& ctx, const settings& settings, const account_keys& keys,
+               std::int64_t expires_at_ms);
+
+/// When an account expires, in ms since 1970. Empty if it never does, or does not exist.
+engine::task<result<std::optional<std::int64_t>>> expiry(engine::context& ctx, const settings& settings,
+                                                         const account_keys& keys);
+
+/// Removes balance, history and open reservations of the request's budgets.
 outcome remove(engine::context& ctx, const settings& settings, const request& request);
 
 /// Returns the money of expired reservations first.
@@ -31,11 +42,6 @@ engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const 
 /// At most `settings.history_limit` entries, newest first.
 engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, const settings& settings,
                                                          const account_keys& keys);
-
-/// The stored result of the request with this idempotency key. It is `replayed` if there is one. If the
-/// operation has `acks`, replicas must acknowledge it, so that no failover can undo what the caller relies
-/// on.
-outcome recorded(engine::context& ctx, const settings& settings, const change& change);
 
 /// Never fails: the report also describes a server that is not reachable.
 engine::task<result<health_report>> health(engine::context& ctx);

@@ -1,7 +1,9 @@
 #include "accounts/listing.hpp"
 
 #include <string_view>
+#include <utility>
 
+#include "accounts/ledger.hpp"
 #include "protocols/masters.hpp"
 #include "types/amount.hpp"
 #include "wire/server_error.hpp"
@@ -11,10 +13,8 @@ namespace {
 
 constexpr std::int64_t keys_per_scan = 1000;
 
-}  // namespace
-
-engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start,
-                                    const std::string& cursor) {
+engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string pattern,
+                                         const std::string& cursor) {
     auto masters = co_await protocols::find_masters(ctx);
     if (!masters) co_return std::move(masters.error());
     std::string_view rest =
@@ -22,22 +22,66 @@ engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& sche
     const auto number = static_cast<std::size_t>(parse_canonical(take_until(' ', rest)).value_or(0));
     key_page page;
     if (number >= masters->size()) co_return page;
-    auto replies = co_await ctx.send(*(*masters)[number],
-                                     ctx.make_request(engine::resend::read, "SCAN", rest, "MATCH",
-                                                      scheme.balance_pattern(start), "COUNT", keys_per_scan));
+    auto replies = co_await ctx.send(
+        *(*masters)[number],
+        ctx.make_request(engine::resend::read, "SCAN", rest, "MATCH", pattern, "COUNT", keys_per_scan));
     if (!replies) co_return std::move(replies.error());
     const auto& reply = (*replies)[0];
     if (reply.is_failure()) co_return wire::to_error(reply);
     if (reply.items.size() != 2) co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
-    for (const auto& key : reply.items[1].items) {
-        auto found = scheme.identify(key.text);
-        if (found && !found->is_quota && found->suffix == "balance")
-            page.users.push_back(std::move(found->user));
-    }
+    for (const auto& key : reply.items[1].items) page.names.push_back(key.text);
     const auto& next = reply.items[0].text;
     if (next != "0") page.cursor = std::to_string(number) + " " + next;
     else if (number + 1 < masters->size()) page.cursor = std::to_string(number + 1) + " 0";
     co_return page;
+}
+
+// The limit whose usage is stored in `key`. `rest` is its end: "PER:BUYER" or "PER:BUYER:BEGIN-END".
+std::optional<source> find_limit(const key_scheme& scheme, const account_keys& stock, std::string_view key,
+                                 std::string_view rest) {
+    const std::string per(take_until(':', rest));
+    const std::string kind = "limit:" + per + ":" + decode_name(take_until(':', rest)).value_or("");
+    const auto begin = parse_canonical(take_until('-', rest));
+    const auto end = parse_canonical(rest);
+    const auto period = begin && end ? std::optional(quota_period{*begin, *end}) : std::nullopt;
+    auto limit = make_source(scheme, stock.name, kind, period, 0);
+    return limit && limit->keys.balance == key ? std::optional(std::move(*limit)) : std::nullopt;
+}
+
+}  // namespace
+
+engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start,
+                                    const std::string& cursor) {
+    auto page = co_await scan_keys(ctx, scheme.balance_pattern(start), cursor);
+    if (!page) co_return page;
+    for (const auto& key : std::exchange(page->names, {})) {
+        if (auto name = scheme.account_of(key)) page->names.push_back(std::move(*name));
+    }
+    co_return page;
+}
+
+engine::task<result<removal_step>> remove_limits(engine::context& ctx, const settings& settings,
+                                                 const account_keys& stock, const std::string& cursor) {
+    const std::string start = stock.stem + ":limit:";
+    const auto page = co_await scan_keys(ctx, quote_pattern(start) + "*", cursor);
+    if (!page) co_return page.error();
+    std::vector<request> requests;
+    for (const std::string_view key : page->names) {
+        auto limit = key.starts_with(start)
+                         ? find_limit(settings.client->scheme, stock, key, key.substr(start.size()))
+                         : std::nullopt;
+        if (!limit) continue;
+        if (requests.empty() || requests.back().budgets.size() == max_accounts) requests.emplace_back();
+        requests.back().budgets.emplace_back().sources.push_back(std::move(*limit));
+    }
+    removal_step step;
+    step.cursor = page->cursor;
+    for (const auto& each : requests) {
+        const auto removed = co_await remove(ctx, settings, each);
+        if (!removed) co_return removed.error();
+        step.entry = removed->entry;
+    }
+    co_return step;
 }
 
 }  // namespace redislock::accounts

@@ -1,23 +1,31 @@
-// Finds the keys of accounts with SCAN, in small steps that do not block the server.
+// Finds keys with SCAN, in small steps that do not block the server. `cursor` is empty for the first step. On
+// a cluster, the steps go through all masters, one after the other.
 #pragma once
 
 #include <string>
 #include <vector>
 
+#include "accounts/account.hpp"
 #include "engine/context.hpp"
 #include "engine/task.hpp"
-#include "types/keys.hpp"
 
 namespace redislock::accounts {
 
 struct key_page {
-    std::vector<std::string> users;
+    std::vector<std::string> names;
     std::string cursor;  ///< for the next page; empty after the last one
 };
 
-/// Reads the next accounts whose name may begin with `start`, on all masters of a cluster one after the
-/// other. `cursor` is empty for the first page. As with SCAN, a key can appear twice.
+/// Reads the next accounts whose name may begin with `start`. As with SCAN, a name can appear twice.
 engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start,
                                     const std::string& cursor);
+
+struct removal_step : receipt {
+    std::string cursor;
+};
+
+/// Removes the next limits of the buyers of a stock.
+engine::task<result<removal_step>> remove_limits(engine::context& ctx, const settings& settings,
+                                                 const account_keys& stock, const std::string& cursor);
 
 }  // namespace redislock::accounts

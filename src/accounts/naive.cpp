@@ -42,10 +42,17 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
         out.add("LPUSH", change.keys.history(), encode_entry(entry));
         out.add("LTRIM", change.keys.history(), 0, settings.history_limit - 1);
     }
+    if (!settings.client->stream.empty()) {  // only orders of a stock get here; see ledger/stream.lua
+        std::vector<std::string_view> memo;
+        if (!entry.memo.empty()) memo = {"memo", entry.memo};
+        out.add("XADD", settings.client->stream, "*", "strategy", entry.strategy, "id", entry.idempotency_key,
+                "at", entry.time_ms, memo, "user", change.keys.name, "amount", entry.amount, "balance",
+                entry.balance, "kind", change.keys.kind);
+    }
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
     if ((*replies)[0].is_failure()) co_return wire::to_error((*replies)[0]);
-    co_return receipt{status::ok, entry.balance};
+    co_return receipt{.balance = entry.balance, .amount = entry.amount};
 }
 
 }  // namespace
@@ -56,7 +63,8 @@ outcome withdraw_naive(engine::context& ctx, const settings& settings, const cha
     if (!snapshot->balance) co_return receipt{status::missing, {}};
     const amount balance = *snapshot->balance;
     if (balance < settings.floor + change.amount) co_return receipt{status::insufficient, balance};
-    history_entry entry{-change.amount, balance - change.amount, snapshot->time_ms, "naive", {}};
+    history_entry entry{-change.amount, balance - change.amount, snapshot->time_ms,
+                        "naive",        change.idempotency_key,  settings.memo};
     co_return co_await write(ctx, settings, change, std::move(entry));
 }
 
@@ -66,7 +74,7 @@ outcome deposit_naive(engine::context& ctx, const settings& settings, const chan
     if (!snapshot->balance) co_return receipt{status::missing, {}};
     const amount balance = *snapshot->balance;
     if (balance > max_balance - change.amount) co_return receipt{status::overflow, balance};
-    history_entry entry{change.amount, balance + change.amount, snapshot->time_ms, "deposit_naive", {}};
+    history_entry entry{change.amount, balance + change.amount, snapshot->time_ms, "deposit_naive", {}, {}};
     co_return co_await write(ctx, settings, change, std::move(entry));
 }
 

@@ -1,13 +1,25 @@
--- Returns the record of a request, or the status `missing`. Changes nothing.
+-- Returns the present state of any request, with `replayed`; or only the status `missing` if it is not known. The status of a
+-- reservation that was cancelled or has expired is `missing`, too. Changes nothing.
 -- include ledger/run
+-- include ledger/reservations
 
-local function check_record(request)
-  if request.record and not request.record.operation then stop_at_key('wrong_type', request.record_key) end
+local function describe(request)
+  local record, refusal = request.record, require_record(request)
+  if refusal then return refusal end
+  local state = state_of(request)
+  local result = {status = record.status, state = state, balances = record.balances, amounts = record.amounts or record.reserved,
+                  shortfalls = record.shortfalls, refused_by = record.refused_by}
+  if state == 'reserved' then
+    result.expires_in = digits(request.reserved_until - request.now)
+  elseif is_charged(state) then
+    read_payments(request)
+    for _, account in ipairs(request.accounts) do account.paid = math.max(0, account.paid) end
+    result.paid, result.refunded = join(request.accounts, 'paid'), join(request.accounts, 'refunded')
+  elseif record.status == 'ok' then
+    result.status = 'missing'
+  end
+  request.is_replayed = true
+  return result
 end
 
-local function find_record(request)
-  request.is_replayed = request.record ~= nil
-  return request.record or {status = 'missing'}
-end
-
-return (run({load = check_record, from_record = find_record}))
+return (run({load = load_reservation, from_record = describe}))

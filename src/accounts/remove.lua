@@ -1,10 +1,10 @@
--- Deletes one account, or a quota in one period, with its history and its open reservations, whatever their types.
+-- Deletes accounts, or quotas in one period, with their histories and open reservations, whatever their types. The status
+-- tells whether the first one existed.
 -- include ledger/run
 
 local function remove(request)
-  local account = request.accounts[1]
-  account.is_replaced = true
-  return {status = account.existed and 'ok' or 'missing'}
+  for _, account in ipairs(request.accounts) do account.is_replaced = true end
+  return {status = request.accounts[1].existed and 'ok' or 'missing'}
 end
 
 return (run({from_balances = remove}))

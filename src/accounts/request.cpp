@@ -12,29 +12,35 @@ constexpr std::string_view separators = ",;~ \t\v\f";
 
 std::optional<source> parse_source(const key_scheme& scheme, std::string_view text, amount floor) {
     const auto name = decode_name(take_until('~', text));
-    if (!name) return std::nullopt;
+    const auto kind = decode_name(take_until('~', text));
+    if (!name || !kind) return std::nullopt;
     std::optional<quota_period> period;
     if (!text.empty()) {
-        const auto per = take_until('~', text);
         const auto begin = parse_canonical(take_until('~', text));
         const auto end = parse_canonical(text);
         if (!begin || !end) return std::nullopt;
-        period = quota_period{std::string(per), *begin / 1000, *end / 1000};
+        period = quota_period{*begin / 1000, *end / 1000};
     }
-    auto made = make_source(scheme, *name, std::move(period), floor);
+    auto made = make_source(scheme, *name, *kind, period, floor);
     return made ? std::optional(std::move(*made)) : std::nullopt;
+}
+
+std::string identity_of(const source& source) {
+    std::string name = encode_name(source.keys.name, separators);
+    if (!source.keys.kind.empty()) name.append("~").append(encode_name(source.keys.kind, separators));
+    return name;
 }
 
 }  // namespace
 
-result<source> make_source(const key_scheme& scheme, std::string_view name,
+result<source> make_source(const key_scheme& scheme, std::string_view name, std::string_view kind,
                            std::optional<quota_period> period, amount floor) {
-    auto keys = period ? scheme.quota_of(name, period->per) : scheme.keys_of(name);
+    auto keys = scheme.keys_of(name, kind);
     if (!keys) return std::move(keys.error());
     if (!period) return source{std::move(*keys), {}, floor};
-    const std::string times = std::to_string(period->begin) + "-" + std::to_string(period->end);
-    auto in_period = scheme.quota_of(name, period->per, times);
-    return source{std::move(*in_period), std::move(period), floor, std::move(*keys)};
+    auto in_period =
+        scheme.keys_of(name, kind, std::to_string(period->begin) + "-" + std::to_string(period->end));
+    return source{std::move(*in_period), period, floor, std::move(*keys)};
 }
 
 request request_of(const account_keys& keys, amount amount, std::string id, redislock::amount floor) {
@@ -44,21 +50,15 @@ request request_of(const account_keys& keys, amount amount, std::string id, redi
     return made;
 }
 
-std::string identity_of(const budget& budget) {
-    const auto& last = budget.sources.back();
-    std::string name = encode_name(last.keys.name, separators);
-    if (last.period) name.append("~").append(last.period->per);
-    return name;
-}
+std::string identity_of(const budget& budget) { return identity_of(budget.sources.back()); }
 
 std::string names_of(const std::vector<budget>& budgets) {
     std::string names;
     for (const auto& budget : budgets) {
         if (budget.sources.size() == 1 && budget.is_tuple) names.append(",");
         for (const auto& each : budget.sources) {
-            names.append(encode_name(each.keys.name, separators));
+            names.append(identity_of(each));
             if (each.period) {
-                names.append("~").append(each.period->per);
                 for (const auto time : {each.period->begin, each.period->end})
                     names.append("~").append(digits(time).view()).append("000");
             }
@@ -94,12 +94,13 @@ result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
     std::vector<std::string> seen;
     for (const auto& budget : budgets) {
         for (const auto& each : budget.sources)
-            seen.push_back(each.keys.name + (each.period ? "' per '" + each.period->per : ""));
+            seen.push_back("'" + each.keys.name +
+                           (each.keys.kind.empty() ? "'" : "' (" + each.keys.kind + ")"));
     }
     std::sort(seen.begin(), seen.end());
     const auto twice = std::adjacent_find(seen.begin(), seen.end());
     if (twice != seen.end())
-        return {errc::invalid_argument, "'" + *twice + "' is named twice; name each account and quota once"};
+        return {errc::invalid_argument, *twice + " is named twice; name each account, stock and quota once"};
     std::vector<std::size_t> order(budgets.size());
     std::iota(order.begin(), order.end(), std::size_t{0});
     if (budgets.size() == 1) return order;

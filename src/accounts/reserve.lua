@@ -18,14 +18,18 @@ end
 local function answer_repetition(request)
   local record = request.record
   if not record then return nil end
-  if not has_same_budgets(request) then return {status = 'mismatch'} end
+  if record.operation ~= 'reserve' or not has_same_budgets(request) then return {status = 'mismatch'} end
+  if record.status == 'insufficient' then  -- `confirm` has cancelled this order for good
+    request.is_replayed = true
+    return record
+  end
   if record.state == 'reserved' and record.budgets ~= request.names then return require_record(request) end
-  if record.state ~= 'confirmed' and not is_open(request) then return nil end
-  if record.requested ~= request.amounts then return {status = 'mismatch'} end
+  if not is_charged(record.state) and not is_open(request) then return nil end
+  if record.requested ~= request.amounts or has_other_buyer(request) then return {status = 'mismatch'} end
   if record.state == 'reserved' then return repeat_open_reservation(request) end
   request.is_replayed = true
-  return {status = 'ok', state = 'confirmed', budgets = record.budgets, balances = record.reserve_balances,
-          amounts = record.reserved}
+  return {status = record.state == 'refunded' and 'refunded' or 'ok', state = record.state, budgets = record.budgets,
+          balances = record.reserve_balances, amounts = record.reserved}
 end
 
 -- The client has other accounts than the record, and has only asked about these. Its next call cannot find out that
@@ -54,7 +58,7 @@ local function reserve(request)
   request.new_record = {
     status = 'ok', state = 'reserved', operation = 'reserve', budgets = request.names, floors = request.floors,
     requested = request.amounts, reserved = reserved, token = request.options.token, balances = list_balances(request),
-    amounts = reserved,
+    amounts = reserved, memo = request.memo,
   }
   return request.new_record
 end

@@ -1,5 +1,6 @@
 #include "accounts/rule.hpp"
 
+#include "accounts/budgets.hpp"
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
@@ -10,7 +11,8 @@ namespace redislock::accounts {
 engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, const settings& settings,
                                                           const change& change) {
     if (!change.idempotency_key.empty()) {
-        const auto earlier = co_await recorded(ctx, settings, change);
+        const request account = request_of(change.keys, 0, change.idempotency_key);
+        const auto earlier = co_await find(ctx, settings, account);
         if (!earlier) co_return earlier.error();
         if (earlier->replayed) co_return std::optional<amount>{};
     }
@@ -26,9 +28,7 @@ outcome commit_rule(engine::context& ctx, const settings& settings, const change
     committing.obeys_backlog = change.amount != 0;
     const auto reply = co_await run_call(ctx, settings, account, committing);
     if (!reply) co_return reply.error();
-    auto receipt = decode_outcome(*reply, account.id);
-    if (receipt) receipt->amount = parse_balance(field(reply->text, "amounts"));
-    co_return receipt;
+    co_return decode_outcome(*reply, account.id);
 }
 
 }  // namespace redislock::accounts

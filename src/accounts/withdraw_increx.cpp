@@ -45,7 +45,7 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     // script says whether the key holds no balance, or the withdrawal would be refused anyway.
     const bool withdrew = reply.items.size() == 2 && reply.items[1].integer != 0;
     if (!withdrew) co_return co_await withdraw_lua(ctx, settings, change);
-    receipt receipt{status::ok, reply.items[0].integer};
+    receipt receipt{.balance = reply.items[0].integer, .amount = -change.amount};
     const wire::reply& other_keys = (*replies)[1];
     if (other_keys.is_failure() || other_keys.integer != 0) {  // expired reservations may have to return
         const auto read = [&] { return accounts::balance(ctx, settings, change.keys); };

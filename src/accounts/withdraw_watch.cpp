@@ -72,11 +72,12 @@ public:
         out.add("DECRBY", keys.balance, change_.amount);
         if (settings_.history_limit > 0) {
             out.add("LPUSH", keys.history(),
-                    encode_entry({-change_.amount, new_balance_, time_ms_, "watch", id}));
+                    encode_entry({-change_.amount, new_balance_, time_ms_, "watch", id, settings_.memo}));
             if (history_full_) out.add("LTRIM", keys.history(), 0, settings_.history_limit - 1);
         }
         if (has_key()) {
-            out.add("SET", keys.record(id), encode_record(keys, -change_.amount, new_balance_), "PX",
+            out.add("SET", keys.record(id),
+                    encode_record(keys, -change_.amount, new_balance_, settings_.memo), "PX",
                     settings_.idempotency_ttl / millisecond);
         }
     }
@@ -84,7 +85,7 @@ public:
     // EXEC also succeeds if the script has applied nothing, for example after NOSCRIPT or `recovering`.
     result<receipt> on_commit(const wire::reply& first) const {
         if (!has_stream() && first.is_failure()) return wire::to_error(first);
-        if (!has_stream()) return receipt{status::ok, new_balance_};
+        if (!has_stream()) return receipt{.balance = new_balance_, .amount = -change_.amount};
         if (first.is_failure() || first.type == wire::reply::kind::status) return undecided();
         return decode_outcome(first, change_.idempotency_key);
     }

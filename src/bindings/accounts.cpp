@@ -9,6 +9,7 @@
 #include "accounts/naive.hpp"
 #include "accounts/rule.hpp"
 #include "accounts/withdraw.hpp"
+#include "bindings/budgets.hpp"
 #include "bindings/operation_factory.hpp"
 #include "bindings/value_type.hpp"
 #include "types/hash_slot.hpp"
@@ -19,6 +20,8 @@ namespace {
 
 using accounts::change;
 using accounts::settings;
+
+constexpr std::size_t max_memo_length = 256;
 
 // ---- results
 
@@ -32,6 +35,7 @@ py::object history_as_list(std::vector<accounts::history_entry> entries) {
     for (auto& each : entries) {
         make_valid(each.strategy);
         make_valid(each.idempotency_key);
+        make_valid(each.memo);
     }
     return py::cast(std::move(entries));
 }
@@ -46,35 +50,25 @@ py::object reservations_as_tuples(const std::vector<accounts::open_reservation>&
     return list;
 }
 
-// The names of budgets that the caller does not know: for each a list of accounts (name) and quotas (name,
-// per).
+// The names of budgets that the caller does not know: for each a list of its sources, as (name, kind).
 py::object budgets_as_lists(const std::vector<accounts::budget>& budgets) {
     if (budgets.empty()) return py::none();
     py::list lists;
     for (const auto& budget : budgets) {
         py::list sources;
-        for (const auto& each : budget.sources) {
-            if (each.period) sources.append(py::make_tuple(decode(each.keys.name), each.period->per));
-            else sources.append(decode(each.keys.name));
-        }
+        for (const auto& each : budget.sources)
+            sources.append(py::make_tuple(decode(each.keys.name), decode(each.keys.kind)));
         lists.append(sources);
     }
     return lists;
 }
 
-py::object receipt_if_stored(const accounts::receipt& receipt) {
-    return receipt.replayed ? py::cast(receipt) : py::none();
-}
-
-py::object period_as_tuple(const std::optional<accounts::quota_period>& period) {
-    if (!period) return py::none();
-    return py::make_tuple(period->begin, period->end);
-}
+py::object cursor_of(const accounts::removal_step& step) { return py::str(step.cursor); }
 
 // The names of the accounts, and the cursor of the next page.
 py::object page_as_tuple(const accounts::key_page& page) {
     py::list users;
-    for (const auto& each : page.users) users.append(decode(each));
+    for (const auto& each : page.names) users.append(decode(each));
     return py::make_tuple(users, page.cursor);
 }
 
@@ -118,131 +112,149 @@ public:
     operation_ptr withdraw(const py::object& strategy, const py::object& user, const py::object& amount,
                            const py::object& idempotency_key, const py::object& floor,
                            const py::object& max_retries, const py::object& wait, const py::object& lease,
-                           const py::object& ttl, const py::object& timeout) const {
+                           const py::object& ttl, const py::object& timeout, const py::object& memo) const {
         const auto chosen = to_strategy(strategy);
         auto change = to_change(user, amount, idempotency_key);
-        if (chosen == redislock::strategy::naive) {
-            if (!change.idempotency_key.empty())
-                throw py::value_error("the naive strategy does not support idempotency_key");
-            reject_change_stream();
-        }
-        if (chosen == redislock::strategy::increx) check_increx(change);
-        return make_change_operation(accounts::function_of(chosen),
-                                     override_settings(floor, ttl, max_retries, wait, lease),
-                                     std::move(change), timeout);
+        auto settings = with_memo(override_settings(floor, ttl, max_retries, wait, lease), memo);
+        if (change.keys.is_stock()) settings.floor = 0;
+        if (chosen == redislock::strategy::naive) check_naive(change);
+        if (chosen == redislock::strategy::increx) check_increx(change, settings);
+        return make_change(accounts::function_of(chosen), std::move(settings), std::move(change), timeout);
     }
 
     operation_ptr deposit(const py::object& user, const py::object& amount, const py::object& idempotency_key,
-                          const py::object& ttl, const py::object& timeout) const {
-        return make_change_operation(&accounts::deposit, override_settings(py::none(), ttl),
-                                     to_change(user, amount, idempotency_key), timeout);
+                          const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+        return make_change(&accounts::deposit, with_memo(override_settings(py::none(), ttl), memo),
+                           to_change(user, amount, idempotency_key), timeout);
     }
 
     operation_ptr deposit_naive(const py::object& user, const py::object& amount,
                                 const py::object& timeout) const {
         reject_change_stream();
-        return make_change_operation(&accounts::deposit_naive, settings_, to_change(user, amount, py::none()),
-                                     timeout);
+        return make_change(&accounts::deposit_naive, settings_, to_change(user, amount, py::none()), timeout);
     }
 
     operation_ptr init(const py::object& user, const py::object& balance, bool if_missing,
-                       std::int64_t expires_at_ms, const py::object& timeout) const {
-        return make(timeout, accounts::init, settings_,
-                    change{keys_of(user), to_money(balance, "balance", -max_balance, max_balance), {}},
+                       std::int64_t expires_at_ms, const py::object& timeout, const py::object& memo) const {
+        auto keys = keys_of(user);
+        const auto value = to_amount(balance, keys.is_stock() ? "level" : "balance", -max_balance,
+                                     keys.is_stock() ? "an int" : amount_of_money, max_balance);
+        return make(timeout, accounts::init, with_memo(settings_, memo), change{std::move(keys), value, {}},
                     if_missing, expires_at_ms);
     }
 
-    operation_ptr remove(const py::object& user, const py::object& timeout) const {
-        return make(timeout, accounts::remove, settings_, accounts::request_of(keys_of(user)));
+    operation_ptr expire(const py::object& user, std::int64_t expires_at_ms, const py::object& timeout,
+                         const py::object& memo) const {
+        return make(timeout, accounts::expire, with_memo(settings_, memo), keys_of(user), expires_at_ms);
     }
 
+    operation_ptr remove(const py::object& user, const py::object& timeout, const py::object& memo) const {
+        return make(timeout, accounts::remove, with_memo(settings_, memo),
+                    accounts::request_of(keys_of(user)));
+    }
+
+    // ---- stock
+
+    // Only so that errors name the arguments of `Stock`.
+    static void check_order(const py::object& qty, const py::object& order_id) {
+        to_amount(qty, "qty", 1, "an int", max_exact_amount);
+        to_name(order_id, "order_id");
+    }
+
+    operation_ptr add(const py::object& stock, const py::object& qty, const py::object& delivery_id,
+                      const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+        change change{keys_of(stock), to_amount(qty, "qty", -max_exact_amount, "an int", max_exact_amount),
+                      to_name(delivery_id, "delivery_id")};
+        if (change.amount == 0) throw py::value_error("qty must not be 0");
+        auto settings = with_memo(override_settings(py::none(), ttl), memo);
+        settings.floor = -max_balance;
+        return make_change(&accounts::add, std::move(settings), std::move(change), timeout);
+    }
+
+    operation_ptr remove_limits(const py::object& stock, const std::string& cursor,
+                                const py::object& timeout) const {
+        return make<cursor_of>(timeout, accounts::remove_limits, settings_, keys_of(stock), cursor);
+    }
+
+    // ---- budgets
     // The results have the budgets in another order. So these methods also return the budgets in that order.
 
     py::tuple reserve(const py::object& budgets, const py::object& amount, const py::object& id,
                       const py::object& hold, const py::object& floor, std::string token,
-                      const py::object& ttl, const py::object& timeout) const {
-        const auto settings = override_settings(floor, ttl);
-        auto [request, order] = to_request(budgets, amount, settings.floor);
-        request.id = to_name(id, "reservation_id");
-        request.token = std::move(token);
-        request.hold = to_expiry(hold, "hold");
-        return py::make_tuple(
-            make_budget_operation(&accounts::reserve, settings, std::move(request), timeout), order);
+                      const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+        const auto settings = with_memo(override_settings(floor, ttl), memo);
+        auto passed = to_request(client(), budgets, amount, settings.floor);
+        passed.request.id = to_name(id, "reservation_id");
+        passed.request.token = std::move(token);
+        passed.request.hold = to_expiry(hold, "hold");
+        return make_request(timeout, accounts::reserve, settings, std::move(passed));
     }
 
     py::tuple confirm(const py::object& budgets, const py::object& id, const py::object& amount,
-                      const py::object& ttl, const py::object& timeout) const {
-        accounts::charges charges;
-        if (is_mapping(amount)) {
-            for (const auto& [budget, value] : py::dict(amount)) {
-                const auto named = to_budget(py::reinterpret_borrow<py::object>(budget), 0);
-                charges.by_budget.emplace_back(
-                    accounts::identity_of(named),
-                    to_money(py::reinterpret_borrow<py::object>(value), "amount", 0));
-            }
-        } else if (!amount.is_none()) {
-            charges.all = to_money(amount, "amount", 0);
-        }
-        auto [request, order] = to_request(budgets, py::none(), 0);
-        if (is_mapping(budgets)) unwrap(accounts::set_charges(request.budgets, charges));
-        request.id = to_name(id, "reservation_id");
-        const auto settings = override_settings(py::none(), ttl);
-        return py::make_tuple(make_operation(limit_timeout(timeout, settings), accounts::confirm, settings,
-                                             std::move(request), std::move(charges)),
-                              order);
+                      const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+        auto charges = to_charges(client(), amount, 0);
+        auto passed = to_stored_request(budgets, id, "reservation_id");
+        if (is_mapping(budgets)) unwrap(accounts::set_charges(passed.request.budgets, charges));
+        return make_request(timeout, accounts::confirm, with_memo(override_settings(py::none(), ttl), memo),
+                            std::move(passed), std::move(charges));
+    }
+
+    py::tuple refund(const py::object& budgets, const py::object& id, const py::object& amount,
+                     const py::object& idempotency_key, const py::object& ttl, const py::object& timeout,
+                     const py::object& memo) const {
+        auto refunds = to_charges(client(), amount, 1);
+        std::string key = to_idempotency_key(idempotency_key);
+        if (!amount.is_none() && key.empty())
+            throw py::value_error(
+                "a refund with an amount needs an idempotency_key, so that it counts only once");
+        if (is_mapping(amount)) refunds.others = 0;
+        if (is_mapping(amount) && refunds.by_budget.empty())
+            throw py::value_error("amount must name a budget; omit it to refund all that is left");
+        auto settings = with_memo(override_settings(py::none(), ttl), memo);
+        settings.idempotency_ttl = std::max(settings.idempotency_ttl, settings_.idempotency_ttl);
+        return make_request(timeout, accounts::refund, settings, to_stored_request(budgets, id, "id"),
+                            std::move(refunds), std::move(key));
     }
 
     py::tuple cancel(const py::object& budgets, const py::object& id, std::string token,
                      const py::object& timeout) const {
-        return settle(&accounts::cancel, budgets, id, std::move(token), 0, timeout);
+        auto passed = to_stored_request(budgets, id, "reservation_id");
+        passed.request.token = std::move(token);
+        return make_request(timeout, accounts::cancel, settings_, std::move(passed));
     }
 
     py::tuple extend(const py::object& budgets, const py::object& id, const py::object& hold,
                      const py::object& timeout) const {
-        return settle(&accounts::extend, budgets, id, {}, to_expiry(hold, "hold"), timeout);
+        auto passed = to_stored_request(budgets, id, "reservation_id");
+        passed.request.hold = to_expiry(hold, "hold");
+        return make_request(timeout, accounts::extend, settings_, std::move(passed));
     }
 
-    py::tuple reservation(const py::object& budgets, const py::object& id, const py::object& timeout) const {
-        return settle(&accounts::find, budgets, id, {}, 0, timeout);
-    }
-
-    operation_ptr reservations(const py::object& user, const py::object& timeout) const {
-        return make<reservations_as_tuples>(timeout, accounts::open_reservations, without_acks(),
-                                            keys_of(user));
+    py::tuple outcome(const py::object& budgets, const py::object& id, const py::object& timeout) const {
+        return make_request(timeout, accounts::find, settings_, to_stored_request(budgets, id, "id"));
     }
 
     py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& floor,
-                   const py::object& ttl, const py::object& timeout) const {
-        const auto settings = override_settings(floor, ttl);
-        auto [request, order] = to_request(changes, py::none(), settings.floor, -max_exact_amount);
-        request.id = to_idempotency_key(idempotency_key);
-        const nanos total = request.id.empty() ? timeout_of(timeout) : limit_timeout(timeout, settings);
-        return py::make_tuple(make_operation(total, accounts::move, settings, std::move(request)), order);
+                   const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+        const auto settings = with_memo(override_settings(floor, ttl), memo);
+        auto passed = to_request(client(), changes, py::none(), settings.floor, -max_exact_amount);
+        passed.request.id = to_idempotency_key(idempotency_key);
+        return make_request(timeout, accounts::move, settings, std::move(passed));
     }
 
     // ---- quotas
 
-    operation_ptr quota(const py::object& quota, const py::object& amount, const std::string& mode,
-                        const py::object& id, const py::object& ttl, const py::object& timeout) const {
-        auto request = to_quota_request(quota, to_idempotency_key(id));
-        request.budgets.front().amount =
-            mode == "adjust" ? -to_money(amount, "change", -max_exact_amount) : -to_money(amount, "cost", 1);
-        auto settings = override_settings(py::none(), ttl);
-        if (request.id.empty()) {  // its record must outlive a repeated request that is in flight
-            request.id = random_token();
-            settings.idempotency_ttl = std::max(10 * second, 2 * timeout_of(timeout));
-        }
-        return make(timeout, accounts::change_quota, std::move(settings), std::move(request), mode);
-    }
-
-    operation_ptr charged_period(const py::object& quota, const py::object& id,
-                                 const py::object& timeout) const {
-        return make<period_as_tuple>(timeout, accounts::charged_period, without_acks(),
-                                     to_quota_request(quota, to_name(id, "the id of the call")));
+    operation_ptr quota(const py::object& quota, const py::object& cost, bool only_peeks,
+                        const py::object& timeout) const {
+        accounts::request request{{to_budget(client(), quota)}, random_token()};
+        request.budgets.front().amount = -to_money(cost, "cost", 1);
+        auto settings = settings_;  // the record must outlive a repeated request that is in flight
+        settings.idempotency_ttl = std::max(10 * second, 2 * timeout_of(timeout));
+        return make(timeout, accounts::use_quota, std::move(settings), std::move(request), only_peeks);
     }
 
     operation_ptr reset_quota(const py::object& quota, const py::object& timeout) const {
-        return make(timeout, accounts::remove, settings_, to_quota_request(quota, {}));
+        return make(timeout, accounts::remove, settings_, accounts::request{{to_budget(client(), quota)}});
     }
 
     // ---- rules
@@ -256,13 +268,14 @@ public:
     operation_ptr commit_rule(const py::object& strategy, const py::object& user, const py::object& amount,
                               std::optional<redislock::amount> expected, const py::bytes& token,
                               const py::object& idempotency_key, const py::object& floor,
-                              const py::object& ttl, const py::object& timeout) const {
+                              const py::object& ttl, const py::object& timeout,
+                              const py::object& memo) const {
         accounts::rule_commit commit{expected, to_strategy(strategy), std::string(token)};
         change change{keys_of(user), to_money(amount, "the result of the rule", -max_exact_amount),
                       to_idempotency_key(idempotency_key)};
-        const auto settings = override_settings(floor, ttl);
-        const nanos total =
-            change.idempotency_key.empty() ? timeout_of(timeout) : limit_timeout(timeout, settings);
+        auto settings = with_memo(override_settings(floor, ttl), memo);
+        if (change.keys.is_stock()) settings.floor = 0;
+        const nanos total = timeout_for(change.idempotency_key, timeout, settings);
         return make_operation(total, accounts::commit_rule, settings, std::move(change), std::move(commit));
     }
 
@@ -272,17 +285,19 @@ public:
         return make(timeout, accounts::balance, without_acks(), keys_of(user));
     }
 
+    operation_ptr expires_at(const py::object& user, const py::object& timeout) const {
+        return make(timeout, accounts::expiry, without_acks(), keys_of(user));
+    }
+
     operation_ptr history(const py::object& user, const py::object& limit, const py::object& timeout) const {
         auto settings = without_acks();
         if (!limit.is_none()) settings.history_limit = to_count(limit, "limit", 0, largest_history_limit);
         return make<history_as_list>(timeout, accounts::history, std::move(settings), keys_of(user));
     }
 
-    operation_ptr outcome(const py::object& user, const py::object& idempotency_key,
-                          const py::object& timeout) const {
-        if (idempotency_key.is_none()) throw py::type_error("idempotency_key must be a str, not NoneType");
-        return make<receipt_if_stored>(timeout, accounts::recorded, settings_,
-                                       change{keys_of(user), 0, to_idempotency_key(idempotency_key)});
+    operation_ptr reservations(const py::object& user, const py::object& timeout) const {
+        return make<reservations_as_tuples>(timeout, accounts::open_reservations, without_acks(),
+                                            keys_of(user));
     }
 
     operation_ptr health(const py::object& timeout) const {
@@ -294,10 +309,9 @@ public:
     }
 
     py::dict keys(const py::object& user) const {
-        const auto keys = unwrap(scheme().keys_of(to_user(user)));
+        const auto keys = keys_of(user);
         return py::dict("balance"_a = keys.balance, "history"_a = keys.history(), "lock"_a = keys.lock(),
-                        "once"_a = keys.record(""), "reservations"_a = keys.reservations(),
-                        "reservation"_a = keys.reservation(""), "period"_a = keys.period(""));
+                        "once"_a = keys.record(""), "reservations"_a = keys.reservations());
     }
 
     const std::string& changes() const noexcept { return settings_.client->stream; }
@@ -306,15 +320,17 @@ public:
     }
     std::string layout() const { return unwrap(scheme().layout(changes())); }
     py::object owner_of(const py::bytes& key) const {
-        const auto found = scheme().identify(std::string(key));
-        return found ? py::object(py::str(decode(found->user))) : py::none();
+        const auto found = scheme().owner_of(std::string(key));
+        return found ? py::object(decode(*found)) : py::none();
     }
     std::uint32_t max_retries() const noexcept { return settings_.max_retries; }
     double lock_wait() const noexcept { return seconds(settings_.lock_wait); }
     double lock_lease() const noexcept { return seconds(settings_.lock_lease); }
 
 private:
-    const key_scheme& scheme() const noexcept { return settings_.client->scheme; }
+    const accounts::client_state& client() const noexcept { return *settings_.client; }
+    const key_scheme& scheme() const noexcept { return client().scheme; }
+    account_keys keys_of(const py::object& user) const { return to_keys(client(), user); }
 
     // For reads on which no payment depends.
     settings without_acks() const {
@@ -333,130 +349,44 @@ private:
         return scheme.changes(name);
     }
 
-    operation_ptr make_change_operation(accounts::withdraw_function function, const settings& settings,
-                                        change change, const py::object& timeout) const {
-        const nanos total =
-            change.idempotency_key.empty() ? timeout_of(timeout) : limit_timeout(timeout, settings);
-        return make_operation(total, function, settings, std::move(change));
-    }
-
-    operation_ptr make_budget_operation(decltype(&accounts::reserve) function, const settings& settings,
-                                        accounts::request request, const py::object& timeout) const {
-        return make_operation(limit_timeout(timeout, settings), function, settings, std::move(request));
-    }
-
-    py::tuple settle(decltype(&accounts::reserve) function, const py::object& budgets, const py::object& id,
-                     std::string token, nanos hold, const py::object& timeout) const {
-        auto [request, order] = to_request(budgets, py::none(), 0);
-        request.id = to_name(id, "reservation_id");
-        request.token = std::move(token);
-        request.hold = hold;
-        return py::make_tuple(make_budget_operation(function, settings_, std::move(request), timeout), order);
-    }
-
     // A request that is repeated after its record has expired would be applied twice.
-    nanos limit_timeout(const py::object& timeout, const settings& settings) const {
-        return std::min(timeout_of(timeout), settings.idempotency_ttl / 2);
+    nanos timeout_for(const std::string& id, const py::object& timeout, const settings& settings) const {
+        return id.empty() ? timeout_of(timeout) : std::min(timeout_of(timeout), settings.idempotency_ttl / 2);
     }
 
-    // An entry of the change stream is written together with the account, so both must be in one slot.
-    void check_stream(const account_keys& keys) const {
-        if (changes().empty()) return;
-        if (keys.name.size() > 1024)
-            throw py::value_error("user must be at most 1024 bytes long with change_stream");
-        const auto tag = hash_tag(changes());
-        const auto& own = settings_.client->recovery_key;
-        if (tag.empty() || (hash_tag(keys.balance) == tag && (own.empty() || keys.recovery == own))) return;
-        const std::string name = "{" + std::string(tag) + "}";
-        throw py::value_error("with change_stream='" + name +
-                              "', all names need this common hash tag, e.g. '" + name + ":ann'");
+    operation_ptr make_change(accounts::withdraw_function function, settings settings, change change,
+                              const py::object& timeout) const {
+        const nanos total = timeout_for(change.idempotency_key, timeout, settings);
+        return make_operation(total, function, std::move(settings), std::move(change));
     }
 
-    account_keys keys_of(const py::object& user, const char* label = "user") const {
-        auto keys = unwrap(scheme().keys_of(to_user(user, label)));
-        check_stream(keys);
-        return keys;
+    template <class Function, class... More>
+    py::tuple make_request(const py::object& timeout, Function function, const settings& settings,
+                           passed_request passed, More... more) const {
+        const nanos total = timeout_for(passed.request.id, timeout, settings);
+        return py::make_tuple(
+            make_operation(total, function, settings, std::move(passed.request), std::move(more)...),
+            passed.budgets);
     }
 
-    // ---- budgets
-
-    static bool is_mapping(const py::object& object) {
-        if (PyDict_Check(object.ptr()) != 0) return true;
-        if (PyUnicode_Check(object.ptr()) != 0 || PyTuple_Check(object.ptr()) != 0) return false;
-        return PyMapping_Check(object.ptr()) != 0 && py::hasattr(object, "items");
+    passed_request to_stored_request(const py::object& budgets, const py::object& id,
+                                     const char* label) const {
+        auto passed = to_request(client(), budgets);
+        passed.request.id = to_name(id, label);
+        return passed;
     }
 
-    // An account or a quota. `floor` applies to accounts.
-    accounts::source to_source(const py::object& object, redislock::amount floor) const {
-        if (PyUnicode_Check(object.ptr()) != 0 || PyLong_Check(object.ptr()) != 0 ||
-            !py::hasattr(object, "_source"))
-            return {keys_of(object, "budget"), {}, floor};
-        const py::object quota = object.attr("_source");  // a `QuotaSource`
-        accounts::quota_period period{to_text(quota.attr("per"), "per"),
-                                      quota.attr("begin").cast<std::int64_t>(),
-                                      quota.attr("end").cast<std::int64_t>()};
-        auto source =
-            unwrap(accounts::make_source(scheme(), to_name(quota.attr("name"), "the name of a quota"),
-                                         std::move(period), -quota.attr("limit").cast<amount>()));
-        if (settings_.client->check) check_stream(source.keys);  // otherwise, quotas have no entries
-        return source;
-    }
-
-    accounts::request to_quota_request(const py::object& quota, std::string id) const {
-        accounts::request request{{}, std::move(id)};
-        request.budgets.push_back(to_budget(quota, 0));
-        return request;
-    }
-
-    accounts::budget to_budget(const py::object& object, redislock::amount floor) const {
-        accounts::budget budget;
-        if (!py::isinstance<py::tuple>(object)) {
-            budget.sources.push_back(to_source(object, floor));
-            return budget;
-        }
-        budget.is_tuple = true;
-        for (const auto& each : object)
-            budget.sources.push_back(to_source(py::reinterpret_borrow<py::object>(each), 0));
-        if (budget.sources.empty()) throw py::value_error("a tuple of accounts must not be empty");
-        return budget;
-    }
-
-    // Returns a request, and its budgets in the order of the request. `budgets` is one budget, or a dict with
-    // an amount for each, of at least `min`.
-    std::pair<accounts::request, py::list> to_request(const py::object& budgets, const py::object& amount,
-                                                      redislock::amount floor,
-                                                      redislock::amount min = 1) const {
-        accounts::request request;
-        const auto add = [&](const py::object& object, const py::object& value) {
-            request.budgets.push_back(to_budget(object, floor));
-            if (value.is_none()) return;
-            const std::string label =
-                is_mapping(budgets) ? "the amount of " + std::string(py::repr(object)) : "amount";
-            const auto number = to_money(value, label.c_str(), min);
-            const bool is_account =
-                !py::isinstance<py::tuple>(object) && !request.budgets.back().sources[0].period;
-            if (number == 0) throw py::value_error(label + " must not be 0; leave this account out");
-            if (!is_account && min < 0 && number > 0)
-                throw py::value_error(label + " must be negative, because quotas and tuples can only pay");
-            request.budgets.back().amount = number;
-        };
-        py::list objects;
-        if (is_mapping(budgets)) {
-            for (const auto& [object, value] : py::dict(budgets)) {
-                add(py::reinterpret_borrow<py::object>(object), py::reinterpret_borrow<py::object>(value));
-                objects.append(object);
-            }
-            if (objects.empty()) throw py::value_error("name at least one account");
-        } else {
-            add(budgets, amount);
-            objects.append(budgets);
-        }
-        std::size_t count = 0;
-        for (const auto& each : request.budgets) count += each.sources.size();
-        if (count > accounts::max_accounts) throw py::value_error("name at most 100 accounts and quotas");
-        py::list order;
-        for (const auto index : unwrap(accounts::sort_budgets(request.budgets))) order.append(objects[index]);
-        return {std::move(request), std::move(order)};
+    // `memo` is None, a str, or a `Buyer` (_client/budgets.py).
+    static settings with_memo(settings settings, const py::object& memo) {
+        if (memo.is_none()) return settings;
+        settings.is_memo_buyer = PyUnicode_Check(memo.ptr()) == 0 && py::hasattr(memo, "buyer");
+        if (!settings.is_memo_buyer) settings.memo = to_text(memo, "memo");
+        else if (const py::object buyer = memo.attr("buyer"); !buyer.is_none())
+            settings.memo = to_name(buyer, "user");
+        if (settings.memo.size() > max_memo_length)
+            throw py::value_error(std::string(settings.is_memo_buyer ? "user" : "memo") +
+                                  " must be at most 256 bytes long");
+        return settings;
     }
 
     change to_change(const py::object& user, const py::object& value, const py::object& key) const {
@@ -475,8 +405,20 @@ private:
         return value;
     }
 
-    void check_increx(const change& change) const {
-        if (settings_.history_limit > 0)
+    void check_naive(const change& change) const {
+        if (change.keys.is_stock()) {  // its id only appears in history and change stream
+            if (client().has_recovery_option)
+                throw py::value_error("the naive strategy does not support recovery=True; use lua");
+            return;
+        }
+        if (!change.idempotency_key.empty())
+            throw py::value_error("the naive strategy does not support idempotency_key");
+        reject_change_stream();
+    }
+
+    void check_increx(const change& change, const settings& settings) const {
+        if (!settings.memo.empty()) throw py::value_error("the strategy increx stores no memo; use lua");
+        if (settings.history_limit > 0)
             throw py::value_error("the strategy increx writes no history; use Client(history_limit=0)");
         if (!changes().empty())
             throw py::value_error(
@@ -515,16 +457,18 @@ void define_reply(py::module_& m) {
         .def_property_readonly("replayed", [](const reply& self) { return self.replayed; })
         .def_property_readonly("elapsed", [](const reply& self) { return seconds(self.elapsed); })
         .def_property_readonly("expires_in", [](const reply& self) { return seconds(self.expires_in); })
-        .def_property_readonly(
-            "state",
-            [](const reply& self) {
-                return accounts::reservation_state_names[static_cast<std::size_t>(self.state)];
-            })
+        .def_property_readonly("state",
+                               [](const reply& self) {
+                                   return accounts::request_state_names[static_cast<std::size_t>(self.state)];
+                               })
         .def_property_readonly("stored_budgets",
                                [](const reply& self) { return budgets_as_lists(self.budgets); })
         .def_readonly("balances", &reply::balances)
         .def_readonly("amounts", &reply::amounts)
         .def_readonly("shortfalls", &reply::shortfalls)
+        .def_readonly("paid", &reply::paid)
+        .def_readonly("refunded", &reply::refunded)
+        .def_readonly("used", &reply::used)
         .def_readonly("refused_by", &reply::refused_by)
         .def_readonly("server_ms", &reply::server_ms)
         .def_readonly("has_other_period", &reply::has_other_period);
@@ -532,63 +476,58 @@ void define_reply(py::module_& m) {
 
 void define_changes(factory_class<accounts_factory, 0>& type) {
     const auto none = py::none();
-    type.def<1>("withdraw", &accounts_factory::withdraw, "strategy"_a, "user"_a, "amount"_a,
-                "idempotency_key"_a = none, "floor"_a = none, "max_retries"_a = none, "wait"_a = none,
-                "lease"_a = none, "idempotency_ttl"_a = none, "timeout"_a = none,
-                "Withdraw with the strategy 'lua', 'lock', 'watch' or 'naive'. The result is a Result.")
-        .def("deposit", &accounts_factory::deposit, "user"_a, "amount"_a, "idempotency_key"_a = none,
-             "idempotency_ttl"_a = none, "timeout"_a = none, "Deposit. The result is a Result.")
-        .def("deposit_naive", &accounts_factory::deposit_naive, "user"_a, "amount"_a, "timeout"_a = none,
+    const py::arg_v key = "idempotency_key"_a = none;
+    const py::arg_v ttl = "idempotency_ttl"_a = none;
+    const py::arg_v timeout = "timeout"_a = none;
+    const py::arg_v memo = "memo"_a = none;
+    type.def<1>("withdraw", &accounts_factory::withdraw, "strategy"_a, "user"_a, "amount"_a, key,
+                "floor"_a = none, "max_retries"_a = none, "wait"_a = none, "lease"_a = none, ttl, timeout,
+                memo,
+                "Withdraw from an account or a stock. The result is a Result, as for the following methods.")
+        .def("deposit", &accounts_factory::deposit, "user"_a, "amount"_a, key, ttl, timeout, memo, "Deposit.")
+        .def("deposit_naive", &accounts_factory::deposit_naive, "user"_a, "amount"_a, timeout,
              "Deposit with separate GET and SET, which loses concurrent changes; for comparison only.")
+        .def("add", &accounts_factory::add, "stock"_a, "qty"_a, "delivery_id"_a, ttl, timeout, memo,
+             "Add to a stock, or subtract from it.")
         .def("init", &accounts_factory::init, "user"_a, "balance"_a, "if_missing"_a = false,
-             "expires_at_ms"_a = 0, "timeout"_a = none,
+             "expires_at_ms"_a = 0, timeout, memo,
              "Create an account. If it exists, overwrite its balance, unless `if_missing` is true.")
-        .def("delete", &accounts_factory::remove, "user"_a, "timeout"_a = none,
-             "Delete the balance, the history and open reservations.");
-}
-
-void define_reservations(factory_class<accounts_factory, 0>& type) {
-    const auto none = py::none();
-    type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "reservation_id"_a, "hold"_a,
-             "floor"_a, "token"_a, "idempotency_ttl"_a = none, "timeout"_a = none,
-             "Reserve amounts for `hold` seconds. `budgets` is an account, a quota, a tuple of them, or a "
-             "dict with an\n"
-             "amount for each. `token` is random and hexadecimal. Returns the operation and the budgets in "
-             "the order\n"
-             "of its result, as the following methods do. The result is a BudgetReply.")
-        .def("confirm", &accounts_factory::confirm, "budgets"_a, "reservation_id"_a, "amount"_a = none,
-             "idempotency_ttl"_a = none, "timeout"_a = none,
-             "Charge `amount`, by default the reserved amounts, and return the rest.")
-        .def("cancel", &accounts_factory::cancel, "budgets"_a, "reservation_id"_a, "token"_a = "",
-             "timeout"_a = none,
-             "Return what is reserved; with a token, only what this call of `reserve` has reserved.")
-        .def("extend", &accounts_factory::extend, "budgets"_a, "reservation_id"_a, "hold"_a,
-             "timeout"_a = none, "Let a reservation last for at least `hold` seconds from now.")
-        .def("reservation", &accounts_factory::reservation, "budgets"_a, "reservation_id"_a,
-             "timeout"_a = none, "Find a reservation, also after its end.")
-        .def("move", &accounts_factory::move, "changes"_a, "idempotency_key"_a = none, "floor"_a = none,
-             "idempotency_ttl"_a = none, "timeout"_a = none, "Change several budgets: all or none.")
-        .def("reservations", &accounts_factory::reservations, "user"_a, "timeout"_a = none,
-             "List the open reservations as tuples: id, amount, seconds until it expires.")
-        .def("quota", &accounts_factory::quota, "quota"_a, "amount"_a = 1, "mode"_a = "use",
-             "idempotency_key"_a = none, "idempotency_ttl"_a = none, "timeout"_a = none,
-             "Add to the usage of a quota. `mode` is 'use', 'adjust' to exceed the limit or subtract, or "
-             "'peek'\n"
-             "to change nothing. The result is a BudgetReply.")
-        .def("charged_period", &accounts_factory::charged_period, "quota"_a, "id"_a, "timeout"_a = none,
-             "Find the period, (begin, end), in which a request has charged the quota. The result is None if "
-             "it is\n"
-             "not known.")
-        .def("reset_quota", &accounts_factory::reset_quota, "quota"_a, "timeout"_a = none,
+        .def("expire", &accounts_factory::expire, "user"_a, "expires_at_ms"_a, timeout, memo,
+             "Change when an account expires; 0: never.")
+        .def("delete", &accounts_factory::remove, "user"_a, timeout, memo,
+             "Delete the balance, the history and open reservations.")
+        .def("reset_quota", &accounts_factory::reset_quota, "quota"_a, timeout,
              "Set the usage in the period to 0, and end the reservations.")
-        .def("read_for_rule", &accounts_factory::read_for_rule, "user"_a, "idempotency_key"_a = none,
-             "timeout"_a = none,
+        .def<1>("commit_rule", &accounts_factory::commit_rule, "strategy"_a, "user"_a, "amount"_a,
+                "expected"_a, "token"_a, key, "floor"_a = none, ttl, timeout, memo,
+                "Add the result of a custom rule if the balance is still `expected`.")
+        .def("read_for_rule", &accounts_factory::read_for_rule, "user"_a, key, timeout,
              "Read the balance for a custom rule. The result is None if the rule must not run.")
-        .def<1>(
-            "commit_rule", &accounts_factory::commit_rule, "strategy"_a, "user"_a, "amount"_a, "expected"_a,
-            "token"_a, "idempotency_key"_a = none, "floor"_a = none, "idempotency_ttl"_a = none,
-            "timeout"_a = none,
-            "Add the result of a custom rule if the balance is still `expected`. The result is a Result.");
+        .def("delete_limits", &accounts_factory::remove_limits, "stock"_a, "cursor"_a, timeout,
+             "Delete the next limits of buyers. The result is the next cursor, or ''.")
+        .def("quota", &accounts_factory::quota, "quota"_a, "cost"_a = 1, "only_peeks"_a = false, timeout,
+             "Add to the usage of a quota. The result is a BudgetReply.")
+        .def_static("check_order", &accounts_factory::check_order, "qty"_a, "order_id"_a,
+                    "Only check these arguments.");
+
+    type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "reservation_id"_a, "hold"_a,
+             "floor"_a, "token"_a, ttl, timeout, memo,
+             "Reserve amounts for `hold` seconds. `budgets` is one budget, or a dict with an amount for "
+             "each.\n"
+             "`token` is random and hexadecimal. Returns the operation and the budgets in the order of its\n"
+             "result, as the following methods do. The result is a BudgetReply.")
+        .def("confirm", &accounts_factory::confirm, "budgets"_a, "reservation_id"_a, "amount"_a = none, ttl,
+             timeout, memo, "Charge `amount`, by default the reserved amounts, and return the rest.")
+        .def("refund", &accounts_factory::refund, "budgets"_a, "id"_a, "amount"_a = none, key, ttl, timeout,
+             memo, "Give back `amount` of a charge, by default all that is left.")
+        .def("cancel", &accounts_factory::cancel, "budgets"_a, "reservation_id"_a, "token"_a = "", timeout,
+             "Return what is reserved; with a token, only what this call of `reserve` has reserved.")
+        .def("extend", &accounts_factory::extend, "budgets"_a, "reservation_id"_a, "hold"_a, timeout,
+             "Let a reservation last for at least `hold` seconds from now.")
+        .def("outcome", &accounts_factory::outcome, "budgets"_a, "id"_a, timeout,
+             "Find any request. The result is `replayed` if it is known.")
+        .def("move", &accounts_factory::move, "changes"_a, key, "floor"_a = none, ttl, timeout, memo,
+             "Change several budgets: all or none.");
 }
 
 }  // namespace
@@ -617,13 +556,14 @@ void register_accounts(py::module_& m) {
                  "change_stream"_a = false, "backlog"_a = none, "recovery"_a = false,
                  "until_copied"_a = false);
     define_changes(type);
-    define_reservations(type);
     type.def("balance", &accounts_factory::balance, "user"_a, "timeout"_a = none,
              "Read the balance. The result is None if the account does not exist.")
         .def("history", &accounts_factory::history, "user"_a, "limit"_a = none, "timeout"_a = none,
              "Read the latest changes as a list of HistoryEntry, newest first.")
-        .def("outcome", &accounts_factory::outcome, "user"_a, "idempotency_key"_a, "timeout"_a = none,
-             "Read the stored Result of a request. The result is None if the idempotency key is unknown.")
+        .def("reservations", &accounts_factory::reservations, "user"_a, "timeout"_a = none,
+             "List the open reservations as tuples: id, amount, seconds until it expires.")
+        .def("expires_at", &accounts_factory::expires_at, "user"_a, "timeout"_a = none,
+             "Read when an account expires, in ms since 1970. The result is None if it does not.")
         .def("health", &accounts_factory::health, "timeout"_a = none,
              "Check the server and its settings. The result is a Health.")
         .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "timeout"_a = none,
@@ -632,7 +572,7 @@ void register_accounts(py::module_& m) {
         .def_property_readonly("recovery_key", &accounts_factory::recovery_key, "The hash of this stream.")
         .def_property_readonly("layout", &accounts_factory::layout, "The patterns of the keys to restore.")
         .def("owner_of", &accounts_factory::owner_of, "key"_a,
-             "Return the account or quota of a key, or None.")
+             "Return the account, stock or quota of a key, or None.")
         .def_property_readonly("max_retries", &accounts_factory::max_retries)
         .def_property_readonly("lock_wait", &accounts_factory::lock_wait)
         .def_property_readonly("lock_lease", &accounts_factory::lock_lease)

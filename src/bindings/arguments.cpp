@@ -120,7 +120,7 @@ std::string to_text(const py::object& object, const char* name) {
 
 std::string to_idempotency_key(const py::object& object) {
     if (object.is_none()) return {};
-    auto key = to_text(object, "idempotency_key");
+    auto key = to_user(object, "idempotency_key");
     if (key.empty()) throw py::value_error("idempotency_key must not be empty; omit it instead");
     if (key.size() > max_key_length) throw py::value_error("idempotency_key must be at most 1024 bytes long");
     return key;

@@ -80,6 +80,7 @@ protected:
 
 public:
     accounts::settings* account_settings = nullptr;  ///< null unless it is an operation on accounts
+    py::handle subject;                              ///< belongs to the Python object; null after its end
 };
 
 using operation_ptr = std::shared_ptr<python_operation>;
@@ -147,6 +148,9 @@ inline py::object bytes_or_none(const std::optional<std::string>& value) {
 /// Decodes text from a server. Bytes that are not UTF-8 become escape sequences.
 py::str decode(const std::string& text);
 
+/// Returns a `redislock.Result`. `budget` is the account or stock as the caller has named it; it may be null.
+py::object result_as_object(const accounts::receipt& receipt, py::handle budget);
+
 /// Converts a reply to None, int, str, list or, for an error, {"error": str}.
 py::object reply_as_object(const wire::reply& reply);
 
@@ -212,11 +216,8 @@ void register_race(py::module_& m);
 void register_memory(py::module_& m);
 void register_held_lock(py::module_& m);
 void register_locks(py::module_& m);
-void register_stock(py::module_& m);
-void register_outbox(py::module_& m);
 void register_recovery(py::module_& m);
 void register_probe(py::module_& m);
-void register_stock_result(py::module_& m);
 
 }  // namespace redislock::bindings
 

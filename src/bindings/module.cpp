@@ -46,9 +46,6 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     register_memory(m);
     register_held_lock(m);
     register_locks(m);
-    register_stock_result(m);
-    register_stock(m);
-    register_outbox(m);
     register_recovery(m);
     register_probe(m);
 }

@@ -23,6 +23,7 @@ operation_fields& fields_of(PyObject* self) noexcept { return *reinterpret_cast<
 void destroy(PyObject* self) {
     auto* type = Py_TYPE(self);
     fields_of(self).wait.~task_wait();
+    fields_of(self).operation->subject = {};
     fields_of(self).operation.~operation_ptr();
     Py_XDECREF(fields_of(self).subject);
     PyObject_Free(self);
@@ -118,7 +119,8 @@ py::object require_acks(py::object self, const py::object& acks) {
             throw py::type_error("acks must be a number of replicas, or 'database'");
         if (settings == nullptr || !settings->client->has_recovery_option)
             throw py::value_error(
-                "acks='database' is only for changes of accounts, by clients with recovery=True");
+                "acks='database' is only for changes of accounts, stocks and quotas, by clients with "
+                "recovery=True");
         settings->waits_for_database = true;
     } else if (!acks.is_none()) {
         if (settings != nullptr) settings->waits_for_database = false;
@@ -195,6 +197,7 @@ void describe_operation(py::handle operation, std::shared_ptr<statistics> statis
     fields.operation->statistics = std::move(statistics);
     fields.operation->counted_as = counted_as;
     fields.subject = subject.release().ptr();
+    fields.operation->subject = fields.subject;
 }
 
 const operation_ptr* unwrap_operation(py::handle object) {

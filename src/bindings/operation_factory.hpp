@@ -10,7 +10,6 @@
 
 #include "accounts/complete.hpp"
 #include "bindings/bindings.hpp"
-#include "stock/stock.hpp"
 
 namespace redislock::bindings {
 
@@ -34,7 +33,8 @@ public:
     py::object take_result() override {
         this->count(this->outcome());
         auto value = unwrap(std::move(this->outcome()));
-        if constexpr (std::is_null_pointer_v<decltype(Convert)>) return py::cast(std::move(value));
+        if constexpr (std::is_same_v<T, accounts::receipt>) return result_as_object(value, this->subject);
+        else if constexpr (std::is_null_pointer_v<decltype(Convert)>) return py::cast(std::move(value));
         else return Convert(std::move(value));
     }
 
@@ -44,17 +44,11 @@ private:
     task<result<T>> body(context& ctx) override {
         if constexpr (is_on_accounts)
             return accounts::complete<T>(ctx, *this->account_settings, [this, &ctx] { return run(ctx); });
-        else if constexpr (std::is_same_v<T, stock::receipt>) return run_and_settle(ctx);
         else return run(ctx);
     }
 
     task<result<T>> run(context& ctx) {
         return std::apply([&](const auto&... arguments) { return function_(ctx, arguments...); }, arguments_);
-    }
-
-    task<result<T>> run_and_settle(context& ctx) {
-        auto result = co_await run(ctx);
-        co_return stock::settle(ctx, std::move(result));
     }
 
     function_type function_;

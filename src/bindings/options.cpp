@@ -61,7 +61,7 @@ py::typing::Dict<py::str, py::object> read_statistics(const client_options& opti
         for (std::size_t i = 0; i < counters->size(); ++i) {
             const std::uint64_t count = (*counters)[i].load(std::memory_order_relaxed);
             if (count == 0) continue;
-            // Accounts and stock have statuses with the same names, and some errors the same exception.
+            // Some errors have the same exception.
             const py::str name(statistics::outcome_name(i));
             outcomes[name] = outcomes.attr("get")(name, 0).cast<std::uint64_t>() + count;
         }

@@ -75,7 +75,7 @@ public:
         const auto* outcome = stepper_->outcome(buyer);
         if (outcome == nullptr) return py::none();
         if (!*outcome) return make_exception(outcome->error());
-        return py::cast(**outcome);
+        return result_as_object(**outcome, {});
     }
 
     void close(const py::object& budget) {

@@ -1,7 +1,9 @@
 // The results of operations on accounts: Result, HistoryEntry, Health. Small, immutable, compared by value.
+#include <pybind11/gil_safe_call_once.h>
 #include <pybind11/stl.h>
 
 #include <algorithm>
+#include <array>
 
 #include "bindings/value_type.hpp"
 
@@ -30,36 +32,34 @@ using accounts::health_report;
 using accounts::history_entry;
 using accounts::receipt;
 
-py::dict result_as_dict(const receipt& self) {
-    return py::dict("status"_a = self.status, "balance"_a = self.balance, "attempts"_a = self.attempts,
-                    "elapsed"_a = seconds(self.elapsed), "replayed"_a = self.replayed,
-                    "created"_a = self.created, "amount"_a = self.amount);
-}
+// A field of `redislock.Result`. Its descriptor sets it, although the class is frozen.
+class result_field {
+public:
+    result_field(py::handle type, const char* name) : descriptor_(py::object(type.attr(name)).release()) {}
+    void set(py::handle result, const py::object& value) const {
+        if (Py_TYPE(descriptor_.ptr())->tp_descr_set(descriptor_.ptr(), result.ptr(), value.ptr()) != 0)
+            throw py::error_already_set();
+    }
 
-std::string result_repr(const receipt& self) {
-    auto fields = result_as_dict(self);
-    fields["status"] = std::string(to_string(self.status));
-    if (!self.created) fields.attr("pop")("created");
-    if (!self.amount) fields.attr("pop")("amount");
-    return repr_of("Result", fields);
-}
+private:
+    py::handle descriptor_;
+};
 
-// Results are compared without `elapsed`, which is a measurement.
-py::tuple compared_result_fields(const receipt& self) {
-    return py::make_tuple(static_cast<int>(self.status), self.balance, self.attempts, self.replayed,
-                          self.created, self.amount);
-}
+// The class in _base/result.py. Its constructor would make a withdrawal a fifth slower. Never destroyed.
+struct result_class {
+    py::handle type = py::object(py::module_::import("redislock._base.result").attr("Result")).release();
+    result_field status{type, "status"}, balance{type, "balance"}, amount{type, "amount"},
+        state{type, "state"}, refused_by{type, "refused_by"}, balances{type, "balances"},
+        amounts{type, "amounts"}, shortfalls{type, "shortfalls"}, paid{type, "paid"},
+        refunded{type, "refunded"}, expires_in{type, "expires_in"}, created{type, "created"},
+        attempts{type, "attempts"}, elapsed{type, "elapsed"}, replayed{type, "replayed"};
+};
 
-status to_status(const std::string& name) {
-    const auto found = parse_status(name);
-    if (!found) throw py::value_error("status must be a redislock.Status, not '" + name + "'");
-    return *found;
-}
-
-receipt make_result(const std::string& name, std::optional<amount> balance, std::uint32_t attempts,
-                    const py::object& elapsed, bool replayed, bool created, std::optional<amount> change) {
-    return {to_status(name), balance, attempts, to_nanos(elapsed, "elapsed", true),
-            replayed,        created, change};
+// {budget: number}; empty if one of them is not known.
+py::dict dict_of(py::handle budget, const py::object& number) {
+    py::dict numbers;
+    if (budget && !number.is_none()) numbers[budget] = number;
+    return numbers;
 }
 
 // Clamps the time: a corrupt history could contain years that datetime does not support.
@@ -72,70 +72,26 @@ datetime_object time_of(const history_entry& self) {
     return datetime_object(whole + datetime.attr("timedelta")("milliseconds"_a = when % 1000));
 }
 
-std::optional<std::string> entry_key(const history_entry& self) {
-    if (self.idempotency_key.empty()) return {};
-    return self.idempotency_key;
+template <std::string history_entry::* Member>
+std::optional<std::string> text_or_none(const history_entry& self) {
+    if ((self.*Member).empty()) return {};
+    return self.*Member;
 }
+
+constexpr auto entry_key = text_or_none<&history_entry::idempotency_key>;
+constexpr auto entry_memo = text_or_none<&history_entry::memo>;
 
 py::dict entry_as_dict(const history_entry& self) {
     return py::dict("amount"_a = self.amount, "balance"_a = self.balance,
                     "time"_a = time_of(self).attr("isoformat")("T", "milliseconds"),
-                    "strategy"_a = self.strategy, "idempotency_key"_a = entry_key(self));
+                    "strategy"_a = self.strategy, "idempotency_key"_a = entry_key(self),
+                    "memo"_a = entry_memo(self));
 }
 
 py::dict health_as_dict(const health_report& self) {
     return py::dict("reachable"_a = self.reachable, "latency"_a = seconds(self.latency),
                     "server"_a = self.server, "version"_a = self.version, "role"_a = self.role,
                     "warnings"_a = self.warnings, "error"_a = self.error, "details"_a = self.details);
-}
-
-bool is_ok(const receipt& self) { return self.status == status::ok; }
-
-void register_result(py::module_& m) {
-    py::class_<receipt> type(
-        m, "Result", py::is_final(),
-        "The outcome of an operation on an account. True if its status is ok.\n\n"
-        "Results are equal if all fields except `elapsed` are. Tests of code that uses a\n"
-        "client can construct them: ``Result(\"conflict\", balance=5)``.");
-    type.def(py::init(&make_result), "status"_a, "balance"_a = py::none(), py::kw_only(), "attempts"_a = 1,
-             "elapsed"_a = 0.0, "replayed"_a = false, "created"_a = false, "amount"_a = py::none())
-        .def_readonly("status", &receipt::status, "The status, e.g. ``insufficient``.")
-        .def_readonly("balance", &receipt::balance,
-                      "The balance after the operation; None if it was not read.")
-        .def_readonly("attempts", &receipt::attempts,
-                      "How often the transaction or the request for the lock was tried.")
-        .def_property_readonly(
-            "elapsed", [](const receipt& self) { return seconds(self.elapsed); },
-            "Seconds from the call to its outcome, measured by the native core.")
-        .def_readonly(
-            "replayed", &receipt::replayed,
-            "Whether this is the stored outcome of an earlier request with the same idempotency key\n"
-            "or reservation id.")
-        .def_readonly("created", &receipt::created, "Whether `init` has created the account.")
-        .def_readonly(
-            "amount", &receipt::amount,
-            "What `change` has added to the balance; negative for a withdrawal. The stored outcomes of\n"
-            "other requests have it, too.")
-        .def("as_dict", &result_as_dict, "Return the fields as a new dict.")
-        .def("__bool__", &is_ok)
-        .def("__hash__", [](const receipt& self) { return py::hash(compared_result_fields(self)); })
-        .def("__repr__", &result_repr);
-    define_equality(type, &compared_result_fields);
-    define_pickling(
-        m, type, "_make_result",
-        [](const receipt& self) {
-            return py::make_tuple(std::string(to_string(self.status)), self.balance, self.attempts,
-                                  self.elapsed, self.replayed, self.created, self.amount);
-        },
-        [](const std::string& name, std::optional<amount> balance, std::uint32_t attempts, nanos elapsed,
-           bool replayed, bool created, std::optional<amount> change) {
-            return receipt{to_status(name), balance, attempts, elapsed, replayed, created, change};
-        });
-    initialize_in_new(type);
-    // `if result:` calls this function, which is faster than pybind11's `__bool__`.
-    reinterpret_cast<PyHeapTypeObject*>(type.ptr())->as_number.nb_bool = [](PyObject* self) {
-        return is_ok(py::cast<const receipt&>(py::handle(self))) ? 1 : 0;
-    };
 }
 
 void register_entry(py::module_& m) {
@@ -146,7 +102,10 @@ void register_entry(py::module_& m) {
         .def_property_readonly("time", &time_of, "The time of the change in UTC, by the server's clock.")
         .def_readonly("strategy", &history_entry::strategy,
                       "How the balance was changed, e.g. ``lua`` or ``deposit``.")
-        .def_property_readonly("idempotency_key", &entry_key, "The idempotency key; None if there was none.")
+        .def_property_readonly("idempotency_key", entry_key,
+                               "The idempotency key or id of the request; for a refund, that of the charge. "
+                               "None if there was none.")
+        .def_property_readonly("memo", entry_memo, "The memo of the change; None if there was none.")
         .def("as_dict", &entry_as_dict,
              "Return the fields as a new dict for JSON, with the time in ISO 8601 format.")
         .def("__hash__",
@@ -157,7 +116,8 @@ void register_entry(py::module_& m) {
              [](const history_entry& self) { return repr_of("HistoryEntry", entry_as_dict(self)); });
     define_equality(type, &entry_as_dict);
     define_pickling(m, type, "_make_entry", &history_entry::amount, &history_entry::balance,
-                    &history_entry::time_ms, &history_entry::strategy, &history_entry::idempotency_key);
+                    &history_entry::time_ms, &history_entry::strategy, &history_entry::idempotency_key,
+                    &history_entry::memo);
 }
 
 void register_health(py::module_& m) {
@@ -186,6 +146,48 @@ void register_health(py::module_& m) {
 
 }  // namespace
 
+py::handle status_member(status value) {
+    // Enum members are never destroyed, so references to them can be cached.
+    static const auto members = [] {
+        std::array<py::handle, status_count> all;
+        const py::object type = py::module_::import("redislock._base.status").attr("Status");
+        for (std::size_t i = 0; i < status_count; ++i)
+            all[i] = type(std::string(to_string(static_cast<status>(i)))).release();
+        return all;
+    }();
+    return members[static_cast<std::size_t>(value)].inc_ref();
+}
+
+py::object result_as_object(const receipt& receipt, py::handle budget) {
+    PYBIND11_CONSTINIT static py::gil_safe_call_once_and_store<result_class> stored;
+    const result_class& fields =
+        stored.call_once_and_store_result([] { return result_class{}; }).get_stored();
+    auto result = py::reinterpret_steal<py::object>(
+        PyType_GenericAlloc(reinterpret_cast<PyTypeObject*>(fields.type.ptr()), 0));
+    if (!result) throw py::error_already_set();
+    const py::object balance = py::cast(receipt.balance);
+    const py::object amount = py::cast(receipt.amount);
+    const bool has_refused = receipt.status == status::insufficient || receipt.status == status::missing ||
+                             receipt.status == status::overflow;
+    const auto state = accounts::request_state_names[static_cast<std::size_t>(receipt.state)];
+    fields.status.set(result, py::cast(receipt.status));
+    fields.balance.set(result, balance);
+    fields.amount.set(result, amount);
+    fields.state.set(result, state.empty() ? py::none() : py::cast(state));
+    fields.refused_by.set(result,
+                          has_refused && budget ? py::reinterpret_borrow<py::object>(budget) : py::none());
+    fields.balances.set(result, dict_of(budget, balance));
+    fields.amounts.set(result, dict_of(budget, amount));
+    for (const auto* each : {&fields.shortfalls, &fields.paid, &fields.refunded})
+        each->set(result, py::dict());
+    fields.expires_in.set(result, py::float_(0.0));
+    fields.created.set(result, py::bool_(receipt.created));
+    fields.attempts.set(result, py::int_(receipt.attempts));
+    fields.elapsed.set(result, py::float_(seconds(receipt.elapsed)));
+    fields.replayed.set(result, py::bool_(receipt.replayed));
+    return result;
+}
+
 std::string repr_of(const char* name, const py::dict& fields) {
     std::string text = std::string(name) + "(";
     const char* separator = "";
@@ -197,7 +199,6 @@ std::string repr_of(const char* name, const py::dict& fields) {
 }
 
 void register_results(py::module_& m) {
-    register_result(m);
     register_entry(m);
     register_health(m);
 }

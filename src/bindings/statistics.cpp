@@ -34,11 +34,8 @@ std::string statistics::outcome_name(std::size_t outcome) {
         case lock_not_owned: return "LockNotOwnedError";
         default: break;
     }
-    if (outcome < redislock::status_count)
-        return std::string(to_string(static_cast<redislock::status>(outcome)));
-    outcome -= redislock::status_count;
-    if (outcome < stock::status_count) return std::string(to_string(static_cast<stock::status>(outcome)));
-    return exception_name(static_cast<errc>(outcome - stock::status_count));
+    if (outcome < status_count) return std::string(to_string(static_cast<status>(outcome)));
+    return exception_name(static_cast<errc>(outcome - status_count));
 }
 
 void statistics::add(std::size_t operation, std::size_t outcome) {

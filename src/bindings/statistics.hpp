@@ -9,7 +9,6 @@
 
 #include "engine/outage.hpp"
 #include "locks/held_lock.hpp"
-#include "stock/order.hpp"
 #include "types/duration_counter.hpp"
 #include "types/error.hpp"
 #include "types/result.hpp"
@@ -20,9 +19,9 @@ namespace redislock::bindings {
 /// Thread-safe. Uses no mutex, which a fork could leave locked in the child.
 class statistics {
 public:
-    /// What a call can end with: the statuses of accounts and stock, all kinds of errors, and these.
+    /// What a call can end with: the statuses, all kinds of errors, and these.
     enum other_outcome : std::uint8_t {
-        cancelled = redislock::status_count + stock::status_count + 32,
+        cancelled = status_count + 32,
         deadlock,
         lock_lost,
         lock_not_owned,
@@ -40,13 +39,9 @@ public:
     /// The number of an outcome: of its status, or of its error.
     template <class T>
     static std::size_t outcome_of(const result<T>& outcome) {
-        if (!outcome) {
-            return redislock::status_count + stock::status_count +
-                   static_cast<std::size_t>(outcome.error().code);
-        }
+        if (!outcome) return status_count + static_cast<std::size_t>(outcome.error().code);
         if constexpr (requires { outcome->status; }) {
-            constexpr bool of_stock = std::is_same_v<std::decay_t<decltype(outcome->status)>, stock::status>;
-            return static_cast<std::size_t>(outcome->status) + (of_stock ? redislock::status_count : 0);
+            return static_cast<std::size_t>(outcome->status);
         } else if constexpr (requires { outcome->allowed; }) {
             return static_cast<std::size_t>(outcome->allowed ? status::ok : status::retry_later);
         } else if constexpr (requires { outcome->applied; }) {

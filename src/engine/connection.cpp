@@ -400,6 +400,8 @@ void connection::remember_lost_client() {
     });
     if (!only_reads) transport_->discard_on_close();
     if (client_id_ != 0 && !only_reads) lost_clients.push_back({client_id_, client_address_});
+    if (!only_reads && (client_id_ == 0 || lost_clients.size() > max_lost_clients))
+        ++loop_.unkilled_connections;
     if (lost_clients.size() > max_lost_clients)
         lost_clients.erase(lost_clients.begin(), lost_clients.end() - max_lost_clients);
 }

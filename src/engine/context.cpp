@@ -181,6 +181,7 @@ void context::begin(nanos timeout, std::uint32_t acks) {
     timeout_ = timeout;
     interrupted_.reset();
     in_doubt = false;
+    unkilled_at_begin_ = loop_.unkilled_connections;
     stats_ = {};
     if (timeout != never) loop_.timers().arm(*this, begun_at_ + timeout);
 }

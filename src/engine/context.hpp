@@ -235,6 +235,10 @@ public:
     /// True after a connection was lost before the reply to a change. If no later reply shows whether the
     /// change was applied, the operation returns errc::outcome_unknown.
     bool in_doubt = false;
+    /// Whether such a change may even reach the server after the reply to its repetition.
+    bool may_arrive_late() const noexcept {
+        return in_doubt && loop_.unkilled_connections != unkilled_at_begin_;
+    }
 
     /// Ends the current wait with an error. All later ones fail immediately.
     void interrupt(errc reason);
@@ -261,6 +265,7 @@ private:
     wait* current_ = nullptr;
     std::optional<errc> interrupted_;
     nanos begun_at_ = 0;
+    std::uint64_t unkilled_at_begin_ = 0;
     nanos timeout_ = 0;
     nanos added_latency_ = 0;
     std::uint32_t acks_ = 0;

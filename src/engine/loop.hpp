@@ -65,6 +65,10 @@ public:
     /// A number that no other connection of this loop has.
     std::uint64_t make_connection_id() noexcept { return ++last_connection_id_; }
 
+    /// How many lost connections with changes the server may not have closed: their requests can still
+    /// arrive.
+    std::uint64_t unkilled_connections = 0;
+
     /// The next `flush` of the loop will flush `target`.
     void mark_dirty(flushable& target);
     /// Must be called before a marked object is destroyed.

@@ -89,6 +89,7 @@ void shared_channel::kill_lost_clients() {
     kills->batch.policy = resend::read;  // so it is sent again if this connection is lost, too
     for (const auto& each : endpoint_.lost) wire::add_kill(kills->batch.commands, each);
     endpoint_.lost.clear();
+    ++loop_.unkilled_connections;  // nobody reads the replies
     connection_->enqueue(std::move(kills), loop_.now());
 }
 

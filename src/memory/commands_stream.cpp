@@ -1,4 +1,4 @@
-// The commands on streams that an outbox needs. There are no consumer groups.
+// The commands on streams that the change stream needs. There are no consumer groups.
 #include <algorithm>
 #include <charconv>
 

@@ -1,4 +1,4 @@
-// The protocol of the watch strategies of accounts and stock: WATCH and read, decide in the client, then
+// The protocol of the watch strategy: WATCH and read, decide in the client, then
 // MULTI ... EXEC. If another client wrote in between, EXEC replies with null, and the attempt is repeated
 // after a random pause.
 // https://redis.io/docs/latest/develop/using-commands/transactions/#optimistic-locking-using-check-and-set

@@ -1,4 +1,4 @@
-// The protocol of the lock strategies of accounts and stock: acquire the lock, read, and commit with a script
+// The protocol of the lock strategy: acquire the lock, read, and commit with a script
 // that first checks the lock's token. So a holder that was paused until after the end of its lease changes
 // nothing.
 #pragma once

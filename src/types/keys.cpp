@@ -44,7 +44,18 @@ void append_delimited(std::string& out, std::string_view name) {
     out += tagged ? ']' : '}';
 }
 
-// Quotes the special characters of a pattern for SCAN.
+// The text between the brackets with which `key` continues after `start`, see `append_delimited`.
+std::optional<std::string> find_delimited(std::string_view key, std::string_view start) {
+    if (!key.starts_with(start)) return std::nullopt;
+    key.remove_prefix(start.size());
+    const auto end = key.find(key.starts_with('{') ? '}' : ']');
+    if ((!key.starts_with('{') && !key.starts_with('[')) || end == std::string_view::npos)
+        return std::nullopt;
+    return decode_name(key.substr(1, end - 1));
+}
+
+}  // namespace
+
 std::string quote_pattern(std::string_view text) {
     std::string quoted;
     for (const char each : text) {
@@ -53,8 +64,6 @@ std::string quote_pattern(std::string_view text) {
     }
     return quoted;
 }
-
-}  // namespace
 
 std::string encode_name(std::string_view text, std::string_view special) {
     std::string name;
@@ -83,19 +92,11 @@ std::string account_keys::history() const { return join(stem, ":history"); }
 
 std::string account_keys::lock() const { return join(stem, ":lock"); }
 
-std::string account_keys::record(std::string_view idempotency_key) const {
-    return join(stem, ":once:", idempotency_key);
-}
+std::string account_keys::record(std::string_view id) const { return join(stem, ":once:", id); }
+
+std::string account_keys::delivery(std::string_view id) const { return join(stem, ":delivery:", id); }
 
 std::string account_keys::reservations() const { return join(stem, ":reservations"); }
-
-std::string account_keys::reservation(std::string_view id) const { return join(stem, ":reservation:", id); }
-
-std::string account_keys::period(std::string_view id) const { return join(stem, ":period:", id); }
-
-std::string stock_keys::order(std::string_view id) const { return join(orders, id); }
-
-std::string stock_keys::delivery(std::string_view id) const { return join(deliveries, id); }
 
 std::string side_key_prefix(std::string_view name) {
     // Two forms, because "x" and "{x}" must not share a side key.
@@ -167,49 +168,40 @@ std::string key_scheme::changes(std::string_view name) const {
     return prefix_.empty() ? "changes" : join(prefix_, ":changes");
 }
 
-result<stock_keys> key_scheme::stock_of(std::string_view sku) const {
-    if (sku.empty()) return {errc::invalid_argument, "sku must not be empty"};
-    stock_keys keys;
-    std::string stem;
-    if (stock_.empty()) {
-        stem = stem_of(sku);
-        keys.outbox = join(stem, ":outbox");
-        stem += ":stock";
-        keys.level = stem;
-    } else {
-        auto found = stock_.apply(sku);
-        if (!found) return std::move(found.error());
-        stem = join(found->stem, ":stock");
-        keys.outbox = join(stem, ":outbox");
-        keys.level = std::move(found->key);
+// The keys of a name: from the template if it is set, otherwise with this suffix for the balance.
+result<account_keys> key_scheme::place(std::string_view name, const key_template& pattern,
+                                       std::string_view suffix) const {
+    if (pattern.empty()) {
+        std::string stem = stem_of(name);
+        return account_keys{
+            join(stem, suffix), std::move(stem), std::string(name), {}, recovery_of_tag(name)};
     }
-    keys.reservations = join(stem, ":reservations");
-    keys.buyers = join(stem, ":buyers");
-    keys.lock = join(stem, ":lock");
-    keys.orders = join(stem, ":order:");
-    keys.deliveries = join(stem, ":delivery:");
-    return keys;
-}
-
-result<account_keys> key_scheme::keys_of(std::string_view user) const {
-    if (user.empty()) return {errc::invalid_argument, "user must not be empty"};
-    if (balance_.empty()) {
-        std::string stem = stem_of(user);
-        return account_keys{join(stem, ":balance"), std::move(stem), std::string(user),
-                            recovery_of_tag(user)};
-    }
-    auto found = balance_.apply(user);
+    auto found = pattern.apply(name);
     if (!found) return std::move(found.error());
-    return account_keys{std::move(found->key), std::move(found->stem), std::string(user),
-                        recovery_of_tag(balance_.start())};
+    return account_keys{std::move(found->key),
+                        std::move(found->stem),
+                        std::string(name),
+                        {},
+                        recovery_of_tag(pattern.start())};
 }
 
-result<account_keys> key_scheme::quota_of(std::string_view name, std::string_view per,
-                                          std::string_view period) const {
-    if (name.empty()) return {errc::invalid_argument, "the name of a quota must not be empty"};
-    std::string stem = join(stem_of(name), ":quota:", per);
-    if (!period.empty()) stem.append(":").append(period);
-    return account_keys{stem, stem, std::string(name), recovery_of_tag(name)};
+result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view kind,
+                                         std::string_view period) const {
+    if (name.empty()) return {errc::invalid_argument, "user must not be empty"};
+    if (kind.empty()) return place(name, balance_, ":balance");
+    std::string_view buyer = kind;
+    const std::string_view type = take_until(':', buyer);
+    const std::string_view per = take_until(':', buyer);
+    auto keys = place(name, type == "quota" ? key_template{{}, {}} : stock_, ":stock");
+    if (!keys) return keys;
+    keys->kind = kind;
+    keys->stem.append(type == "quota" ? ":quota:" : ":stock");
+    if (keys->is_stock()) return keys;
+    if (type == "quota") keys->stem.append(per);
+    else keys->stem.append(":limit:").append(per).append(":").append(encode_name(buyer, ":"));
+    if (!period.empty()) keys->stem.append(":").append(period);
+    keys->balance = keys->stem;
+    return keys;
 }
 
 std::string key_scheme::recovery_of_tag(std::string_view text) const {
@@ -232,56 +224,24 @@ std::string key_scheme::key_template::pattern(std::string_view start) const {
     return quote_pattern(before_) + quote_pattern(start) + "*" + quote_pattern(after_);
 }
 
-std::optional<found_key> key_scheme::identify_quota(std::string_view key) const {
-    std::string_view rest = key;
-    if (!prefix_.empty()) rest.remove_prefix(std::min(rest.size(), prefix_.size() + 1));
-    const auto end = rest.find(rest.starts_with('{') ? "}:quota:" : "]:quota:");
-    if (end == std::string_view::npos) return std::nullopt;
-    const auto name = decode_name(rest.substr(1, end - 1));
-    std::string_view suffix = rest.substr(end + 8);
-    const auto per = take_until(':', suffix);
-    // "once:KEY" and "reservation:ID" belong to all periods. A period begins with a digit.
-    std::string_view period;
-    if (!suffix.empty() && suffix[0] >= '0' && suffix[0] <= '9') period = take_until(':', suffix);
-    const auto keys = name ? quota_of(*name, per, period) : result<account_keys>(error{});
-    if (!keys || (suffix.empty() ? keys->balance : join(keys->stem, ":", suffix)) != key) return std::nullopt;
-    return found_key{*name, suffix.empty() ? "balance" : std::string(suffix), true};
+std::optional<std::string> key_scheme::account_of(std::string_view key) const {
+    auto name = find_delimited(key, prefix_.empty() ? "" : prefix_ + ":");
+    if (!balance_.empty()) name = balance_.find_name(key);
+    const auto keys = keys_of(name.value_or(""));
+    return keys && keys->balance == key ? name : std::nullopt;
 }
 
-std::optional<found_key> key_scheme::identify(std::string_view key) const {
-    if (auto quota = identify_quota(key)) return quota;
-    const auto check = [&](std::optional<std::string> user,
-                           std::string_view suffix) -> std::optional<found_key> {
-        const auto keys = user && !suffix.empty() ? keys_of(*user) : result<account_keys>(error{});
-        if (!keys || (suffix == "balance" ? keys->balance : join(keys->stem, ":", suffix)) != key)
-            return std::nullopt;
-        return found_key{std::move(*user), std::string(suffix)};
-    };
-    const auto name_in = [&](std::string_view text) -> std::optional<std::string> {
-        const auto name = balance_.find_name(text);
-        return name ? std::optional(std::string(*name)) : std::nullopt;
-    };
-    if (!balance_.empty()) {
-        if (auto found = check(name_in(key), "balance")) return found;
+std::optional<std::string> key_scheme::owner_of(std::string_view key) const {
+    // With a template, the other keys contain that of the balance, see `key_template::apply`.
+    const std::string inner =
+        find_delimited(key, key.starts_with("redislock:[") ? "redislock:" : "").value_or(std::string(key));
+    for (const key_template* each : {&balance_, &stock_}) {
+        const auto name = each->empty() ? std::nullopt : each->find_name(inner);
+        const auto found = each->apply(name.value_or(""));
+        if (name && found && (key == found->key || key.starts_with(found->stem + ":")))
+            return std::string(*name);
     }
-    // The names of the other keys, see `append_delimited` and `key_template::apply`.
-    std::string start = balance_.empty() ? prefix_ : "redislock";
-    if (!start.empty()) start += ':';
-    std::string_view rest = key;
-    if (key.starts_with(start)) rest.remove_prefix(start.size());
-    if (rest.starts_with('{') || rest.starts_with('[')) {
-        const auto end = rest.find(rest[0] == '{' ? '}' : ']');
-        if (end == std::string_view::npos || !rest.substr(end + 1).starts_with(':')) return std::nullopt;
-        const auto inner = rest.substr(1, end - 1);
-        const bool is_encoded = balance_.empty() || rest[0] == '[';
-        auto name = is_encoded ? decode_name(inner) : std::optional(std::string(inner));
-        if (name && !balance_.empty()) name = name_in(*name);
-        return check(std::move(name), rest.substr(end + 2));
-    }
-    const auto name = balance_.empty() ? std::nullopt : name_in(key);
-    const auto owner = name ? balance_.apply(*name) : result<names>(error{});
-    if (!owner || key.size() <= owner->key.size()) return std::nullopt;
-    return check(name, key.substr(owner->key.size() + 1));
+    return find_delimited(key, prefix_.empty() ? "" : prefix_ + ":");
 }
 
 std::string key_scheme::key_template::stem_pattern() const {
@@ -296,32 +256,37 @@ std::string key_scheme::key_template::stem_pattern() const {
 result<std::string> key_scheme::layout(std::string_view stream) const {
     const std::string start = prefix_.empty() ? "" : quote_pattern(prefix_) + ":";
     const auto tag = hash_tag(stream);
-    std::vector<std::string> stems{start + "{*}", start + "\\[*\\]"};
-    if (!tag.empty()) stems = {start + "\\[*{" + quote_pattern(tag) + "}*\\]"};
+    std::vector<std::string> default_stems{start + "{*}", start + "\\[*\\]"};
+    if (!tag.empty()) default_stems = {start + "\\[*{" + quote_pattern(tag) + "}*\\]"};
     std::string text;
-    const auto add = [&](const std::string& pattern) {
-        text.append(text.empty() ? "" : ",").append(encode_name(pattern, ", "));
-    };
-    for (const auto& stem : stems) {
-        add(stem + ":quota:*");
-        if (balance_.empty()) add(stem + ":balance");
-    }
-    if (!balance_.empty()) {
-        const std::array<std::string, 4> others{keys_of("name")->lock(), std::string(stream),
-                                                recovery_key_of(stream), "other-prefix:{name}:balance"};
-        if (std::any_of(others.begin(), others.end(),
-                        [&](const auto& key) { return balance_.matches(key); })) {
-            return {errc::configuration,
-                    "balance_key also matches keys of other kinds or prefixes, so recovery cannot tell them "
-                    "apart; "
-                    "give it a beginning and an end of its own, e.g. 'shop:{user}:balance'"};
+    const auto add = [&](const std::vector<std::string>& stems, std::initializer_list<const char*> suffixes) {
+        for (const auto& stem : stems) {
+            for (const char* suffix : suffixes)
+                text.append(text.empty() ? "" : ",").append(encode_name(stem + suffix, ", "));
         }
-        add(balance_.pattern(""));
-        stems = {balance_.stem_pattern()};
+    };
+    const auto stems_of = [&](const key_template& each) {
+        return each.empty() ? default_stems : std::vector{each.stem_pattern()};
+    };
+    const std::array<std::string, 5> others{keys_of("name")->lock(), keys_of("name", stock_kind)->lock(),
+                                            std::string(stream), recovery_key_of(stream),
+                                            "other-prefix:{name}:balance"};
+    for (const key_template* each : {&balance_, &stock_}) {
+        if (each->empty()) {
+            add(default_stems, {each == &stock_ ? ":stock" : ":balance"});
+        } else if (std::none_of(others.begin(), others.end(),
+                                [&](auto& key) { return each->matches(key); })) {
+            add({each->pattern("")}, {""});
+        } else {
+            return {errc::configuration,
+                    std::string(each->option()) +
+                        " also matches keys of other kinds or prefixes, so recovery cannot tell them apart; "
+                        "give it a beginning and an end of its own, as in 'shop:{user}:balance'"};
+        }
     }
-    for (const auto& stem : stems) {
-        for (const char* suffix : {":reservations", ":reservation:*", ":once:*"}) add(stem + suffix);
-    }
+    add(default_stems, {":quota:*"});
+    add(stems_of(balance_), {":reservations", ":once:*"});
+    add(stems_of(stock_), {":stock:reservations", ":stock:once:*", ":stock:delivery:*", ":stock:limit:*"});
     return text;
 }
 

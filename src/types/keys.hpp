@@ -1,5 +1,5 @@
-// Names of the keys of an account or a stock item. The keys of one account (or item) share a hash tag, so a
-// cluster keeps them in one slot and a script can use them together.
+// Names of the keys of an account, a stock or a quota. The keys of each share a hash tag, so a cluster keeps
+// them in one slot and a script can use them together.
 #pragma once
 
 #include <optional>
@@ -10,42 +10,32 @@
 
 namespace redislock {
 
-/// The keys of one account.
+/// The `kind` of a stock. That of an account is empty. That of a quota is "quota:PER", or "limit:PER:BUYER"
+/// if it is a buyer's limit in a stock.
+inline constexpr std::string_view stock_kind = "stock";
+
+/// The keys of one account, stock or quota.
 struct account_keys {
     std::string balance;
     std::string stem;  ///< the names of the other keys begin like this
-    std::string name;  ///< of the account or quota
+    std::string name;  ///< of a buyer's limit: that of the stock
+    std::string kind;
     /// If the name or the template gives several accounts a common hash tag: the recovery hash of this tag.
     std::string recovery;
 
+    bool is_stock() const noexcept { return kind == stock_kind; }
+    bool is_quota() const noexcept { return !kind.empty() && !is_stock(); }
+    bool is_limit() const noexcept { return kind.starts_with("limit:"); }
+
     std::string history() const;
     std::string lock() const;
-    std::string record(std::string_view idempotency_key) const;
+    std::string record(std::string_view id) const;
+    std::string delivery(std::string_view id) const;  ///< the record of `add` of a stock
     std::string reservations() const;  ///< open reservations, sorted by the time (ms) at which they expire
-    std::string reservation(std::string_view id) const;
-    std::string period(std::string_view id) const;  ///< of a quota that has paid as a part of a tuple
 };
 
-/// A key that belongs to an account.
-struct found_key {
-    std::string user;
-    std::string suffix;  ///< "balance", "history", "once:KEY", "reservation:ID", ...
-    bool is_quota = false;
-};
-
-/// The keys of one stock item.
-struct stock_keys {
-    std::string level;
-    std::string reservations;  ///< open reservations, sorted by the time (ms) at which they expire
-    std::string buyers;        ///< the quantity that each user has ordered or reserved
-    std::string outbox;        ///< stream of orders
-    std::string lock;
-    std::string orders;      ///< prefix of the records of orders
-    std::string deliveries;  ///< prefix of the records of deliveries
-
-    std::string order(std::string_view id) const;
-    std::string delivery(std::string_view id) const;
-};
+/// Quotes the special characters of a pattern for SCAN.
+std::string quote_pattern(std::string_view text);
 
 /// Replaces '%', CR, LF, NUL and the characters in `special` by '%' and two hexadecimal digits.
 std::string encode_name(std::string_view text, std::string_view special);
@@ -70,15 +60,17 @@ public:
     static result<key_scheme> make(std::string_view prefix, std::string_view balance_template = {},
                                    std::string_view stock_template = {});
 
-    result<account_keys> keys_of(std::string_view user) const;
+    /// An account has `prefix:{name}:balance`, a stock `prefix:{name}:stock`, a quota
+    /// `prefix:{name}:quota:month`, and a buyer's limit `prefix:{name}:stock:limit:month:ann`. Quotas append
+    /// their `period`, "BEGIN-END". Without it, the result has the keys of the records, which all periods
+    /// share.
+    result<account_keys> keys_of(std::string_view name, std::string_view kind = {},
+                                 std::string_view period = {}) const;
 
-    /// The keys of a quota in one period: `prefix:{name}:quota:month:BEGIN-END` etc. `per` is "month" etc.
-    /// Without a period, the keys of stored results, which all periods share. Quotas have no history.
-    result<account_keys> quota_of(std::string_view name, std::string_view per,
-                                  std::string_view period = {}) const;
-
-    /// The account or quota that a key belongs to, if there is one.
-    std::optional<found_key> identify(std::string_view key) const;
+    /// The account whose balance this key is, if there is one.
+    std::optional<std::string> account_of(std::string_view key) const;
+    /// For messages: the name of the account, stock or quota to which a key seems to belong.
+    std::optional<std::string> owner_of(std::string_view key) const;
 
     /// Patterns for SCAN that match the keys that a relay restores for this change stream, and no locks. They
     /// are percent-encoded, and separated by commas.
@@ -86,9 +78,6 @@ public:
     /// A pattern for SCAN that matches the balances of all accounts whose name begins with `start`, and
     /// perhaps other keys.
     std::string balance_pattern(std::string_view start) const;
-
-    /// `prefix:{sku}:stock` etc. The SKU is encoded like a user name.
-    result<stock_keys> stock_of(std::string_view sku) const;
 
     /// `prefix:changes`: the stream of changes of all accounts. With a name like "{eu}",
     /// `prefix:[{eu}]:changes`, so that accounts with this hash tag can use it in a cluster.
@@ -117,6 +106,7 @@ private:
         bool matches(std::string_view key) const noexcept {
             return key.starts_with(before_) && key.substr(before_.size()).ends_with(after_);
         }
+        std::string_view option() const noexcept { return option_; }
         /// Matches `names::stem` of all names.
         std::string stem_pattern() const;
 
@@ -130,7 +120,8 @@ private:
 
     std::string stem_of(std::string_view name) const;
     std::string recovery_of_tag(std::string_view text) const;
-    std::optional<found_key> identify_quota(std::string_view key) const;
+    result<account_keys> place(std::string_view name, const key_template& pattern,
+                               std::string_view suffix) const;
 
     std::string prefix_;
     key_template balance_{"balance_key", "user"};

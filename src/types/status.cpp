@@ -3,9 +3,9 @@
 namespace redislock {
 namespace {
 
-constexpr std::array<std::string_view, status_count> status_names{"ok",        "insufficient", "missing",
-                                                                  "lock_busy", "conflict",     "lock_lost",
-                                                                  "overflow",  "partial",      "retry_later"};
+constexpr std::array<std::string_view, status_count> status_names{
+    "ok",        "insufficient", "missing", "lock_busy",   "conflict",
+    "lock_lost", "overflow",     "partial", "retry_later", "refunded"};
 
 }  // namespace
 

@@ -17,11 +17,12 @@ enum class status : std::uint8_t {
     conflict,      ///< another client changed the account during every attempt
     lock_lost,     ///< the account's lock expired before the commit; nothing changed
     overflow,      ///< a deposit would exceed 2^53-1; nothing changed
-    partial,       ///< a confirmation charged only a part; the rest was not available
+    partial,       ///< a confirmation charged only a part, or a refund returned only a part
     retry_later,   ///< the change stream is full; nothing changed
+    refunded,      ///< this charge was applied earlier, and then refunded completely; nothing changed
 };
 
-inline constexpr std::size_t status_count = 9;
+inline constexpr std::size_t status_count = 10;
 
 /// How a balance or a stock is changed.
 enum class strategy : std::uint8_t { lua, lock, watch, increx, naive };

@@ -8,7 +8,6 @@ endif()
 
 # Libraries that the tests of a layer use in addition to the layer.
 set(used_by_wire redislock_hiredis)
-set(used_by_stock redislock_memory)
 set(used_by_memory redislock_accounts redislock_locks)
 set(used_by_load redislock_memory)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Final, TypeAlias, overload
 
 Seconds: TypeAlias = float | timedelta
@@ -39,12 +39,18 @@ def to_seconds(name: str, value: object) -> float | None:
     return float(value)
 
 
-def to_milliseconds(expires_at: datetime | None) -> int:
+def to_milliseconds(expires_at: datetime | None, name: str = "expires_at") -> int:
     """Return a point in time in milliseconds since 1970; 0 for None."""
     if expires_at is None:
         return 0
     if not isinstance(expires_at, datetime):
-        raise TypeError(f"expires_at must be a datetime with a time zone, not {type(expires_at).__name__}")
+        raise TypeError(f"{name} must be a datetime with a time zone, not {type(expires_at).__name__}")
     if expires_at.utcoffset() is None:
-        raise ValueError("expires_at needs a time zone, e.g. datetime(2027, 1, 31, tzinfo=UTC)")
+        raise ValueError(f"{name} needs a time zone, e.g. datetime(2027, 1, 31, tzinfo=UTC)")
     return max(1, int(expires_at.timestamp() * 1000))
+
+
+def from_milliseconds(milliseconds: int) -> datetime:
+    """Return the time for milliseconds since 1970, but at most the end of the year 9999."""
+    begin, end = datetime.fromtimestamp(0, UTC), datetime.max.replace(tzinfo=UTC)
+    return begin + timedelta(milliseconds=min(milliseconds, (end - begin) // timedelta(milliseconds=1)))

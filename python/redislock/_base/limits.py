@@ -7,3 +7,6 @@ MAX_AMOUNT: Final = 10**15 - 1
 
 MAX_BALANCE: Final = 2**53 - 1
 """The largest balance. The lowest is its negative. Up to here, Lua's numbers are exact."""
+
+MAX_NAME_LENGTH: Final = 1024
+"""Of a stock, a quota or a buyer, in bytes."""

@@ -61,8 +61,8 @@ class ClientOptions(TypedDict, total=False):
 
     acks: Acks | None
     """Number of replicas that must acknowledge each change. With fewer, the call raises `NotReplicatedError`.
-    Or "database": then a change of an account waits until a relay has copied it to its database, at most
-    until the timeout of the call. This needs `recovery`, and does not affect locks and stock. Default: 0."""
+    Or "database": then a change of a budget waits until a relay has copied it to its database, at most
+    until the timeout of the call. This needs `recovery`, and does not affect locks. Default: 0."""
     acks_timeout: Seconds | None
     """How long to wait for the replicas. Default: 1 second."""
 
@@ -205,7 +205,7 @@ _HINTS: dict[str, str] = {
 
 
 def split_options(options: ClientOptions) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return connection options and account options (also used by stocks), without those that are None."""
+    """Return connection options and account options, without those that are None."""
     given = {name: value for name, value in options.items() if value is not None}
     account_options = {name: given.pop(name) for name in _ACCOUNT_OPTIONS if name in given}
     if given.get("acks") == "database":

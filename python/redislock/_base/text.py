@@ -1,8 +1,11 @@
-"""Texts for people: names and messages from a server, and durations."""
+"""Texts: names that callers pass, and names, messages and durations for people."""
 
 from __future__ import annotations
 
+import operator
 from typing import TYPE_CHECKING
+
+from redislock._base.limits import MAX_NAME_LENGTH
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -44,3 +47,14 @@ def show_duration(seconds: float) -> str:
         if 0 < seconds < limit * 0.9995:  # with three digits, the rest is rounded up to the next unit
             return f"{seconds * factor:.3g} {unit}"
     return f"{seconds:.3g} s" if seconds else "0 ms"
+
+
+def to_name(argument: str, value: str | int) -> str:
+    """Return a name that was given as a str or an int. As for accounts, 7 and "7" are the same."""
+    kind = type(value).__name__
+    if not isinstance(value, str) and (kind in ("bool", "bool_") or not hasattr(value, "__index__")):
+        raise TypeError(f"{argument} must be a str or an int, not {kind}")
+    name = value if isinstance(value, str) else str(operator.index(value))
+    if not 0 < len(name.encode(errors="replace")) <= MAX_NAME_LENGTH:
+        raise ValueError(f"{argument} must not be empty, and at most {MAX_NAME_LENGTH} bytes long")
+    return name

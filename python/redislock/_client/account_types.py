@@ -12,12 +12,12 @@ from redislock._base.errors import TimeoutError  # noqa: A004
 class Account(NamedTuple):
     """An account as a rule of `Client.change` sees it."""
 
-    user: str | int
+    user: Any
     balance: int
 
 
 class OpenReservation(NamedTuple):
-    """Money that is reserved on an account."""
+    """Money that is reserved on an account, or units of a stock."""
 
     id: str
     amount: int
@@ -34,17 +34,6 @@ class OpenReservations(tuple[OpenReservation, ...]):
     def total(self) -> int:
         """The sum of their amounts."""
         return sum(each.amount for each in self)
-
-
-class FoundReservation(NamedTuple):
-    """A reservation, perhaps after its end; see `Client.reservation`."""
-
-    state: str
-    """``reserved``, ``confirmed``, ``cancelled`` or ``expired``."""
-    amounts: dict[str | int, int]
-    """What was reserved, by account."""
-    expires_in: float
-    """Seconds until it expires; 0 if it has ended."""
 
 
 def check_rule(rule: Any, strategy: str, *, awaits: bool) -> None:

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import operator
 import os
@@ -12,12 +13,12 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, overload
 
 from redislock import _core
-from redislock._base.budget_result import transfer_changes
 from redislock._base.durations import DEFAULT_HOLD, to_seconds
 from redislock._base.errors import ServerError
+from redislock._base.result import Result, transfer_changes
+from redislock._base.status import Status
 from redislock._client.account_types import (
     Account,
-    FoundReservation,
     OpenReservation,
     OpenReservations,
     check_rule,
@@ -30,10 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from redislock._base.acks import Acks
-    from redislock._base.budget_result import BudgetResult
     from redislock._base.durations import Seconds
-    from redislock._client.budgets import Budget
-    from redislock._core import Result
+    from redislock._client.budgets import Budget, Holder
 Rule: TypeAlias = "Callable[[Account], int]"
 
 # Seconds between two attempts: the longest pause doubles each time.
@@ -62,6 +61,7 @@ class AccountMethods:
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Reservation: ...
@@ -75,6 +75,7 @@ class AccountMethods:
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Reservation: ...
@@ -87,6 +88,7 @@ class AccountMethods:
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Reservation:
@@ -99,27 +101,31 @@ class AccountMethods:
         The block runs only if the money is reserved. If it ends without `confirm`, the money returns.
 
         A request can reserve in several budgets, in all or in none: ``client.reserve({"key:k1": 5_000,
-        "team:ml": 5_000}, "req-81")``. A budget is an account, a quota, or a tuple of them, which pay in this
-        order. On a cluster, all names need a common hash tag, as in ``{acme}:team:ml``.
+        "team:ml": 5_000}, "req-81")``. A budget is an account, a stock, a quota, or a tuple of accounts and
+        quotas, which pay in this order. On a cluster, all names need a common hash tag, as in
+        ``{acme}:team:ml``.
 
         Args:
             budget: what pays, or a dict with an amount for each budget.
             amount: what to reserve, in whole units such as cents or tokens, at most 10^15-1. Omit it after a
                 dict.
-            reservation_id: names the request for each of its budgets. After a refusal, you can use it for any
-                request, and after a cancellation or the end of `hold` for the same budgets. Otherwise a
-                repetition returns the first result, with ``replayed=True``.
+            reservation_id: names the request for each of its budgets, like an idempotency key. After a
+                refusal, you can use it for any request. After a cancellation or the end of `hold`, only
+                `reserve` with the same budgets can use it. Otherwise a repetition returns the first result,
+                with ``replayed=True``.
             hold: seconds after which the reservation expires and its money returns.
             floor: lowest balance that may be left, also by `confirm`. The members of a tuple never fall below
                 0. Default: the client's `floor`.
             idempotency_ttl: how long the server stores the result. Default: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
         Returns:
-            A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account) or
-            ``retry_later`` (see the client's `backlog`). It is true if the status is ``ok``. Without `with`,
-            also check `result.state`: if it is ``confirmed``, this request was already charged.
+            A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account),
+            ``retry_later`` (see the client's `backlog`) or ``refunded``. It is true if the status is ``ok``.
+            Without `with`, also check `result.state`: if it is ``confirmed``, this request was already
+            charged.
 
         Raises:
             IdempotencyMismatchError: the id was used with other budgets or another amount.
@@ -133,15 +139,15 @@ class AccountMethods:
         token = os.urandom(8).hex()
         core = self._accounts
         make = functools.partial(
-            core.reserve, budget, amount, reservation_id, hold, floor, token, idempotency_ttl, timeout
+            core.reserve, budget, amount, reservation_id, hold, floor, token, idempotency_ttl, timeout, memo
         )
         operation = make()  # checks the arguments
 
         def undo(timeout: float | None = None) -> _core.Operation:
             return core.cancel(budget, reservation_id, token, timeout)[0]
 
-        def finish(result: BudgetResult) -> Reservation:
-            return Reservation(self, (budget, reservation_id), result, undo, acks)
+        def finish(result: Result) -> Reservation:
+            return Reservation(self, budget, reservation_id, result, undo=undo, acks=acks)
 
         call = functools.partial(self._run_request, make, acks, operation)
         return run_reserve(self, call, undo, finish)
@@ -151,7 +157,7 @@ class AccountMethods:
         make: Callable[[], tuple[_core.Operation, list[Any]]],
         acks: Acks | None = None,
         first: tuple[_core.Operation, list[Any]] | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Run a request. If a quota has another period now, repeat it with this period."""
         for _ in range(_ATTEMPTS):
             operation, budgets = first or make()
@@ -169,30 +175,46 @@ class AccountMethods:
         amount: int | Mapping[Any, int] | None = None,
         *,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Charge all budgets of a request. What is left of the reserved money goes back to them.
 
         A request is charged at most once. If `amount` is more than was reserved, the balances pay the
         difference, down to the `floor` of `reserve`. If the reservation has expired, they pay everything. A
         quota counts the whole amount, even beyond its limit; inside a tuple, only up to its limit.
 
+        An order, which takes from a stock, is paid completely or not at all, and never with more than was
+        reserved. If a budget cannot pay what is no longer reserved, the order is cancelled for good: this and
+        every later `confirm` or `reserve` return ``insufficient``. Quotas pay for it only within their
+        limits.
+
         Args:
             budget: one of the request's budgets, or the dict that was given to `reserve`.
             reservation_id: the id that was given to `reserve`.
             amount: what to charge; it can be 0, or more than was reserved. Default: the reserved amount. If
                 the budgets have different units, a dict: ``{tokens: 900}``. Budgets that it does not name are
-                charged what was reserved.
+                charged what was reserved, except that the amount of a stock also applies to the buyer's
+                limit.
             idempotency_ttl: how long the server stores the result. Default: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
         Returns:
-            A result with status ``ok``, ``partial`` (a budget was too low; see `shortfalls`) or ``missing``
-            (no such reservation, it was cancelled, or none of the accounts exists any more).
+            A result with status ``ok``, ``partial`` (a budget was too low; see `shortfalls`),
+            ``insufficient`` (only for an order), ``refunded`` (it was confirmed earlier, and then refunded
+            completely) or ``missing`` (no such reservation, it was cancelled, or none of the accounts exists
+            any more).
+
+        Raises:
+            IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
+            ValueError: `amount` does not fit the reservation.
         """
-        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, idempotency_ttl, timeout)
+        operation, budgets = self._accounts.confirm(
+            budget, reservation_id, amount, idempotency_ttl, timeout, memo
+        )
         return read_result(self._run(operation, acks), budgets)
 
     def cancel(
@@ -202,7 +224,7 @@ class AccountMethods:
         *,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Return the money of a reservation to all its budgets. `budget` is one of them.
 
         Returns:
@@ -221,7 +243,7 @@ class AccountMethods:
         *,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Let a reservation last for at least `hold` seconds from now.
 
         Returns:
@@ -230,30 +252,91 @@ class AccountMethods:
         operation, budgets = self._accounts.extend(budget, reservation_id, hold, timeout)
         return read_result(self._run(operation, acks), budgets)
 
-    def reservation(
+    def refund(
         self,
         budget: Budget | Mapping[Any, int],
-        reservation_id: str | int,
+        id: str | int,  # noqa: A002
+        amount: int | Mapping[Any, int] | None = None,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Give back what a withdrawal, a `move`, an order or a confirmation has charged, in one step.
+
+            client.refund(tickets, order_id, {caps: 1, "ann": 500}, idempotency_key="return-1")
+            client.refund(tickets, order_id)  # the rest
+
+        No budget gets more than it has paid, and a repetition returns the first result. This works as long as
+        the server stores the charge: for its `idempotency_ttl`. After a complete refund, a repetition of the
+        charge changes nothing, and returns ``refunded``.
+
+        In a tuple, the last member that has paid is refunded first. A quota gets nothing if its period is
+        over, and its usage never falls below 0. An account or stock that has expired or was deleted is not
+        created again. All of this counts as refunded.
+
+        Args:
+            budget: one of the charge's budgets.
+            id: the idempotency key of the charge, or the id of its reservation or order.
+            amount: a number for each budget, if all have paid the same. Or a dict: budgets that it does not
+                name get nothing, except that the amount of a stock also applies to the buyer's limit.
+                Default: all that is left.
+            idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
+                can have 100 keys, which are forgotten together with it.
+            idempotency_ttl: how long the server stores the charge from now on, at least. Default and minimum:
+                that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call.
+
+        Returns:
+            A result with status ``ok``, ``partial`` (an account or stock no longer exists; see `shortfalls`),
+            ``insufficient`` (less than `amount` is left; nothing changes), ``overflow`` or ``missing`` (no
+            such charge; `state` tells whether it is a reservation that was not confirmed).
+
+        Raises:
+            IdempotencyMismatchError: the request has added to a budget, like a deposit or a transfer; or the
+                key was used for a refund with another amount.
+            ValueError: `amount` does not fit the charge, or the charge has 100 keys.
+        """
+        operation, budgets = self._accounts.refund(
+            budget, id, amount, idempotency_key, idempotency_ttl, timeout, memo
+        )
+        return read_result(self._run(operation, acks), budgets)
+
+    def outcome(
+        self,
+        budget: Budget | Mapping[Any, int],
+        id: str | int,  # noqa: A002
         *,
         timeout: Seconds | None = None,
-    ) -> FoundReservation | None:
-        """Return the state of a reservation, also after its end, or None if it is not known. Changes nothing.
+    ) -> Result | None:
+        """Return the present state of any request, or None if it is not known. Changes nothing.
 
-            found = client.reservation("acme", "req-81")
+            found = client.outcome("acme", "req-81")
             found.state, found.amounts, found.expires_in  # "reserved", {"acme": 5000}, 117.3
 
-        `budget` is one of the request's budgets. The server remembers a reservation for `idempotency_ttl`
-        after its last change, and always until it expires.
-        """
-        operation, budgets = self._accounts.reservation(budget, reservation_id, timeout)
-        reply = self._run(operation)
-        found = read_result(reply, budgets)
-        if not found or not found.state:
-            return None
-        return FoundReservation(found.state, found.amounts, reply.expires_in)
+        The server stores a request for `idempotency_ttl` after its last change, and a reservation always
+        until it expires. It stores no refusals of orders and of `reserve`.
 
-    def reservations(self, user: str | int, *, timeout: Seconds | None = None) -> OpenReservations:
-        """Return the open reservations of an account. Their `total` is not part of the balance."""
+        Args:
+            budget: one of the request's budgets.
+            id: its idempotency key, or the id of its reservation or order.
+            timeout: total time of the call.
+
+        Returns:
+            A result with the status of the request, and with `state`, `paid`, `refunded` and `expires_in`. It
+            is false for a reservation that has expired or was cancelled, and after a complete refund. Its
+            balances are those after the request, not the present ones.
+        """
+        operation, budgets = self._accounts.outcome(budget, id, timeout)
+        found = read_result(self._run(operation), budgets)
+        return found if found.replayed else None
+
+    def reservations(self, user: Holder, *, timeout: Seconds | None = None) -> OpenReservations:
+        """Return the open reservations of an account or a stock. Their `total` is not part of the balance."""
         found = self._run(self._accounts.reservations(user, timeout))
         return OpenReservations(OpenReservation(*each) for each in found)
 
@@ -261,36 +344,38 @@ class AccountMethods:
         self,
         changes: Mapping[Any, int],
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Change several budgets: all or none.
 
             client.move({"ann": -30, "bob": +30})
             client.move({"user:ann": -5, "team:red": -5, monthly: -5})  # from all three, or none
 
         Args:
-            changes: the change of each budget, negative for a withdrawal; at most 100 accounts and quotas.
-                Quotas and tuples can only pay; for refunds to a quota, see `Quota.adjust`.
+            changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and
+                quotas. Quotas and tuples can only pay; see `refund`.
             idempotency_key: a unique name for this move. A second call with the same key changes nothing and
                 returns the first result, with ``replayed=True``, in whatever order the budgets are named.
             floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the
                 client's `floor`.
             idempotency_ttl: how long the server recognizes this key. Default: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
         Returns:
-            A result with status ``ok``, ``insufficient``, ``overflow``, ``missing`` or ``retry_later`` (see
-            the client's `backlog`). `refused_by` is a budget that refused the move.
+            A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``refunded`` or
+            ``retry_later`` (see the client's `backlog`). `refused_by` is a budget that refused the move.
         """
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
         make = functools.partial(
-            self._accounts.move, changes, idempotency_key, floor, idempotency_ttl, timeout
+            self._accounts.move, changes, idempotency_key, floor, idempotency_ttl, timeout, memo
         )
         return self._run_request(make, acks)
 
@@ -300,33 +385,36 @@ class AccountMethods:
         target: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Move an amount from one account to another. The same as `move` with two changes."""
         changes = transfer_changes(source, target, amount)
         return self.move(
             changes,
             idempotency_key=idempotency_key,
             idempotency_ttl=idempotency_ttl,
+            memo=memo,
             acks=acks,
             timeout=timeout,
         )
 
     def change(
         self,
-        user: str | int,
+        user: Holder,
         rule: Rule,
         *,
         strategy: Literal["watch", "lock"] = "watch",
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -353,6 +441,7 @@ class AccountMethods:
             wait: how long to wait for the lock. Default: the client's `lock_wait`.
             lease: time after which the lock expires if this process dies. Default: the client's `lock_lease`.
             idempotency_ttl: how long the server recognizes the key. Default: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call, including that of the rule. If it ends before the change is sent,
                 nothing changes, and the call raises `TimeoutError`.
@@ -366,7 +455,17 @@ class AccountMethods:
         core = self._accounts
         # Only checks the arguments.
         core.withdraw(
-            strategy, user, 1, idempotency_key, floor, max_retries, wait, lease, idempotency_ttl, timeout
+            strategy,
+            user,
+            1,
+            idempotency_key,
+            floor,
+            max_retries,
+            wait,
+            lease,
+            idempotency_ttl,
+            timeout,
+            memo,
         )
         total = self._options.timeout if timeout is None else to_seconds("timeout", timeout)
         retries = core.max_retries if max_retries is None else operator.index(max_retries)
@@ -374,15 +473,7 @@ class AccountMethods:
         deadline, attempts = started + total, 0
 
         def finish(result: Result) -> Result:
-            elapsed = time.monotonic() - started
-            return _core.Result(
-                result.status,
-                result.balance,
-                attempts=max(1, attempts),
-                elapsed=elapsed,
-                replayed=result.replayed,
-                amount=result.amount,
-            )
+            return dataclasses.replace(result, attempts=max(1, attempts), elapsed=time.monotonic() - started)
 
         def run(token: bytes) -> Result:
             nonlocal attempts
@@ -394,7 +485,16 @@ class AccountMethods:
                 amount: Any = 0 if balance is None else rule(Account(user, balance))
                 left = seconds_until(deadline)
                 commit = core.commit_rule(
-                    strategy, user, amount, balance, token, idempotency_key, floor, idempotency_ttl, left
+                    strategy,
+                    user,
+                    amount,
+                    balance,
+                    token,
+                    idempotency_key,
+                    floor,
+                    idempotency_ttl,
+                    left,
+                    memo,
                 )
                 result = self._run(commit, acks)
                 if result.status != "conflict" or attempts > retries:
@@ -413,7 +513,7 @@ class AccountMethods:
             0,  # if a failover deletes the lock, the commit is refused
         )
         if held is None:
-            return finish(_core.Result("lock_busy"))
+            return finish(Result(Status.lock_busy))
         try:
             return run(token)
         finally:

@@ -1,103 +1,117 @@
-"""Stock that many callers buy from at once: levels, reservations, orders and their outbox.
+"""Stock that many callers buy from at once.
 
-Created by `redislock.asyncio.Client.stock` and `redislock.asyncio.Client.cart`.
+Created by `redislock.asyncio.Client.stock`.
 """
 
 from __future__ import annotations
 
-import functools
-import os
-from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from redislock import _core
-from redislock._base.acks import acks_for
 from redislock._base.durations import DEFAULT_HOLD
-from redislock._client.async_cart import Cart
-from redislock._client.async_reservation import StockReservation, run_reserve
-from redislock._client.reservation_call import ReservationCall
-from redislock._client.stock_base import BaseStock
+from redislock._base.pickling import OnlyCopyable
+from redislock._base.result import BudgetName
+from redislock._base.text import to_name
+from redislock._client.budgets import Buyer
+from redislock._coordination.async_quota import Quota
 
 if TYPE_CHECKING:
+    from datetime import date
+
+    from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
+    from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.stock_base import Items
-    from redislock._core import StockResult
+    from redislock._client.async_reservation import Reservation
+    from redislock._client.reservation_call import ReservationCall
+    from redislock._coordination.quota_base import PeriodUnit
 
 
-class Stock(BaseStock):
-    """Stock level of one item, sold concurrently without overselling.
+class Stock(OnlyCopyable, BudgetName):
+    """The stock of one item, which is sold concurrently without overselling.
 
-    `order` takes units permanently. `reserve` takes them for `hold` seconds: a reservation that is not
-    confirmed in this time expires, and its units return to the stock. The server's clock decides whether a
-    `confirm` or `cancel` was in time, so units never return twice, or after they were sold.
+    A stock is a budget: pass it to the client's `reserve`, `confirm`, `cancel`, `move`, `refund`, `outcome`,
+    `history` and `reservations`, also together with accounts and quotas. Its own methods are short forms of
+    the client's, and have the same `idempotency_ttl`, `memo`, `acks` and `timeout`.
 
-    Every order has an id, which succeeds at most once. So a call can be repeated after any error: if it had
-    succeeded before, it changes nothing and returns ``ok`` again, with the recorded data and
-    ``replayed=True``. After a refusal, and after the reservation was cancelled or has expired, the id can be
-    used again. To use it meanwhile for another quantity or user raises `IdempotencyMismatchError`. If orders
-    name a `user`, the units of each user are counted, and `limit` is the maximum per user.
+    A request that takes from a stock is an order. Its id succeeds at most once, so a call can be repeated
+    after any error. Refusals are not stored: the id can be used again. A negative level counts as sold out.
 
-    The outbox is a stream from which another program reads the orders, e.g. to store them in a database, and
-    deletes those that it has processed. `order` and `confirm` append each order to this stream,
-    ``{prefix}:{sku}:outbox``, with the fields order_id, sku, qty, user and at (milliseconds since 1970), in
-    the same script that changes the stock. `take_back` appends the same fields with a negative qty.
-
-    Strategies: ``lua`` (one script, one round trip), ``lock`` (under the stock's lock), ``watch`` (WATCH and
-    EXEC) and ``naive``, which reads, computes and writes, and therefore oversells; it is for comparison only.
-
-    In every method, `timeout` is the total time of the call, including retries. Default: the `timeout` of the
-    client. `acks` is the number of replicas that must acknowledge a change. Default: that of the client.
+    Example:
+        >>> tickets = client.stock("ticket")
+        >>> async with client.reserve(
+        ...     {tickets: 2, tickets.limit("ann", 4): 2, "ann": 80}, order_id
+        ... ) as reservation:
+        ...     await reservation.confirm()  # tickets and money: all or none
     """
 
+    def __init__(self, client: Any, sku: str | int) -> None:
+        super().__init__(to_name("sku", sku), "stock")
+        self._client = client
+        client.keys(self)  # checks the name
+
     async def set(
-        self, level: int, *, if_missing: bool = False, acks: int | None = None, timeout: Seconds | None = None
-    ) -> StockResult:
-        """Set the number of available units. Reservations and the counts of units per user are kept.
+        self,
+        level: int,
+        *,
+        if_missing: bool = False,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Set the number of units, like `Client.init`. With `if_missing`, leave an existing stock as it is.
 
-        Use `add` for deliveries: `set` would overwrite orders that were made since you read the level.
-
-        Args:
-            level: units that can be sold; those that are reserved do not count.
-            if_missing: leave an existing stock as it is.
-            acks: replicas that must acknowledge the change. Default: the client's `acks`.
-            timeout: total time of the call.
+        `level` includes the units that are reserved, because open reservations are discarded. Their
+        confirmation takes from the new level, or fails. The limits of buyers keep their usage. For
+        deliveries, use `add`: `set` would overwrite orders that were made since you read the level.
         """
-        return await self._run(self._core.set(level, if_missing, timeout), acks)
+        result: Result = await self._client.init(
+            self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout
+        )
+        return result
 
     async def add(
-        self, qty: int, delivery_id: str | int, *, acks: int | None = None, timeout: Seconds | None = None
-    ) -> StockResult:
-        """Add the units of a delivery.
+        self,
+        qty: int,
+        delivery_id: str | int,
+        *,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Add the units of a delivery, once for each `delivery_id`.
 
-        Args:
-            qty: units to add.
-            delivery_id: identifies the delivery, which is added only once. It is remembered for the client's
-                `idempotency_ttl`, independently of order ids.
-            acks: replicas that must acknowledge the change. Default: the client's `acks`.
-            timeout: total time of the call.
-
-        Returns:
-            A result with status ``ok``, ``overflow`` (the level would exceed 10^15-1) or ``missing`` (the
-            stock was never set).
-        """
-        return await self._run(self._core.add(qty, delivery_id, timeout), acks)
-
-    async def delete(self, *, acks: int | None = None, timeout: Seconds | None = None) -> StockResult:
-        """Delete the stock, all of its reservations and the counts of units per user.
-
-        The outbox keeps its entries. Orders and deliveries are remembered for `idempotency_ttl` as before, so
-        their ids cannot be used again for a new stock of this item. If you later take back an older order,
-        its user can exceed `limit` by its quantity.
+        `qty` is negative for goods that are lost; then the level can fall below 0. This is no order: its ids
+        are separate from those of orders, and it cannot be refunded.
 
         Returns:
-            A result with status ``ok`` or ``missing`` (there was no stock).
+            A result with status ``ok``, ``missing`` (the stock was never set), ``overflow`` or
+            ``retry_later`` (see the client's `backlog`).
         """
-        return await self._run(self._core.delete(timeout), acks)
+        operation = self._client._accounts.add(self, qty, delivery_id, idempotency_ttl, timeout, memo)
+        result: Result = await self._client._run(operation, acks)
+        return result
 
     async def level(self, *, timeout: Seconds | None = None) -> int | None:
-        """Return the units in stock, or None if the stock was never set."""
-        return await self._run(self._core.level(timeout))
+        """Return the units that are not reserved, or None if the stock was never set."""
+        level: int | None = await self._client.balance(self, timeout=timeout)
+        return level
+
+    def limit(
+        self,
+        user: str | int,
+        limit: int,
+        per: PeriodUnit | None = None,
+        *,
+        start: date | None = None,
+        tz: str = "UTC",
+    ) -> Quota:
+        """Return the quota of one buyer for this item: `limit` units. Nothing is sent.
+
+        It never begins anew, unless it gets `per`; see `Client.quota`. It counts only the requests that name
+        it.
+        """
+        return Quota(self._client, self.name, limit, per, start=start, tz=tz, buyer=to_name("user", user))
 
     async def order(
         self,
@@ -109,35 +123,49 @@ class Stock(BaseStock):
         limit: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
-        acks: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> StockResult:
+    ) -> Result:
         """Take units permanently.
 
         Args:
             qty: units to take.
             order_id: identifies the order; a repetition takes nothing.
-            strategy: see `Stock`.
-            user: the buyer, if units are counted per user.
-            limit: maximum number of units for `user`, including this order.
-            wait: how long the strategy ``lock`` waits for its lock. Default: the client's `lock_wait`.
-            lease: time after which this lock expires if it is not released. Default: the client's
-                `lock_lease`.
-            acks: replicas that must acknowledge the change. Default: the client's `acks`.
+            strategy: "lua", "lock" or "watch", as for `Client.withdraw`. Or "naive", which oversells and does
+                not recognize repetitions; it is for comparison only.
+            user: the buyer, at most 256 bytes. It is stored as the memo.
+            limit: how many units `user` may have, including this order; see `limit`. It needs the strategy
+                "lua". Without it, nothing is counted.
+            wait: for "lock".
+            lease: for "lock".
+            idempotency_ttl: how long the order can be repeated and refunded. Default: that of the client.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
         Returns:
-            A result with status ``ok``, ``sold_out``, ``limit``, ``retry_later`` or ``missing`` (the stock
-            was never set).
+            A result with one of the statuses of `Client.withdraw` with this strategy. After ``insufficient``,
+            `refused_by` is this stock if it is sold out, or the buyer's limit.
 
         Raises:
-            IdempotencyMismatchError: the id belongs to a different order, or to an open reservation. To order
-                reserved units, call `confirm`.
+            IdempotencyMismatchError: the id was used for another quantity, another user or a reservation.
         """
-        return await self._run(
-            self._core.take(strategy, qty, order_id, "", None, user, limit, wait, lease, timeout),
-            acks_for(strategy, acks),
-        )
+        budgets = self._budgets_of(qty, order_id, user, limit)
+        options = {
+            "idempotency_key": order_id,
+            "idempotency_ttl": idempotency_ttl,
+            "memo": Buyer(user),
+            "acks": acks,
+            "timeout": timeout,
+        }
+        if limit is None:
+            call = self._client.withdraw(self, qty, strategy=strategy, wait=wait, lease=lease, **options)
+        elif strategy == "lua":
+            call = self._client.move(dict.fromkeys(budgets, -qty), **options)
+        else:
+            raise ValueError(f'limit needs the strategy "lua", not {strategy!r}')
+        result: Result = await call
+        return result
 
     def reserve(
         self,
@@ -145,161 +173,54 @@ class Stock(BaseStock):
         order_id: str | int,
         *,
         hold: Seconds = DEFAULT_HOLD,
-        strategy: Strategy = "lua",
         user: str | int | None = None,
         limit: int | None = None,
-        wait: Seconds | None = None,
-        lease: Seconds | None = None,
-        acks: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        acks: Acks | None = None,
         timeout: Seconds | None = None,
-    ) -> ReservationCall[StockReservation]:
-        """Take units until the order is confirmed or cancelled, or expires.
+    ) -> ReservationCall[Reservation]:
+        """Take units until the order is confirmed or cancelled, or expires after `hold` seconds.
 
-        Args:
-            qty: units to take.
-            order_id: identifies the order. A repetition takes nothing, but lets the reservation last for at
-                least `hold` from now.
-            hold: time within which the reservation must be confirmed. Default: 30 seconds.
-            strategy: see `Stock`.
-            user: as for `order`.
-            limit: as for `order`.
-            wait: as for `order`.
-            lease: as for `order`.
-            acks: replicas that must acknowledge the change. Default: the client's `acks`.
-            timeout: total time of the call.
+        See `Client.reserve`, and `order` for `user` and `limit`.
+        """
+        budgets = dict.fromkeys(self._budgets_of(qty, order_id, user, limit), qty)
+        call: ReservationCall[Reservation] = self._client.reserve(
+            budgets,
+            order_id,
+            hold=hold,
+            idempotency_ttl=idempotency_ttl,
+            memo=Buyer(user),
+            acks=acks,
+            timeout=timeout,
+        )
+        return call
+
+    async def delete(self, *, acks: Acks | None = None, timeout: Seconds | None = None) -> Result:
+        """Delete the stock like `Client.delete`, and then the limits of its buyers.
+
+        To find these, it reads all keys of the server in small steps. `timeout` applies to each step. After
+        an error, call it again to finish the rest.
 
         Returns:
-            A reservation, whose `result` has one of the statuses of `order`. It is true if the status is
-            ``ok``. If an earlier reservation with this id was confirmed, `result.state` is ``confirmed``.
+            A result with status ``ok`` or ``missing`` (there was no stock).
         """
-        token = os.urandom(8).hex()
-        operation = self._core.take(strategy, qty, order_id, token, hold, user, limit, wait, lease, timeout)
+        result: Result = await self._client.delete(self, acks=acks, timeout=timeout)
+        cursor = ""
+        while cursor := await self._client._run(
+            self._client._accounts.delete_limits(self, cursor, timeout), acks
+        ):
+            pass
+        return result
 
-        undo = functools.partial(self._core.cancel, order_id, token)
+    def __repr__(self) -> str:
+        return f"<{type(self).__qualname__} {self.name!r}>"
 
-        def make(result: StockResult) -> StockReservation:
-            return StockReservation(self, (order_id,), result, undo, chosen_acks, qty=qty)
-
-        chosen_acks = acks_for(strategy, acks)
-        call = functools.partial(self._run, operation, chosen_acks)
-        reserved = run_reserve(self, call, undo, make)  # asyncio only
-        return ReservationCall(reserved)  # asyncio only
-        # blocking only: return run_reserve(self, call, undo, make)
-
-    async def confirm(
-        self,
-        order_id: str | int,
-        qty: int | None = None,
-        *,
-        acks: int | None = None,
-        timeout: Seconds | None = None,
-    ) -> StockResult:
-        """Turn a reservation into an order.
-
-        Args:
-            order_id: the id that was given to `reserve`.
-            qty: the reserved units. If the id is used for another quantity, the call raises
-                `IdempotencyMismatchError`. Default: any quantity.
-            acks: replicas that must acknowledge the change. Default: the client's `acks`.
-            timeout: total time of the call.
-
-        Returns:
-            A result with status ``ok`` or ``missing`` (there is no such reservation any more). The result's
-            `state` tells whether the reservation was cancelled or has expired.
-        """
-        return await self._run(self._core.confirm(order_id, qty, timeout), acks)
-
-    async def cancel(
-        self, order_id: str | int, *, acks: int | None = None, timeout: Seconds | None = None
-    ) -> StockResult:
-        """Return a reservation's units to the stock.
-
-        Returns:
-            A result with status ``ok`` or ``missing`` (there is no such reservation any more).
-        """
-        return await self._run(self._core.cancel(order_id, "", timeout), acks)
-
-    async def extend(
-        self, order_id: str | int, hold: Seconds, *, acks: int | None = None, timeout: Seconds | None = None
-    ) -> StockResult:
-        """Let a reservation last for at least `hold` seconds from now. It never ends earlier than before.
-
-        Returns:
-            A result with status ``ok`` or ``missing`` (there is no such reservation any more).
-        """
-        return await self._run(self._core.extend(order_id, hold, timeout), acks)
-
-    async def take_back(
-        self, order_id: str | int, *, acks: int | None = None, timeout: Seconds | None = None
-    ) -> StockResult:
-        """Return the units of a confirmed order to the stock, and subtract them from those of its user.
-
-        The return is also appended to the outbox, even if the backlog is full. It works as long as the order
-        is remembered: for the client's `idempotency_ttl`. For later returns, use `add`.
-
-        Returns:
-            A result with status ``ok``, ``overflow`` (the level would exceed 10^15-1) or ``missing`` (there
-            is no such stock or confirmed order).
-        """
-        return await self._run(self._core.take_back(order_id, timeout), acks)
-
-    async def outcome(self, order_id: str | int, *, timeout: Seconds | None = None) -> StockResult | None:
-        """Return a result with the order's current `state`, or None if the id was never used."""
-        return await self._run(self._core.find(order_id, timeout))
-
-    async def sweep(self, *, timeout: Seconds | None = None) -> int:
-        """Return the units of expired reservations to the stock. `level`, `order` and `reserve` do it too.
-
-        Returns:
-            The number of expired reservations.
-        """
-        return await self._run(self._core.sweep(timeout))
-
-    async def backlog(self, *, timeout: Seconds | None = None) -> int:
-        """Return the number of entries in the outbox."""
-        return await self._run(self._core.backlog(timeout))
-
-
-class StockFactory:
-    """Creates the stocks and carts of a client."""
-
-    _options: _core.Options
-    _stock_options: dict[str, Any]
-    _run: Any
-
-    def stock(self, sku: str | int, *, outbox: bool = True, backlog: int | None = None) -> Stock:
-        """Return the stock of an item. Nothing is sent.
-
-        Args:
-            sku: the item's name.
-            outbox: append every order to a stream from which another program reads; see `Stock`.
-            backlog: maximum number of entries in the outbox and open reservations together. Further orders
-                return ``retry_later``. Default: no limit.
-        """
-        return Stock(_core.Stock(self._options, sku, outbox, backlog, **self._stock_options), self)
-
-    def cart(
-        self,
-        items: Items,
-        order_id: str | int,
-        *,
-        user: str | int | None = None,
-        limit: int | None = None,
-        outbox: bool = True,
-        backlog: int | None = None,
-    ) -> Cart:
-        """Return an order of several items, which succeeds for all of them or for none. Nothing is sent.
-
-        Args:
-            items: a dict of quantities by SKU, for 1 to 100 items.
-            order_id: identifies the order.
-            user: the buyer, if units are counted per user.
-            limit: maximum number of units of each item for `user`, including this order.
-            outbox: as for `stock`.
-            backlog: as for `stock`, for the outbox of each item.
-        """
-        if not isinstance(items, Mapping):
-            raise TypeError(f"items must be a dict, not {type(items).__name__}")
-        quantities: dict[Any, int] = dict(items)
-        core = _core.Stock(self._options, quantities, outbox, backlog, **self._stock_options)
-        return Cart(core, quantities, order_id, (user, limit), self)
+    def _budgets_of(
+        self, qty: int, order_id: str | int, user: str | int | None, limit: int | None
+    ) -> list[BudgetName]:
+        self._client._accounts.check_order(qty, order_id)
+        if limit is None:
+            return [self]
+        if user is None:
+            raise ValueError("limit needs a user")
+        return [self, self.limit(user, limit)]

@@ -20,10 +20,8 @@ if TYPE_CHECKING:
 
     from redislock._base.options import ClientOptions
     from redislock._base.statistics import Statistics
+    from redislock._client.budgets import Holder
     from redislock._locks.states import States
-
-# The account options that stocks use, too.
-_STOCK_OPTIONS = ("prefix", "stock_key", "idempotency_ttl", "max_retries", "lock_wait", "lock_lease")
 
 # The waiter of each client. Locks and other objects keep it alive after their client was deleted.
 _waiters: weakref.WeakKeyDictionary[Any, _core.Options] = weakref.WeakKeyDictionary()
@@ -45,9 +43,6 @@ class BaseClient(OnlyCopyable):
         )
         account_options = add_account_defaults(account_options)
         self._accounts = _core.Accounts(self._options, **account_options)
-        self._stock_options = {
-            name: account_options[name] for name in _STOCK_OPTIONS if name in account_options
-        }
         self._locks = _core.Locks(self._options, warn_after)
         self._client_name = self._options.client_name
         self._encoding = "utf-8", "strict"  # of the names of locks, as arguments for `str.encode`
@@ -93,8 +88,8 @@ class BaseClient(OnlyCopyable):
         """
         return read_statistics(self._options)
 
-    def keys(self, user: str | int) -> dict[str, str]:
-        """Return the account's keys. `once` and `reservation` are the prefixes of stored results."""
+    def keys(self, user: Holder) -> dict[str, str]:
+        """Return the keys of an account or a stock. `once` is the prefix of its stored results."""
         return self._accounts.keys(user)
 
     def __repr__(self) -> str:

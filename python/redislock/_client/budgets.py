@@ -1,23 +1,31 @@
-"""Budgets: accounts, quotas, and tuples of them, which pay in this order."""
+"""Budgets: accounts, stocks, quotas, and tuples of accounts and quotas, which pay in this order."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from redislock._base.budget_result import BudgetResult
-from redislock._coordination.quota_base import BaseQuota, QuotaName
+from redislock._base.result import BudgetName, Result
+from redislock._coordination.quota_base import BaseQuota
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from redislock._core import BudgetReply
 
-Budget: TypeAlias = str | int | BaseQuota | tuple[str | int | BaseQuota, ...]
-"""What can pay: an account, a quota, or a tuple of them, which pay in this order."""
+Holder: TypeAlias = str | int | BudgetName
+"""What has a balance and a history: an account or a stock."""
+Budget: TypeAlias = str | int | BudgetName | tuple[str | int | BaseQuota, ...]
+"""What can pay: an account, a stock, a quota, or a tuple of accounts and quotas, which pay in this order."""
+
+
+class Buyer(NamedTuple):
+    """The memo of an order of `Stock`. Unlike other memos, it must be the same in a repetition."""
+
+    buyer: str | int | None
 
 
 def sources_of(budgets: Sequence[Any]) -> list[Any]:
-    """Return the accounts and quotas in budgets."""
+    """Return the accounts, stocks and quotas in budgets."""
     return [source for each in budgets for source in (each if isinstance(each, tuple) else (each,))]
 
 
@@ -28,30 +36,45 @@ def update_quotas(budgets: Sequence[Any], server_ms: int) -> None:
             each._set_time(server_ms // 1000)
 
 
-def read_result(reply: BudgetReply, budgets: Sequence[Any]) -> BudgetResult:
+def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
     """Return the result of an operation of `_core.Accounts`, for budgets in the order of the reply."""
-    sources, stored, refused_by = sources_of(budgets), reply.stored_budgets, reply.refused_by
+    budgets, sources, stored, refused_by = passed, sources_of(passed), reply.stored_budgets, reply.refused_by
     if stored is not None:  # the caller did not name all budgets, or named other accounts in a tuple
-        budgets, sources = _find_stored(stored, budgets)
-    return BudgetResult(
-        status=reply.status,
-        balances={budgets[i]: each for i, each in enumerate(reply.balances) if each is not None},
-        amounts={sources[i]: each for i, each in enumerate(reply.amounts)},
-        shortfalls={budgets[i]: each for i, each in enumerate(reply.shortfalls) if each},
-        refused_by=None if refused_by is None else budgets[refused_by],
+        budgets, sources = _find_stored(stored, passed)
+    balances = {
+        budget: each for budget, each in zip(budgets, reply.balances, strict=False) if each is not None
+    }
+    amounts = dict(zip(sources, reply.amounts, strict=False))
+    own = passed if len(passed) == 1 else [each for each in passed if not _is_limit(each)]
+    has_one = len(own) == 1
+    return Result(
+        reply.status,
+        balances.get(next(iter(own))) if has_one else None,
+        amount=sum(amounts.get(each, 0) for each in sources_of(own)) if has_one and amounts else None,
         state=reply.state or None,
+        refused_by=None if refused_by is None else budgets[refused_by],
+        balances=balances,
+        amounts=amounts,
+        shortfalls={budget: each for budget, each in zip(budgets, reply.shortfalls, strict=False) if each},
+        paid=dict(zip(sources, reply.paid, strict=False)),
+        refunded=dict(zip(sources, reply.refunded, strict=False)),
+        expires_in=reply.expires_in,
         elapsed=reply.elapsed,
         replayed=reply.replayed,
     )
 
 
-def _find_stored(stored: list[list[Any]], passed: Sequence[Any]) -> tuple[list[Any], list[Any]]:
+def _is_limit(budget: Any) -> bool:
+    return isinstance(budget, BudgetName) and budget.kind.startswith("limit:")
+
+
+def _find_stored(stored: list[list[tuple[str, str]]], passed: Sequence[Any]) -> tuple[list[Any], list[Any]]:
     """Return budgets and sources of a stored request, as the caller has named them if possible."""
 
     def name_of(source: Any) -> Any:
-        return QuotaName(source.name, source.per) if isinstance(source, BaseQuota) else str(source)
+        return source if isinstance(source, BudgetName) else str(source)
 
-    names = [[QuotaName(*each) if isinstance(each, tuple) else each for each in budget] for budget in stored]
+    names = [[BudgetName(name, kind) if kind else name for name, kind in budget] for budget in stored]
     sources = {name_of(each): each for each in sources_of(passed)}
     budgets = {name_of(sources_of([each])[-1]): each for each in passed}
     return (

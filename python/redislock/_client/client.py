@@ -10,13 +10,13 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from redislock._base.acks import acks_for
-from redislock._base.durations import to_milliseconds
+from redislock._base.durations import from_milliseconds, to_milliseconds
 from redislock._base.errors import Error
 from redislock._base.options import list_options
 from redislock._base.waiters import BlockingWaiter
 from redislock._client.accounts import AccountMethods
 from redislock._client.base import BaseClient
-from redislock._client.stock import StockFactory
+from redislock._client.stock import Stock
 from redislock._coordination.factories import CoordinationFactory
 from redislock._locks.clients import register
 from redislock._locks.factories import LockFactory
@@ -32,14 +32,16 @@ if TYPE_CHECKING:
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
+    from redislock._base.result import Result
     from redislock._base.strategies import Strategy
     from redislock._base.waiters import WaiterKind
-    from redislock._core import Health, HistoryEntry, Result
+    from redislock._client.budgets import Holder
+    from redislock._core import Health, HistoryEntry
 
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
 
 
-class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, BaseClient):
+class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
     """Changes balances, sells stock and creates locks on Redis, from any number of threads or greenlets.
 
     Each call chooses how to wait: in a thread where a gevent hub runs, other greenlets continue; elsewhere
@@ -48,6 +50,8 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
     In every method, `timeout` is the total time of the call, including retries and reconnects. Default: the
     `timeout` of the client. `acks` is the number of replicas that must acknowledge the change. Default: the
     `acks` of the client. If fewer acknowledge it, the call raises `NotReplicatedError`.
+
+    Where a method takes an account as `user`, it also accepts a `Stock`.
 
     Invalid arguments raise `ValueError`, `TypeError` or `OverflowError` before anything is sent. All other
     errors are subclasses of `redislock.Error`.
@@ -81,11 +85,12 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
 
     def init(
         self,
-        user: str | int,
+        user: Holder,
         balance: int,
         *,
         if_missing: bool = False,
         expires_at: datetime | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -98,6 +103,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             expires_at: when the account is deleted, with a time zone. What is reserved then can still be
                 charged. Servers with a `maxmemory-policy` of ``volatile-*`` can delete such accounts earlier.
                 Default: never.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
@@ -106,19 +112,20 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             ``missing`` if `expires_at` is in the past; then nothing changes.
         """
         expires_at_ms = to_milliseconds(expires_at)
-        return self._run(self._accounts.init(user, balance, if_missing, expires_at_ms, timeout), acks)
+        return self._run(self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, memo), acks)
 
-    def balance(self, user: str | int, *, timeout: Seconds | None = None) -> int | None:
+    def balance(self, user: Holder, *, timeout: Seconds | None = None) -> int | None:
         """Return the balance without reserved money, or None if the account does not exist."""
         return self._run(self._accounts.balance(user, timeout))
 
     def deposit(
         self,
-        user: str | int,
+        user: Holder,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -130,6 +137,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             idempotency_key: a unique name for this deposit. A second call with the same key adds nothing and
                 returns the first result, with ``replayed=True``.
             idempotency_ttl: how long the server recognizes this key. Default: that of the client, 1 day.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
@@ -138,21 +146,22 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             2^53-1) or ``retry_later`` (see the client's `backlog`).
         """
         return self._run(
-            self._accounts.deposit(user, amount, idempotency_key, idempotency_ttl, timeout), acks
+            self._accounts.deposit(user, amount, idempotency_key, idempotency_ttl, timeout, memo), acks
         )
 
     def withdraw(
         self,
-        user: str | int,
+        user: Holder,
         amount: int,
         *,
         strategy: Strategy = "lua",
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -172,12 +181,17 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             max_retries: for "watch".
             wait: for "lock".
             lease: for "lock".
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
         Returns:
-            A result with status ``ok``, ``insufficient``, ``missing`` (no such account) or ``retry_later``
-            (see the client's `backlog`). It is false unless the money was withdrawn.
+            A result with status ``ok``, ``insufficient``, ``missing`` (no such account), ``retry_later`` (see
+            the client's `backlog`) or ``refunded`` (it was withdrawn earlier, and then refunded completely).
+            It is false unless the money was withdrawn.
+
+        Raises:
+            IdempotencyMismatchError: the key was used for another request, also as the id of a reservation.
         """
         return self._run(
             self._accounts.withdraw(
@@ -191,39 +205,42 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
                 lease,
                 idempotency_ttl,
                 timeout,
+                memo,
             ),
             acks_for(strategy, acks),
         )
 
     def withdraw_lua(
         self,
-        user: str | int,
+        user: Holder,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`."""
         return self._run(
             self._accounts.withdraw(
-                "lua", user, amount, idempotency_key, floor, None, None, None, idempotency_ttl, timeout
+                "lua", user, amount, idempotency_key, floor, None, None, None, idempotency_ttl, timeout, memo
             ),
             acks,
         )
 
     def withdraw_lock(
         self,
-        user: str | int,
+        user: Holder,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -238,6 +255,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             wait: how long to wait for the lock. Default: the client's `lock_wait`, 1 second.
             lease: time after which the lock expires if it is not released. Default: the client's
                 `lock_lease`, 5 seconds.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
@@ -248,20 +266,31 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
         """
         return self._run(
             self._accounts.withdraw(
-                "lock", user, amount, idempotency_key, floor, None, wait, lease, idempotency_ttl, timeout
+                "lock",
+                user,
+                amount,
+                idempotency_key,
+                floor,
+                None,
+                wait,
+                lease,
+                idempotency_ttl,
+                timeout,
+                memo,
             ),
             acks,
         )
 
     def withdraw_watch(
         self,
-        user: str | int,
+        user: Holder,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -275,6 +304,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
             floor: as for `withdraw`.
             max_retries: maximum number of further attempts if other clients change the account. Default: the
                 client's `max_retries`.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
@@ -294,13 +324,14 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
                 None,
                 idempotency_ttl,
                 timeout,
+                memo,
             ),
             acks,
         )
 
     def withdraw_increx(
         self,
-        user: str | int,
+        user: Holder,
         amount: int,
         *,
         floor: int | None = None,
@@ -323,19 +354,19 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
         )
 
     def withdraw_naive(
-        self, user: str | int, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
+        self, user: Holder, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
     ) -> Result:
         """Read, compute and write. This loses updates under contention; it is for comparison only."""
         return self._run(
             self._accounts.withdraw("naive", user, amount, None, floor, None, None, None, None, timeout)
         )
 
-    def deposit_naive(self, user: str | int, amount: int, *, timeout: Seconds | None = None) -> Result:
+    def deposit_naive(self, user: Holder, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Add to the balance without protection against lost updates; for comparison only."""
         return self._run(self._accounts.deposit_naive(user, amount, timeout))
 
     def history(
-        self, user: str | int, limit: int | None = None, *, timeout: Seconds | None = None
+        self, user: Holder, limit: int | None = None, *, timeout: Seconds | None = None
     ) -> list[HistoryEntry]:
         """Return the latest changes of the balance, newest first.
 
@@ -346,19 +377,49 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
         """
         return self._run(self._accounts.history(user, limit, timeout))
 
-    def outcome(
-        self, user: str | int, idempotency_key: str, *, timeout: Seconds | None = None
-    ) -> Result | None:
-        """Return the stored result of the request with this idempotency key, or None. Changes nothing."""
-        return self._run(self._accounts.outcome(user, idempotency_key, timeout))
+    def expire(
+        self,
+        user: Holder,
+        at: datetime | None,
+        *,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Change when an account expires. Its balance, history and reservations stay as they are.
 
-    def delete(self, user: str | int, *, acks: Acks | None = None, timeout: Seconds | None = None) -> Result:
+        Args:
+            user: the account.
+            at: the time, with a time zone; see `expires_at` of `init`. None: never. If it is in the past, the
+                account is deleted at once.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (no such account, also if it has expired).
+        """
+        return self._run(self._accounts.expire(user, to_milliseconds(at, "at"), timeout, memo), acks)
+
+    def expires_at(self, user: Holder, *, timeout: Seconds | None = None) -> datetime | None:
+        """Return when an account expires, in UTC. None if it never does, or does not exist."""
+        milliseconds = self._run(self._accounts.expires_at(user, timeout))
+        return None if milliseconds is None else from_milliseconds(milliseconds)
+
+    def delete(
+        self,
+        user: Holder,
+        *,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
         """Delete an account with its history and open reservations, but not the stored results of requests.
 
         Returns:
             A result with status ``ok`` or ``missing`` (no such account).
         """
-        return self._run(self._accounts.delete(user, timeout), acks)
+        return self._run(self._accounts.delete(user, timeout, memo), acks)
 
     def accounts(self, start: str = "", *, timeout: Seconds | None = None) -> Iterator[str]:
         """Yield the names of all accounts that begin with `start`, in no particular order.
@@ -378,6 +439,12 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, StockFactory, Bas
                     yield user
             if not cursor:
                 return
+
+    def stock(self, sku: str | int) -> Stock:
+        """Return the stock of an item. An account with the same name is independent of it. Nothing is
+        sent.
+        """
+        return Stock(self, sku)
 
     def health(self, *, timeout: Seconds | None = None) -> Health:
         """Return facts about the server, such as its version. If it cannot be reached, the result says so."""

@@ -1,14 +1,14 @@
 # Generated from async_reservation.py by tools/make_sync.py. Do not edit.
 """Reservations of money and stock, which last until they are confirmed, cancelled or expire.
 
-Created by `redislock.Client.reserve`, `Stock.reserve` and `Cart.reserve`.
+Created by `redislock.Client.reserve` and `Stock.reserve`.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import Error, ReservationError
 from redislock._base.pickling import OnlyCopyable
@@ -19,12 +19,8 @@ if TYPE_CHECKING:
 
     from redislock import _core
     from redislock._base.acks import Acks
-    from redislock._base.budget_result import BudgetResult
     from redislock._base.durations import Seconds
-    from redislock._core import StockResult
-
-ResultT = TypeVar("ResultT", "BudgetResult", "StockResult")
-ReservationT = TypeVar("ReservationT", bound="BaseReservation[Any]")
+    from redislock._base.result import Result
 
 
 _UNDO_TIMEOUT = 60.0  # seconds, for the background thread
@@ -37,8 +33,8 @@ def run_reserve(
     owner: Any,
     call: Callable[[], Any],
     undo: Undo,
-    make: Callable[[Any], ReservationT],
-) -> ReservationT:
+    make: Callable[[Any], Reservation],
+) -> Reservation:
     """Reserve, and return the new reservation. If the caller is interrupted, undo what may be reserved."""
     cleanup = owner._locks.make_cleanup(undo(timeout=_UNDO_TIMEOUT))
     try:
@@ -54,7 +50,7 @@ def run_reserve(
     return reservation
 
 
-class BaseReservation(OnlyCopyable, Generic[ResultT]):
+class Reservation(OnlyCopyable):
     """The outcome of reserving money or stock: true if it is reserved.
 
     As a context manager, it raises `ReservationError` if nothing is reserved, so the block does not run. At
@@ -69,18 +65,21 @@ class BaseReservation(OnlyCopyable, Generic[ResultT]):
     def __init__(
         self,
         owner: Any,
-        names: tuple[Any, ...],
-        result: ResultT,
+        budget: Any,
+        reservation_id: str | int,
+        result: Result,
+        *,
         undo: Undo,
         acks: Acks | None,
     ) -> None:
         self._owner = owner
-        self._names = names  # the first arguments of the owner's methods
+        self._budget = budget
+        self._id = reservation_id
         self._undo = undo
         self._acks = acks  # for all changes of the reservation
         self._ended = False  # whether `confirm` or `cancel` was called, or the block has ended
         self._process = os.getpid()
-        self.result: ResultT = result
+        self.result: Result = result
         """The result of the request, with its `status`."""
 
     def __bool__(self) -> bool:
@@ -88,7 +87,7 @@ class BaseReservation(OnlyCopyable, Generic[ResultT]):
 
     @property
     def _label(self) -> str:
-        return ", ".join(map(repr, self._names or [self._owner]))  # a cart needs no further names
+        return f"{self._budget!r}, {self._id!r}"
 
     @property
     def status(self) -> Any:
@@ -100,16 +99,16 @@ class BaseReservation(OnlyCopyable, Generic[ResultT]):
         """Whether another call had already used this id."""
         return self.result.replayed
 
-    def cancel(self, *, timeout: Seconds | None = None) -> ResultT:
+    def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved."""
-        result: ResultT = self._owner.cancel(*self._names, acks=self._acks, timeout=timeout)
+        result: Result = self._owner.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         self._ended = True
         self._cleanup.needed = False
         return result
 
-    def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> ResultT:
+    def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
         """Let the reservation last for at least `hold` seconds from now."""
-        result: ResultT = self._owner.extend(*self._names, hold, acks=self._acks, timeout=timeout)
+        result: Result = self._owner.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
         return result
 
     def __enter__(self) -> Self:
@@ -137,47 +136,25 @@ class BaseReservation(OnlyCopyable, Generic[ResultT]):
             self._ended = True
             self._cleanup.needed = False
 
-    def _confirm(self, *arguments: Any, **options: Any) -> ResultT:
+    def confirm(
+        self,
+        amount: int | Mapping[Any, int] | None = None,
+        *,
+        memo: str | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`."""
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
         try:
-            result: ResultT = self._owner.confirm(*self._names, *arguments, acks=self._acks, **options)
+            result: Result = self._owner.confirm(
+                self._budget, self._id, amount, memo=memo, acks=self._acks, timeout=timeout
+            )
         except (TypeError, ValueError, OverflowError) as error:
-            if not isinstance(error, Error):  # an argument was invalid, and nothing was sent
+            if not isinstance(error, Error):  # an argument was invalid, and nothing was changed
                 self._ended, self._cleanup.needed = False, needed
             raise
         return result
 
     def __repr__(self) -> str:
         return f"<{type(self).__qualname__} {self._label}: {self.result!r}>"
-
-
-class Reservation(BaseReservation["BudgetResult"]):
-    """What one request has reserved in its budgets; see `BaseReservation`."""
-
-    def confirm(
-        self, amount: int | Mapping[Any, int] | None = None, *, timeout: Seconds | None = None
-    ) -> BudgetResult:
-        """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`."""
-        return self._confirm(amount, timeout=timeout)
-
-
-class StockReservation(BaseReservation["StockResult"]):
-    """Units that are reserved in a stock or a cart; see `BaseReservation`."""
-
-    def __init__(
-        self,
-        owner: Any,
-        names: tuple[Any, ...],
-        result: StockResult,
-        undo: Undo,
-        acks: Acks | None,
-        *,
-        qty: int | None = None,
-    ) -> None:
-        super().__init__(owner, names, result, undo, acks)
-        self._quantities: tuple[int, ...] = () if qty is None else (qty,)  # a cart knows its own
-
-    def confirm(self, *, timeout: Seconds | None = None) -> StockResult:
-        """Turn the reservation into an order."""
-        return self._confirm(*self._quantities, timeout=timeout)

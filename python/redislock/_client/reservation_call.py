@@ -9,9 +9,9 @@ if TYPE_CHECKING:
     from collections.abc import Generator
     from types import TracebackType
 
-    from redislock._client.async_reservation import BaseReservation
+    from redislock._client.async_reservation import Reservation
 
-R = TypeVar("R", bound="BaseReservation[Any]")
+R = TypeVar("R", bound="Reservation")
 
 
 class ReservationCall(Coroutine[Any, Any, R]):

@@ -129,7 +129,7 @@ class CoordinationFactory:
         Args:
             name: the name of the quota. An account with the same name is independent of it.
             limit: how much may be used in each period: calls, tokens, bytes, ... From 0 to 10^15-1.
-            per: the period: "day", "week", "month" or "year".
+            per: the period: "hour", "day", "week", "month" or "year".
             start: the first day of any period. From January 31st, the next months begin on February 28th and
                 March 31st. Default: weeks begin on Monday, months on the 1st, and years on January 1st.
             tz: the time zone in which the days begin, such as "Europe/Berlin".

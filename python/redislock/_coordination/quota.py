@@ -25,7 +25,8 @@ class Quota(BaseQuota):
     `start` need different names.
 
     `acquire` is for prices that are known. If the price is known only at the end, if a repeated call must
-    count once, or if several limits apply, pass the quota to `Client.reserve` or `Client.move`.
+    count once, if it may be refunded, or if several limits apply, pass the quota to `Client.reserve` or
+    `Client.move`.
 
     The server's clock decides which period a call belongs to. A call whose reply was lost is sent again, and
     counts once. `OutcomeUnknownError` means that it may have been counted.
@@ -35,9 +36,9 @@ class Quota(BaseQuota):
 
     Example:
         >>> quota = client.quota("tokens:acme", 1_000_000, per="month", tz="Europe/Berlin")
-        >>> if call := quota.acquire(5_000):  # the estimated price
+        >>> with client.reserve(quota, 5_000, request_id) as reservation:  # the estimated price
         ...     answer = model(prompt)
-        ...     quota.adjust(call, answer.usage.total_tokens - 5_000)
+        ...     reservation.confirm(answer.usage.total_tokens)
     """
 
     def acquire(self, cost: int = 1, *, timeout: Seconds | None = None) -> QuotaResult:
@@ -51,70 +52,24 @@ class Quota(BaseQuota):
             A result that is true if the call is allowed. Otherwise nothing was counted, and `reset_at` says
             when the next period begins.
         """
-        return self._count(cost, "use", timeout)
+        return self._count(cost, timeout, only_peeks=False)
 
     def peek(self, cost: int = 1, *, timeout: Seconds | None = None) -> QuotaResult:
         """Return what `acquire` would return now, without counting a call."""
-        return self._count(cost, "peek", timeout)
-
-    def adjust(
-        self,
-        call: QuotaResult | str | int,
-        change: int,
-        *,
-        idempotency_key: str | None = None,
-        idempotency_ttl: Seconds | None = None,
-        timeout: Seconds | None = None,
-    ) -> bool:
-        """Correct the usage after a call, for example for a refund.
-
-        Args:
-            call: the id of a request that was charged (`Client.confirm`), the idempotency key of a
-                `Client.move`, or the result of `acquire`. If a reservation and a `move` have the same name,
-                the reservation counts. The change counts for the same period; if that is over, nothing
-                happens.
-            change: the difference from what was counted, not the final price. It is negative if less was
-                used. It is counted even if the usage then exceeds the limit.
-            idempotency_key: a unique name for this change. A second call with the same key changes nothing.
-            idempotency_ttl: how long the server recognizes this key. Default: that of the client.
-            timeout: total time of the request.
-
-        Returns:
-            False if nothing was changed, because the period of the call is over.
-
-        Raises:
-            LookupError: nothing was charged for this id, or its result is no longer stored.
-        """
-        if isinstance(call, QuotaResult):
-            period: tuple[int, int] = self._period_of(call)
-        else:
-            found = self._run(self._accounts.charged_period(self, call, timeout))
-            if found is None:
-                raise LookupError(
-                    f"{self._name!r} knows no request {call!r} that was charged; results are stored for "
-                    "idempotency_ttl"
-                )
-            period = found
-        quota = self._at(period)
-        reply = self._run(
-            self._accounts.quota(quota, change, "adjust", idempotency_key, idempotency_ttl, timeout)
-        )
-        if reply.status == "overflow":
-            raise OverflowError("change would raise the usage above 2^53-1; nothing was changed")
-        return not reply.has_other_period
+        return self._count(cost, timeout, only_peeks=True)
 
     def reset(self, *, timeout: Seconds | None = None) -> None:
         """Set the usage in this period to 0, and end what is reserved.
 
-        Other budgets of the same requests stay reserved. Do not `adjust` earlier calls afterwards: a negative
-        change would reduce the usage of later ones.
+        Other budgets of the same requests stay reserved. A later refund of an earlier
+        call reduces the usage of later ones.
         """
-        self._count(1, "peek", timeout)  # finds the current period
+        self.peek(timeout=timeout)  # finds the current period
         self._run(self._accounts.reset_quota(self, timeout))
 
-    def _count(self, cost: int, action: str, timeout: Seconds | None) -> QuotaResult:
+    def _count(self, cost: int, timeout: Seconds | None, *, only_peeks: bool) -> QuotaResult:
         for _ in range(ATTEMPTS):
-            operation = self._accounts.quota(self, cost, action, None, None, timeout)
+            operation = self._accounts.quota(self, cost, only_peeks, timeout)
             result = self._to_result(self._run(operation))
             if result is not None:
                 return result

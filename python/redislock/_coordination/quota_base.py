@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-import operator
+import math
 import time
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.pickling import OnlyCopyable
+from redislock._base.result import BudgetName, Source
+from redislock._base.text import to_name
 
 if TYPE_CHECKING:
     from datetime import tzinfo
 
     from redislock._core import Accounts, BudgetReply
 
-PeriodUnit: TypeAlias = Literal["day", "week", "month", "year"]
+PeriodUnit: TypeAlias = Literal["hour", "day", "week", "month", "year"]
 
 _MONDAY = date(2001, 1, 1)  # the first period begins here or any number of periods earlier
 _DAYS = {"day": 1, "week": 7}
@@ -33,30 +35,15 @@ class QuotaResult(NamedTuple):
     """Time until the next period begins; 0 if the call was allowed."""
     reset_after: float
     """Time until the next period begins."""
-    reset_at: datetime
-    """When the next period begins, in the time zone of the quota."""
+    reset_at: datetime | None
+    """When the next period begins, in the time zone of the quota. None if it never does; then the durations
+    are infinite."""
+    used: int
+    """The usage in this period, with what is reserved. It exceeds the limit if `confirm` has charged more, or
+    if the limit was lowered."""
 
     def __bool__(self) -> bool:
         return self.allowed
-
-
-class QuotaName:
-    """Stands for a quota in results, if the caller did not name the quota. It is equal to this quota."""
-
-    def __init__(self, name: str, per: str) -> None:
-        self.name = name
-        self.per = per
-
-    def __eq__(self, other: object) -> bool:
-        if isinstance(other, (QuotaName, BaseQuota)):
-            return (self.name, self.per) == (other.name, other.per)
-        return NotImplemented
-
-    def __hash__(self) -> int:
-        return hash((self.name, self.per))
-
-    def __repr__(self) -> str:
-        return f"QuotaName({self.name!r}, {self.per!r})"
 
 
 class Period(NamedTuple):
@@ -66,25 +53,13 @@ class Period(NamedTuple):
     end: int
 
 
-class QuotaSource(NamedTuple):
-    """A quota in one period, as the native core reads it."""
-
-    name: str
-    per: str
-    begin: int
-    end: int
-    limit: int
-
-
-class QuotaAt:
-    """Stands for a quota in a request, but keeps its period."""
-
-    def __init__(self, source: QuotaSource) -> None:
-        self._source = source
-
-
 def find_period(per: PeriodUnit, zone: tzinfo, at: int, start: date | None = None) -> Period:
     """Return the period that contains a time, in seconds since 1970. See `Quota` for `start`."""
+    if per == "hour":  # by standard time, because daylight saving time can shift clocks by half an hour
+        local = datetime.fromtimestamp(at, zone)
+        offset = (local.utcoffset() or timedelta()) - (local.dst() or timedelta())
+        hour = at - (at + int(offset.total_seconds())) % 3600
+        return Period(hour, hour + 3600)
     first = start or _MONDAY
 
     def first_day(number: int) -> date:
@@ -129,14 +104,22 @@ def find_zone(tz: str) -> tzinfo:
         ) from None
 
 
-class BaseQuota(OnlyCopyable):
-    """The methods of a quota that send nothing."""
+class BaseQuota(OnlyCopyable, BudgetName):
+    """The methods of a quota that send nothing. With a `buyer`, it is a limit in the stock `name`."""
 
     def __init__(
-        self, client: Any, name: str | int, limit: int, per: PeriodUnit, *, start: date | None, tz: str
+        self,
+        client: Any,
+        name: str | int,
+        limit: int,
+        per: PeriodUnit | None,
+        *,
+        start: date | None,
+        tz: str,
+        buyer: str | None = None,
     ) -> None:
-        if per not in get_args(PeriodUnit):
-            raise ValueError(f"per must be 'day', 'week', 'month' or 'year', not {per!r}")
+        if per not in get_args(PeriodUnit) and (per is not None or buyer is None):
+            raise ValueError(f"per must be 'hour', 'day', 'week', 'month' or 'year', not {per!r}")
         if type(start) not in (date, type(None)):
             raise TypeError(f"start must be a datetime.date, not {type(start).__name__}")
         if type(limit) is not int:
@@ -145,8 +128,8 @@ class BaseQuota(OnlyCopyable):
             raise ValueError("limit must be from 0 to 10^15-1")
         self._accounts: Accounts = client._accounts
         self._run = client._run
-        self._name = name if isinstance(name, str) else str(operator.index(name))  # as for accounts
-        self._limit = limit
+        kind = f"quota:{per}" if buyer is None else f"limit:{per or 'ever'}:{buyer}"
+        self._source = Source(to_name("the name of a quota", name), kind, limit=limit)
         self._per = per
         self._start = start
         self._zone = find_zone(tz)
@@ -155,57 +138,40 @@ class BaseQuota(OnlyCopyable):
         self._accounts.quota(self)  # only checks the name: nothing is sent
 
     @property
-    def name(self) -> str:
-        """The name of the quota."""
-        return self._name
-
-    @property
-    def per(self) -> PeriodUnit:
-        """The length of a period."""
+    def per(self) -> PeriodUnit | None:
+        """The length of a period. None for a buyer's limit that never begins anew."""
         return self._per
 
     @property
     def limit(self) -> int:
         """How much may be used in each period."""
-        return self._limit
-
-    def __eq__(self, other: object) -> bool:
-        return QuotaName(self._name, self._per) == other
-
-    def __hash__(self) -> int:
-        return hash((self._name, self._per))
+        return self._source.limit
 
     def __repr__(self) -> str:
+        _, *buyer = self.kind.split(":", 2)[1:]
+        name = " for ".join(map(repr, [self.name, *buyer]))
         start = "" if self._start is None else f" from {self._start}"
-        return (
-            f"<{type(self).__qualname__} {self._name!r}: {self._limit} per {self._per}{start}, {self._zone}>"
-        )
+        period = "" if self._per is None else f" per {self._per}{start}, {self._zone}"
+        return f"<{type(self).__qualname__} {name}: {self.limit}{period}>"
 
     def _set_time(self, seconds: int) -> None:
         """Set the time that decides which period is the current one."""
-        period = find_period(self._per, self._zone, seconds, self._start)
-        self._source = QuotaSource(self._name, self._per, period.begin, period.end, self._limit)
-
-    def _at(self, period: tuple[int, int]) -> QuotaAt:
-        return QuotaAt(QuotaSource(self._name, self._per, *period, self._limit))
-
-    def _period_of(self, call: QuotaResult) -> Period:
-        if not call.allowed:
-            raise ValueError("call was refused, so nothing was counted; adjust only calls that were allowed")
-        return find_period(self._per, self._zone, int(call.reset_at.timestamp()) - 1, self._start)
+        if self._per is not None:
+            period = find_period(self._per, self._zone, seconds, self._start)
+            self._source = self._source._replace(begin=period.begin, end=period.end)
 
     def _to_result(self, reply: BudgetReply) -> QuotaResult | None:
         """Return the result. If the quota has another period now, return None; the next request uses it."""
-        now, allowed = reply.server_ms // 1000, reply.status == "ok"
+        now, allowed, end = reply.server_ms // 1000, reply.status == "ok", self._source.end
         if reply.has_other_period:
             self._set_time(now)
             return None
-        [remaining] = reply.balances  # None: a repeated request has arrived after the end of the period
-        left = float(max(0, self._source.end - now))
+        left = float(max(0, end - now)) if end else math.inf
         return QuotaResult(
             allowed=allowed,
-            remaining=self._limit if remaining is None else min(self._limit, remaining),
+            remaining=max(0, self.limit - reply.used),
             retry_after=0.0 if allowed else left,
             reset_after=left,
-            reset_at=datetime.fromtimestamp(self._source.end, self._zone),
+            reset_at=datetime.fromtimestamp(end, self._zone) if end else None,
+            used=reply.used,
         )

@@ -105,7 +105,7 @@ class _Runner(Runner):
         """Stop the buyers, so that they send nothing more. Keep the results of those that have finished."""
         for buyer, name in enumerate(self._race.buyers):
             outcome = self._stepper.outcome(buyer)
-            if isinstance(outcome, _core.Result):
+            if isinstance(outcome, redislock.Result):
                 self._results[name] = outcome
         self._stepper.close(_CLOSE_TIMEOUT)
         self._timeout = _CLOSE_TIMEOUT  # of the reads that follow

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from redislock._base.budget_result import BudgetResult
     from redislock._base.durations import Seconds
+    from redislock._base.result import Result
     from redislock._base.strategies import SqlStrategy
 
     # blocking only: from redislock._base.waiters import WaiterKind
-    from redislock._core import Health, HistoryEntry, Result
+    from redislock._core import Health, HistoryEntry
     from redislock.sql._base import Balances
     from redislock.sql._operation import Operation
 
@@ -272,7 +272,7 @@ class Client(BaseClient):
         *,
         idempotency_key: str | None = None,
         timeout: Seconds | None = None,
-    ) -> BudgetResult:
+    ) -> Result:
         """Move money between two accounts, in one transaction and one round trip.
 
         Args:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import operator
 import os
@@ -10,11 +11,11 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from redislock import _core
-from redislock._base.budget_result import BudgetResult, transfer_changes
 from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import ConfigurationError, Error
 from redislock._base.options import environment_retries, make_options
 from redislock._base.pickling import OnlyCopyable
+from redislock._base.result import Result, transfer_changes
 from redislock._base.status import Status
 from redislock._base.strategies import names_on
 from redislock._base.waiters import find_unpatched
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from typing import TypeAlias
 
     from redislock._base.strategies import SqlStrategy
-    from redislock._core import Health, HistoryEntry, Result
+    from redislock._core import Health, HistoryEntry
 
     Balances: TypeAlias = Mapping[str, int] | Mapping[int, int] | Mapping[str | int, int]
 
@@ -277,23 +278,28 @@ class BaseClient(OnlyCopyable):
 def to_result(operation: Operation, outcome: Any, elapsed: int) -> Result:
     """Return the result of a change. `elapsed` is in nanoseconds."""
     attempts = max(1, operation.request.attempts)
-    return _core._make_result(  # noqa: SLF001
-        outcome.status, outcome.balance, attempts, elapsed, outcome.replayed, outcome.created, None
+    return Result(
+        outcome.status,
+        outcome.balance,
+        attempts=attempts,
+        elapsed=elapsed / 1e9,
+        replayed=outcome.replayed,
+        created=outcome.created,
     )
 
 
-def to_transfer_result(operation: Operation, outcome: BudgetResult | Outcome, elapsed: int) -> BudgetResult:
+def to_transfer_result(operation: Operation, outcome: Result | Outcome, elapsed: int) -> Result:
     """Return the result of a transfer. `elapsed` is in nanoseconds."""
     if isinstance(outcome, Outcome):  # the wait for a lock ended before the balances were known
-        outcome = BudgetResult(Status(outcome.status), {})
+        outcome = Result(Status(outcome.status))
     attempts = max(1, operation.request.attempts)
-    return outcome._replace(attempts=attempts, elapsed=elapsed / 1e9)
+    return dataclasses.replace(outcome, attempts=attempts, elapsed=elapsed / 1e9)
 
 
 def to_entries(rows: list[tuple[Any, ...]]) -> list[HistoryEntry]:
     """Convert the rows of a history to its entries."""
     make, text = _core._make_entry, as_text  # noqa: SLF001
-    return [make(int(a), int(b), int(t), text(s), text(k)) for a, b, t, s, k in rows]
+    return [make(int(a), int(b), int(t), text(s), text(k), "") for a, b, t, s, k in rows]
 
 
 def _parse(

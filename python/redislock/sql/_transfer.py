@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from redislock._base.budget_result import BudgetResult
+from redislock._base.result import Result
 from redislock._base.status import Status
 from redislock.sql._faults import DuplicateError
 from redislock.sql._statements import TRIM_INTERVAL
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from redislock.sql._strategies import Request, Rows
 
 
-def transfer(steps: Steps, request: Request) -> Generator[Step, list[Rows], BudgetResult]:
+def transfer(steps: Steps, request: Request) -> Generator[Step, list[Rows], Result]:
     """Move the amount from the account `user` to the account `other`."""
     while True:
         request.attempts += 1
@@ -45,7 +45,7 @@ def transfer(steps: Steps, request: Request) -> Generator[Step, list[Rows], Budg
             return refused
 
 
-def _finish(steps: Steps, request: Request, changed: Rows) -> Generator[Step, list[Rows], BudgetResult]:
+def _finish(steps: Steps, request: Request, changed: Rows) -> Generator[Step, list[Rows], Result]:
     """Return the result of a successful transfer. Delete old data at intervals."""
     values = request.values
     result = _make_result(values, "ok", {as_text(user): int(balance) for balance, _, user in changed})
@@ -56,7 +56,7 @@ def _finish(steps: Steps, request: Request, changed: Rows) -> Generator[Step, li
     return result
 
 
-def _refuse(request: Request, locked: Rows) -> BudgetResult:
+def _refuse(request: Request, locked: Rows) -> Result:
     """Return why the transfer is impossible, and set the parameters for the records of this."""
     values = request.values
     balances = {as_text(user): int(balance) for user, balance in locked}
@@ -69,7 +69,7 @@ def _refuse(request: Request, locked: Rows) -> BudgetResult:
     return _make_result(values, status, balances)
 
 
-def _replay(steps: Steps, request: Request) -> Generator[Step, list[Rows], BudgetResult | None]:
+def _replay(steps: Steps, request: Request) -> Generator[Step, list[Rows], Result | None]:
     """Return the recorded result for this key. If the records have expired, delete them and return None."""
     _, records = yield steps.read_transfer
     for operation, amount, *_ in records:
@@ -82,7 +82,7 @@ def _replay(steps: Steps, request: Request) -> Generator[Step, list[Rows], Budge
 
 def _make_result(
     values: Mapping[str, Any], status: str, balances: Mapping[str, int], *, replayed: bool = False
-) -> BudgetResult:
+) -> Result:
     """Return the result, with the balances of both accounts, if they exist."""
     source, target = values["user"], values["other"]
     refused_by = {
@@ -91,4 +91,4 @@ def _make_result(
         "overflow": target,
     }.get(status)
     shown = {each: balances[each] for each in (source, target) if each in balances}
-    return BudgetResult(Status(status), shown, refused_by=refused_by, replayed=replayed)
+    return Result(Status(status), balances=shown, refused_by=refused_by, replayed=replayed)

@@ -39,7 +39,19 @@ local function list_balances(request)
   return join(request.budgets, 'balance')
 end
 
--- Returns the result if a budget cannot pay its amount, or cannot receive it. `sign` is -1 if positive amounts are payments.
+-- Whether the request takes from a stock. `add` does not count. `sign` is -1 if positive amounts are payments.
+local function is_order(request, sign)
+  for _, budget in ipairs(request.budgets) do
+    if budget.last.kind == 'stock' and sign * budget.amount <= 0 then return request.action ~= 'add' end
+  end
+  return false
+end
+
+local function refuse(request, sign, status, index)
+  return {status = status, balances = list_balances(request), refused_by = index, order = is_order(request, sign) and 'yes'}
+end
+
+-- Returns the result if a budget cannot pay its amount, or cannot receive it.
 local function find_refusal(request, sign)
   if request.has_other_period then return {status = 'other_period', now = request.now_text} end
   for index, budget in ipairs(request.budgets) do
@@ -49,9 +61,9 @@ local function find_refusal(request, sign)
     elseif limit < -change then status = 'insufficient'
     elseif change > 0 and budget.last.balance + change > MAX_BALANCE then status = 'overflow'
     end
-    if status then return {status = status, balances = list_balances(request), refused_by = index} end
+    if status then return refuse(request, sign, status, index) end
   end
-  if request.is_stream_full then return {status = 'retry_later', balances = list_balances(request)} end
+  if request.is_stream_full then return refuse(request, sign, 'retry_later') end
 end
 
 -- Whether the record is for the budgets of this request. Of a tuple, only the last account counts; of a quota, not the period.
@@ -59,4 +71,9 @@ local function has_same_budgets(request)
   local stored = string.gsub(string.gsub(request.record.budgets, '[^;]*,', ''), '~%d+~%d+', '')
   local named = string.gsub(string.gsub(request.names, '[^;]*,', ''), '~%d+~%d+', '')
   return stored == named and not request.has_two_records
+end
+
+-- A repetition may have another memo, unless the memo is the buyer.
+local function has_other_buyer(request)
+  return request.options.same_memo and (request.record.memo or false) ~= (request.memo or false)
 end

@@ -25,7 +25,8 @@ local function call(command, key, ...)
   stop(reply)
 end
 
--- A quota is an account for each period, named 'NAME~PER~BEGIN~END' (ms). It begins at 0, and its floor is -limit.
+-- A stock is an account with the name 'SKU~stock'. A quota is an account for each period, named 'NAME~KIND~BEGIN~END' (ms).
+-- It begins at 0, and its floor is -limit. The limit of a buyer is a quota, too, but it need not have a period.
 local function read_account(request, name, floor)
   local first = request.used_keys + 1
   request.used_keys = first + (request.id and 3 or 2)
@@ -44,7 +45,8 @@ local function read_account(request, name, floor)
     removed = nil,         -- members that the request removes, each with its `score`
   }
   if string.find(name, '~', 1, true) then
-    account.is_quota, account.begins_at, account.ends_at = true, string.match(name, '~(%d+)~(%d+)$')
+    account.kind, account.begins_at, account.ends_at = string.match(name, '~([^~]+)'), string.match(name, '~(%d+)~(%d+)$')
+    account.is_quota = account.kind ~= 'stock'
   end
   return account
 end
@@ -68,7 +70,7 @@ local function read_budgets(request)
 end
 
 local function read_request()
-  local action, names, amounts, floors, history_limit, id, ttl, lock_token, options, check = unpack(ARGV)
+  local action, names, amounts, floors, history_limit, id, ttl, memo, lock_token, options, check = unpack(ARGV)
   local request = {
     action = action,    -- for history and change stream: 'lua', 'deposit', 'confirm', ...
     names = names, budgets = {}, accounts = {},
@@ -77,8 +79,9 @@ local function read_request()
     history_limit = tonumber(history_limit),
     id = id ~= '' and id,  -- the idempotency key or reservation id
     ttl = ttl,             -- of the record, in ms
+    memo = memo ~= '' and memo,  -- percent-encoded
     lock_token = lock_token ~= '' and lock_token,
-    options = options and decode(options) or {},  -- see each script; for all: `stream`, `backlog`, `acks`, `replaces`
+    options = options and decode(options) or {},  -- see each script; for all: `stream`, `backlog`, `acks`, `trials`
     check = check and decode(check),  -- only with recovery, see `load_guard`
     record = nil, new_record = nil,   -- before and after the request, with named fields
     used_keys = 0, last_key = #KEYS, may_return = MAX_EXPIRED, writes = {}, undo = {},
@@ -88,7 +91,7 @@ local function read_request()
   if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
   if request.options.stream then request.stream_key, last = KEYS[last], last - 1 end
   if request.check then request.recovery_key, last = KEYS[last], last - 1 end
-  if request.options.replaces then request.unused_key, last = KEYS[last], last - 1 end
+  if request.options.trials then request.unused_key, last = KEYS[last], last - 1 end
   request.last_key = last
   return request
 end
@@ -126,6 +129,7 @@ local function load_record(request)
     end
   end
   request.record = text and decode(text)
+  if text and not request.record.operation then stop_at_key('wrong_type', request.record_key) end
 end
 
 local function load_balance(account)
@@ -135,6 +139,16 @@ local function load_balance(account)
   local balance = type(text) == 'string' and (text == '0' or string.find(text, '^%-?[1-9]%d*$')) and tonumber(text)
   if not balance or math.abs(balance) > MAX_BALANCE then stop_at_key('corrupt', account.balance_key) end
   return balance
+end
+
+-- When a key expires (ms), '' if it never does, or nil if it does not exist.
+local function expiry_of(request, key)
+  local time = redis.pcall('PEXPIRETIME', key)
+  if type(time) == 'table' then  -- before Redis 7
+    time = call('PTTL', key)
+    if time >= 0 then time = request.now + time end
+  end
+  return time == -1 and '' or time >= 0 and digits(time) or nil
 end
 
 -- The open reservations of an account are a sorted set. A member begins with the amount, and its score is the time at
@@ -163,7 +177,7 @@ local function load_balances(request)
   for _, account in ipairs(request.accounts) do
     if request.options.replaces and not request.options.if_missing then  -- whatever the key contains
       account.existed = call('EXISTS', account.balance_key) == 1
-    elseif account.is_quota and (request.now < tonumber(account.begins_at) or request.now >= tonumber(account.ends_at)) then
+    elseif account.ends_at and (request.now < tonumber(account.begins_at) or request.now >= tonumber(account.ends_at)) then
       request.has_other_period = true
     else
       account.stored_balance = load_balance(account)

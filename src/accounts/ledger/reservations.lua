@@ -1,7 +1,8 @@
--- What the scripts for reservations share. The record of a reservation has one of these states:
+-- What the scripts for reservations and refunds share. The record of a reservation has one of these states:
 --   reserved    or expired, if no account has an open reservation any more
 --   confirmed   it was charged
---   cancelled   with the status `missing` if it had expired before
+--   refunded    all of the charge was refunded; the record of any other charge gets this state, too
+--   cancelled   with the status `missing` if it had expired before, and `insufficient` if an order could not be paid
 --   expired     `reserve` has found that nothing is reserved any more
 
 -- 'AMOUNT ID'. The record of a tuple is at its last account, so the others name it: 'AMOUNT@LAST ID'.
@@ -14,8 +15,7 @@ end
 local function load_reservation(request)
   local record, index = request.record, 0
   request.reserved_until = 0
-  if record and record.operation ~= 'reserve' then stop_at_key('wrong_type', request.record_key) end
-  if not record or record.budgets ~= request.names or record.state == 'confirmed' or record.state == 'cancelled' then return end
+  if not record or record.budgets ~= request.names or record.state ~= 'reserved' and record.state ~= 'expired' then return end
   local amounts = split(record.reserved)
   for _, budget in ipairs(request.budgets) do
     for _, account in ipairs(budget.accounts) do
@@ -34,6 +34,27 @@ local function is_open(request)
   return request.record.state == 'reserved' and request.reserved_until > request.now
 end
 
+-- The state that callers see, for any request. A change that was applied is `confirmed`, and a refused one has no state.
+local function state_of(request)
+  local record = request.record
+  if record.state == 'reserved' then return is_open(request) and 'reserved' or 'expired' end
+  if record.state == 'cancelled' and record.status == 'missing' then return 'expired' end
+  return record.state or record.status == 'ok' and 'confirmed'
+end
+
+local function is_charged(state)
+  return state == 'confirmed' or state == 'refunded'
+end
+
+-- Sets what each account of a charge has `paid`, and how much of it was `refunded`. `paid` is negative if it has received money.
+local function read_payments(request)
+  local record = request.record
+  local amounts, refunded = split(record.amounts), split(record.refunded or '')
+  for index, account in ipairs(request.accounts) do
+    account.paid, account.refunded = record.operation == 'reserve' and amounts[index] or -amounts[index], refunded[index] or 0
+  end
+end
+
 -- Returns nil if the request has one record, and the client has sent the keys of its accounts. Otherwise returns the refusal.
 local function require_record(request)
   local record = request.record
@@ -41,6 +62,11 @@ local function require_record(request)
   if request.has_two_records then return {status = 'mismatch'} end
   if record.budgets == request.names then return nil end
   return {status = 'other_budgets', budgets = record.budgets, floors = record.floors}
+end
+
+local function require_reservation(request)
+  if request.record and request.record.operation ~= 'reserve' then return {status = 'mismatch'} end
+  return require_record(request)
 end
 
 -- Lets the parts that have not expired last at least until `time`, and renews the record.
@@ -72,7 +98,7 @@ end
 local function store_settlement(request, result)
   local record = request.record
   result.operation, result.budgets, result.floors = 'reserve', record.budgets, record.floors
-  result.requested, result.reserved = record.requested, record.reserved
+  result.requested, result.reserved, result.memo = record.requested, record.reserved, record.memo
   request.new_record = result
   return result
 end

@@ -37,23 +37,54 @@ local function write_string(request, command, old, left)
   write(request, command, not old and {'DEL', key} or left > 0 and {'SET', key, old, 'PX', left} or {'SET', key, old})
 end
 
--- For `init` and `delete`: replaces the account with its history and reservations.
-local function save_replacement(request, account)
-  local key, history, unused = account.balance_key, account.history_key, request.unused_key
-  -- This SET changes nothing, but a full server refuses it. After the first DEL, the server would allow everything.
-  if account.balance then call('SET', unused, '', 'XX') else write_last(request, {'DEL', key}, {'DEL', unused}) end
-  write_last(request, {'DEL', account.reservations_key}, {'DEL', unused})
-  write_last(request, {'DEL', history}, {'DEL', unused})
-  if not account.balance then return end
+-- Sets the balance, and its expiry if it has one. The key can have any type.
+local function save_value(request, account)
+  local key = account.balance_key
   local old = redis.pcall('GET', key)
   if type(old) == 'table' and not string.find(old.err, '^WRONGTYPE') then stop(old) end
   write_string(request, {'SET', key, digits(account.balance)}, type(old) == 'string' and old, call('PTTL', key))
-  if account.expires_at then  -- the history expires, too: later entries keep the expiry of the list
-    write(request, {'PEXPIREAT', key, account.expires_at})
-    local entry = '0 ' .. digits(account.balance) .. ' ' .. request.now_text .. ' init'
-    write_last(request, {'LPUSH', history, entry}, {'LPUSH', unused, entry})
-    write_last(request, {'PEXPIREAT', history, account.expires_at}, {'PEXPIREAT', unused, '1'})
+  if account.expires_at then write(request, {'PEXPIREAT', key, account.expires_at}) end
+end
+
+-- 'CHANGE BALANCE TIME ACTION:MEMO ID'; the last two are optional.
+local function history_entry(request, change, balance)
+  local action = request.memo and request.action .. ':' .. request.memo or request.action
+  local entry = digits(change) .. ' ' .. digits(balance) .. ' ' .. request.now_text .. ' ' .. action
+  return request.id and entry .. ' ' .. request.id or entry
+end
+
+-- The history expires with its account. It needs an entry for this: later ones keep the expiry of the list.
+local function save_expiry_of_history(request, account, is_empty)
+  local history, unused = account.history_key, request.unused_key
+  if is_empty then
+    write_last(request, {'LPUSH', history, history_entry(request, 0, account.balance)}, {'LPUSH', unused, ''})
   end
+  write_last(request, {'PEXPIREAT', history, account.expires_at}, {'PEXPIREAT', unused, '1'})
+end
+
+-- For `init` and `delete`: replaces the account with its history and reservations.
+local function save_replacement(request, account)
+  local key, unused = account.balance_key, request.unused_key
+  -- This SET changes nothing, but a full server refuses it. After the first DEL, the server would allow everything.
+  if account.balance then call('SET', unused, '', 'XX') else write_last(request, {'DEL', key}, {'DEL', unused}) end
+  write_last(request, {'DEL', account.reservations_key}, {'DEL', unused})
+  write_last(request, {'DEL', account.history_key}, {'DEL', unused})
+  if account.balance then save_value(request, account) end
+  if account.expires_at then save_expiry_of_history(request, account, true) end
+end
+
+-- For `expire`. The reservations remain until the last one has ended.
+local function save_expiry(request, account)
+  local set, time = account.reservations_key, account.expires_at
+  local _, last = unpack(call('ZRANGE', set, -1, -1, 'WITHSCORES'))
+  local old = last and expiry_of(request, set)
+  save_value(request, account)
+  if last then
+    local command = time and {'PEXPIREAT', set, digits(math.max(time, last))} or {'PERSIST', set}
+    write(request, command, old == '' and {'PERSIST', set} or {'PEXPIREAT', set, old})
+  end
+  if time then return save_expiry_of_history(request, account, call('LLEN', account.history_key) == 0) end
+  write_last(request, {'PERSIST', account.history_key}, {'PERSIST', request.unused_key})
 end
 
 -- Adds a reservation to the sorted set, or lets it last longer.
@@ -83,7 +114,7 @@ local function save_balance(request, account)
   if difference == 0 then return end
   if not account.stored_balance then  -- the first use of a quota in this period
     write_string(request, {'SET', key, '0'})
-    write(request, {'PEXPIREAT', key, account.ends_at})
+    if account.ends_at then write(request, {'PEXPIREAT', key, account.ends_at}) end
   end
   write(request, {'INCRBY', key, digits(difference)}, {'INCRBY', key, -difference})
 end
@@ -91,8 +122,7 @@ end
 -- The history is trimmed only when it is a tenth too long, which saves most calls of LTRIM.
 local function save_history(request, account)
   local key, limit = account.history_key, request.history_limit
-  local entry = digits(account.added) .. ' ' .. digits(account.balance) .. ' ' .. request.now_text .. ' ' .. request.action
-  local length = write(request, {'LPUSH', key, request.id and entry .. ' ' .. request.id or entry}, {'LTRIM', key, 1, -1})
+  local length = write(request, {'LPUSH', key, history_entry(request, account.added, account.balance)}, {'LTRIM', key, 1, -1})
   if length > 1.1 * limit then write_last(request, {'LTRIM', key, 0, limit - 1}, {'LTRIM', key, 0, -1}) end
   -- A relay restores no history. The new one must expire with its account, like the one that `init` has created.
   local left = request.guard and length == 1 and call('PTTL', account.balance_key) or -1
@@ -109,6 +139,7 @@ end
 local function save_account(request, account)
   if account.is_replaced then return save_replacement(request, account) end
   if account.removed then save_removals(request, account) end
+  if account.has_new_expiry then return save_expiry(request, account) end
   if account.new_until then save_member(request, account) end
   if account.balance then save_balance(request, account) end
   if account.new_until then save_expiry_of_set(request, account) end
@@ -117,17 +148,12 @@ local function save_account(request, account)
   end
 end
 
--- Stores the record for each budget; never for a shorter time than before. A quota inside a tuple gets a copy if it has
--- paid, so that `adjust` finds the period.
+-- Stores the record for each budget; never for a shorter time than before.
 local function save_record(request, text)
   for _, budget in ipairs(request.budgets) do
-    for _, account in ipairs(budget.accounts) do
-      if account == budget.last or account.is_quota and account.added ~= 0 then
-        local left = account.record_text and call('PTTL', account.record_key) or 0
-        local ttl = left > tonumber(request.ttl) and digits(left) or request.ttl
-        write_string(request, {'SET', account.record_key, text, 'PX', ttl}, account.record_text, left)
-      end
-    end
+    local key, old = budget.last.record_key, budget.last.record_text
+    local left = old and call('PTTL', key) or 0
+    write_string(request, {'SET', key, text, 'PX', left > tonumber(request.ttl) and digits(left) or request.ttl}, old, left)
   end
 end
 

@@ -1,16 +1,6 @@
 -- The entry of the change stream. It describes the changes for people. With recovery, it also lists the writes, which the
 -- relay stores without understanding them.
 
--- When a key expires (ms), '' if it never does, or nil if it does not exist.
-local function expiry_of(request, key)
-  local time = redis.pcall('PEXPIRETIME', key)
-  if type(time) == 'table' then  -- before Redis 7
-    time = call('PTTL', key)
-    if time >= 0 then time = request.now + time end
-  end
-  return time == -1 and '' or time >= 0 and digits(time) or nil
-end
-
 -- Describes one write by its result.
 local function log_write(request, log, command, key, ...)
   local expiry = expiry_of(request, key)
@@ -26,7 +16,7 @@ local function log_write(request, log, command, key, ...)
     log[#log + 1] = {'add', key, expiry, member, score}
   elseif command == 'ZREM' then
     log[#log + 1] = {'remove', key, expiry, (...)}
-  elseif command == 'PEXPIREAT' then
+  elseif command == 'PEXPIREAT' or command == 'PERSIST' then
     log[#log + 1] = {'expire', key, expiry}
   end
 end
@@ -43,16 +33,19 @@ local function list_writes(request)
   return #log > 0 and cjson.encode(log)
 end
 
+local function percent_decode(text)
+  return (string.gsub(text, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end))
+end
+
 -- Quotas and reservations appear only with recovery.
 local function describe_change(request, account, entry)
-  local is_changed = account.added ~= 0 or account.is_replaced and (account.existed or account.balance)
+  local is_changed = account.added ~= 0 or account.has_new_expiry or account.is_replaced and (account.existed or account.balance)
   if request.guard then is_changed = is_changed or request.new_record and account.member end
   if not is_changed or account.is_quota and not request.guard then return end
-  local name, per = string.match(account.name, '^([^~]*)~?([^~]*)')
-  local user = string.gsub(name, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end)
+  local user, kind = percent_decode(string.match(account.name, '^[^~]*')), account.kind and percent_decode(account.kind)
   local balance = account.balance and digits(account.balance) or account.is_replaced and '0' or ''
   local fields = {'user', user, 'amount', digits(account.added), 'balance', balance,
-                  'kind', account.is_quota and 'quota:' .. per, 'expires_at', account.ends_at or account.expires_at or false}
+                  'kind', kind or false, 'expires_at', account.ends_at or account.expires_at or false}
   for i = 1, #fields, 2 do
     if fields[i + 1] then entry[#entry + 1], entry[#entry + 2] = fields[i], fields[i + 1] end
   end
@@ -66,6 +59,7 @@ local function append_entry(request, required)
   local writes = request.guard and list_writes(request)
   if writes then entry[#entry + 1], entry[#entry + 2] = 'writes', writes end
   if #entry == 0 and not required then return nil end
+  if request.memo then entry = {'memo', percent_decode(request.memo), unpack(entry)} end
   return call('XADD', request.stream_key, '*', 'strategy', request.action, 'id', request.id or '', 'at', request.now_text,
               unpack(entry))
 end

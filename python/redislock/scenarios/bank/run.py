@@ -12,7 +12,7 @@ import time
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from redislock import BudgetResult, ConfigurationError, CorruptBalanceError, Error, Result, WrongTypeError
+from redislock import ConfigurationError, CorruptBalanceError, Error, Result, WrongTypeError
 from redislock._base.strategies import UNSAFE
 from redislock.asyncio import Client
 from redislock.load.multi_process import count_errors
@@ -97,7 +97,7 @@ class PlanRun:
     def add_result(self, operation: Operation, result: Any) -> None:
         """Record the return value of a call. False or a refused result means that nothing was applied."""
         status = "refused" if result is False else "ok"
-        if isinstance(result, (Result, BudgetResult)):
+        if isinstance(result, (Result, Result)):
             status = str(result.status)
             if status in _CONFLICTS:
                 status = "retried"

@@ -1,0 +1,150 @@
+"""The result of every change of budgets, on Redis and in SQL databases, and the names of budgets in it."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import operator
+from dataclasses import KW_ONLY, field
+from typing import Any, NamedTuple, final
+
+from redislock._base.limits import MAX_AMOUNT
+from redislock._base.status import Status
+
+
+class Source(NamedTuple):
+    """A stock, or a quota in one period, as the native core reads it."""
+
+    name: str
+    kind: str
+    begin: int = 0
+    end: int = 0
+    """In seconds since 1970. 0: there is no period."""
+    limit: int = 0
+
+
+class BudgetName:
+    """Stands for a stock or a quota in a result if the caller has not named it, and is equal to it."""
+
+    def __init__(self, name: str, kind: str) -> None:
+        self._source = Source(name, kind)
+
+    @property
+    def name(self) -> str:
+        """The name of the stock or quota. For a buyer's limit, that of its stock."""
+        return self._source.name
+
+    @property
+    def kind(self) -> str:
+        """``stock``, ``quota:PER``, or for a buyer's limit ``limit:PER:USER``, where PER can be ``ever``."""
+        return self._source.kind
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, BudgetName):
+            return NotImplemented
+        return (self.name, self.kind) == (other.name, other.kind)
+
+    def __hash__(self) -> int:
+        return hash((self._source.name, self._source.kind))
+
+    def __repr__(self) -> str:
+        return f"BudgetName({self.name!r}, {self.kind!r})"
+
+
+# src/bindings/results.cpp also creates results, and sets each field.
+@final
+@dataclasses.dataclass(frozen=True, slots=True, repr=False)
+class Result:
+    """The result of a request. True if its status is ``ok``.
+
+    The keys of its dicts are budgets as the caller has named them: accounts, stocks, quotas and tuples.
+    Results are equal if all fields except `elapsed` and `expires_in` are. Tests of code that uses a client
+    can construct them: ``Result("conflict", balance=5)``.
+    """
+
+    status: Status
+    """How the request has ended, e.g. ``insufficient``."""
+    balance: int | None = None
+    """The entry of `balances` for the budget of the call. None if it was not read, or if the call has named
+    several budgets; limits of buyers do not count."""
+    _: KW_ONLY
+    amount: int | None = None
+    """The same for `amounts`. For a tuple, the sum of its members."""
+    state: str | None = None
+    """Of a reservation or a refunded charge, and from `outcome` of every request that was not refused:
+    ``reserved``, ``confirmed``, ``cancelled``, ``expired`` or ``refunded``."""
+    refused_by: Any = None
+    """One of the budgets that have refused the request."""
+    balances: dict[Any, int] = field(default_factory=dict, hash=False)
+    """The balance of each budget after the request; of a quota or a tuple, what it can still pay."""
+    amounts: dict[Any, int] = field(default_factory=dict, hash=False)
+    """For each account, stock and quota, also inside tuples: what it has reserved, paid for `confirm`, or got
+    back. For all other requests, its change, which is negative for a payment."""
+    shortfalls: dict[Any, int] = field(default_factory=dict, hash=False)
+    """With the status ``partial``: what budgets could not pay, or could not get back."""
+    paid: dict[Any, int] = field(default_factory=dict, hash=False)
+    """From `outcome` of a charge: what each account, stock and quota has paid."""
+    refunded: dict[Any, int] = field(default_factory=dict, hash=False)
+    """From `outcome` of a charge: how much of `paid` was refunded."""
+    expires_in: float = field(default=0.0, compare=False)
+    """From `outcome` of an open reservation: seconds until it expires."""
+    created: bool = False
+    """Whether `init` has created the account."""
+    attempts: int = 1
+    """How often the transaction or the request for the lock was tried."""
+    elapsed: float = field(default=0.0, compare=False)
+    """Seconds from the call to its outcome."""
+    replayed: bool = False
+    """Whether this is the stored result of an earlier request with the same idempotency key or id."""
+
+    def __post_init__(self) -> None:
+        if self.status not in Status.__members__:
+            raise ValueError(f"status must be a redislock.Status, not {self.status!r}")
+        object.__setattr__(self, "status", Status[self.status])
+
+    def __bool__(self) -> bool:
+        return self.status == "ok"
+
+    @property
+    def shortfall(self) -> int:
+        """The sum of `shortfalls`. Use these if the budgets have different units."""
+        return sum(self.shortfalls.values())
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the fields as a new dict. A `BudgetName` stands for each stock and quota."""
+        return {each.name: _without_clients(getattr(self, each.name)) for each in dataclasses.fields(self)}
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return functools.partial(Result, **self.as_dict()), ()
+
+    def __repr__(self) -> str:
+        always = ("status", "balance", "attempts", "elapsed", "replayed")
+        shown = {name: value for name, value in self.as_dict().items() if value or name in always}
+        for several, one in (("balances", self.balance), ("amounts", self.amount)):
+            if list(shown.get(several, {}).values()) == [one]:  # both fields say the same
+                del shown[several]
+        return f"Result({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
+
+
+def _without_clients(value: Any) -> Any:
+    """Return a copy that can be pickled: stocks and quotas refer to their client."""
+    if isinstance(value, dict):
+        return {_without_clients(key): each for key, each in value.items()}
+    if isinstance(value, tuple):
+        return tuple(map(_without_clients, value))
+    return BudgetName(value.name, value.kind) if isinstance(value, BudgetName) else value
+
+
+def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[str | int, int]:
+    """Return the changes of a transfer. Raise an error if they are invalid."""
+    kind = type(amount).__name__
+    if kind in ("bool", "bool_") or not hasattr(amount, "__index__"):  # Python's and NumPy's booleans
+        raise TypeError(f"amount must be an int in the smallest unit, like cents, not {kind}")
+    number = operator.index(amount)
+    if number < 1:
+        raise ValueError("amount must be at least 1")
+    if number > MAX_AMOUNT:
+        raise OverflowError("amount must be at most 10^15-1")
+    if str(source) == str(target):
+        raise ValueError("source and target must be two accounts")
+    return {source: -number, target: number}

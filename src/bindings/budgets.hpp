@@ -1,0 +1,34 @@
+// Converts the budgets that Python passes: accounts, stocks, quotas, tuples and dicts.
+#pragma once
+
+#include <utility>
+
+#include "accounts/budgets.hpp"
+#include "bindings/bindings.hpp"
+
+namespace redislock::bindings {
+
+bool is_mapping(const py::object& object);
+
+/// The keys of an account or a stock.
+account_keys to_keys(const accounts::client_state& client, const py::object& user);
+
+/// `floor` applies to accounts.
+accounts::budget to_budget(const accounts::client_state& client, const py::object& object, amount floor = 0);
+
+/// A request, and its budgets as the caller has passed them, but in the order of the request.
+struct passed_request {
+    accounts::request request;
+    py::list budgets;
+};
+
+/// `budgets` is one budget, or a dict with an amount for each, of at least `min`.
+passed_request to_request(const accounts::client_state& client, const py::object& budgets,
+                          const py::object& amount = py::none(), redislock::amount floor = 0,
+                          redislock::amount min = 1);
+
+/// `amount` is None, a dict, or one number of at least `min`.
+accounts::charges to_charges(const accounts::client_state& client, const py::object& amount,
+                             redislock::amount min);
+
+}  // namespace redislock::bindings
