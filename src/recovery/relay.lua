@@ -53,6 +53,15 @@ local function read_entries(start, count)
   return entries
 end
 
+-- Returns the id of the last entry that was appended, even if it was deleted, or '' if the stream does not exist.
+local function last_id()
+  local info = redis.call('EXISTS', stream) == 1 and redis.call('XINFO', 'STREAM', stream) or {}
+  for i = 1, #info, 2 do
+    if info[i] == 'last-generated-id' then return info[i + 1] end
+  end
+  return ''
+end
+
 -- Returns when a key expires (ms), or ''.
 local function expiry_of(key)
   local left = redis.call('PTTL', key)
@@ -92,7 +101,7 @@ local operations = {}
 -- The entries are the oldest ones, except during a restore: then they are those that it has not handled yet.
 function operations.read()
   local view = {
-    has_hash = redis.call('EXISTS', hash) == 1, has_stream = redis.call('EXISTS', stream) == 1,
+    has_hash = redis.call('EXISTS', hash) == 1, last = field('copied') ~= '' and last_id() or '',
     guard = field('guard'), copied = field('copied'), cursor = field('cursor'), restoring = field('restoring'),
     digest = request.id ~= '' and digest_of(request.id) or '', server = '', is_replica = false, entries = {},
   }
@@ -171,19 +180,14 @@ function operations.complete()
   return redis.call('XADD', stream, '*', 'complete', '')
 end
 
--- Returns `copied`, and the id of the `last` entry, or '' if the stream is empty.
-function operations.progress()
-  local last = unpack(redis.call('XREVRANGE', stream, '+', '-', 'COUNT', 1))
-  return {copied = field('copied'), last = last and unpack(last) or ''}
-end
-
 -- Deletes the hash and the stream.
 function operations.forget()
   return redis.call('DEL', hash, stream)
 end
 
--- Deletes those of the keys that a restore could write.
+-- Deletes those of the keys that a restore could write. `restoring`: a token.
 function operations.erase()
+  redis.call('HSET', hash, 'restoring', request.restoring)
   for _, key in ipairs(keys) do
     local kind = redis.call('TYPE', key).ok
     if kind == 'string' or kind == 'zset' then redis.call('DEL', key) end

@@ -92,8 +92,12 @@ def reconcile(
 
         shown = relay.tables.url
         if trust == "redis":
-            trust_redis(relay, client._accounts.layout, confirm)  # noqa: SLF001
-            output = Output({"trusted": trust}, f"recovery is on, and {shown} contains all accounts")
+            text = f"recovery is on, and {shown} contains all accounts"
+            if not trust_redis(relay, client._accounts.layout, confirm):  # noqa: SLF001
+                text = (
+                    f"recovery is on; so far, there are no accounts with the prefix {relay.stream.prefix!r}"
+                )
+            output = Output({"trusted": trust}, text)
         elif trust == "database":
             trust_database(relay, confirm)
             output = Output({"trusted": trust}, f"restored all accounts from {shown}")

@@ -6,10 +6,12 @@ import contextlib
 import re
 import sqlite3
 import urllib.parse
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 import sqlalchemy as sa
+from psycopg.adapt import PyFormat
 from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy.dialects import postgresql, sqlite
 
@@ -140,7 +142,7 @@ def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
         raise redislock.ConfigurationError(
             "an SQLite URL names a file: sqlite:///bank.db in this folder, sqlite:////var/bank.db anywhere"
         )
-    path = urllib.parse.unquote(url.removeprefix("sqlite:///"))
+    path = Path(urllib.parse.unquote(url.removeprefix("sqlite:///")))
 
     def connect() -> sqlite3.Connection:
         connection = sqlite3.connect(path, timeout=timeout, isolation_level=None, check_same_thread=False)
@@ -151,7 +153,15 @@ def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
             raise
         return connection
 
-    return sa.create_engine("sqlite://", creator=connect, poolclass=sa.QueuePool), url
+    def check_file(_connection: object, pooled: sa.pool.ConnectionPoolEntry, _proxy: object) -> None:
+        """Connect again if the file was deleted or replaced. SQLite would keep writing to the old one."""
+        inode = path.stat().st_ino if path.exists() else None
+        if pooled.info.setdefault("inode", inode) != inode:
+            raise sa.exc.DisconnectionError
+
+    engine = sa.create_engine("sqlite://", creator=connect, poolclass=sa.QueuePool)
+    sa.event.listen(engine, "checkout", check_file)
+    return engine, url
 
 
 def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
@@ -176,6 +186,8 @@ def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
         parameters = {**limits, **given, "client_encoding": "UTF8"}
         connection = psycopg.connect(**parameters, autocommit=True, prepare_threshold=None)
         connection.execute(_SETTINGS)
+        # For bytes, COPY would use a wrapper that is written in Python.
+        connection.adapters.register_dumper(None, connection.adapters.get_dumper(bytes, PyFormat.BINARY))
         return connection
 
     host = ":".join(given[each] for each in ("host", "port") if each in given)

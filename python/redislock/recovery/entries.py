@@ -23,9 +23,9 @@ _EPOCH_ZERO: Final = 10**15  # beyond any clock, so that XADD only increases the
 
 
 def to_position(stream_id: str) -> str:
-    """Return the position of a stream id."""
+    """Return the position of a stream id. An empty id has an empty position."""
     first, _, number = stream_id.partition("-")
-    return f"{first:0>16}-{number:0>16}"
+    return stream_id and f"{first.zfill(16)}-{number.zfill(16)}"
 
 
 def to_id(position: str) -> str:
@@ -46,9 +46,9 @@ def epoch_of(position: str) -> int:
     return max(0, int(first) - _EPOCH_ZERO)
 
 
-def start_of(epoch: int) -> str:
-    """Return the position before the first entry of an epoch."""
-    return to_position(f"{_EPOCH_ZERO + epoch}-0")
+def next_epoch(position: str) -> str:
+    """Return the position before the first entry of the next epoch."""
+    return to_position(f"{_EPOCH_ZERO + epoch_of(position) + 1}-0")
 
 
 ZERO: Final = to_position("0-0")

@@ -11,11 +11,11 @@ import urllib.parse
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from redislock.recovery import refusals
-from redislock.recovery.entries import ZERO, epoch_of, start_of
+from redislock.recovery.entries import ZERO, next_epoch
 from redislock.recovery.errors import BusyError, ConflictError, RefusedError
+from redislock.recovery.schema import State
 from redislock.recovery.status import read_status
 from redislock.recovery.stream import Stream
-from redislock.recovery.tables import State
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -40,8 +40,8 @@ class Difference(NamedTuple):
     in_database: Image | None
 
 
-def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> None:
-    """Switch recovery on, and make the first copy. Clients continue meanwhile.
+def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> bool:
+    """Switch recovery on, and make the first copy. Clients continue meanwhile. Return whether it found keys.
 
     `layout` is that of the clients. `confirm` gets a warning, and raises an exception to stop.
     """
@@ -57,12 +57,14 @@ def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> 
         pass
     view = view._replace(guard=stream.open(view, start, layout))
     # The images go through the stream, so they are in the right order with the writes of clients.
+    keys: list[str] = []
     for keys in stream.scan(view, layout):
         stream.images(view, keys, append=True)
         _catch_up(relay, view)
     stream.call("complete", view)
     _catch_up(relay, view)
     _retry(_read_complete, relay)  # refuses if somebody has deleted the entries meanwhile
+    return bool(keys)
 
 
 def _check_other_streams(stream: Stream, view: View) -> None:
@@ -101,8 +103,7 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View, la
 def _reset(relay: Relay, view: View, layout: str) -> str:
     """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
     stream, old = relay.stream, relay.tables.state()
-    copied, _ = stream.progress(view)
-    start = start_of(epoch_of(max(copied, old.position if old else ZERO)) + 1)
+    start = next_epoch(max(stream.read_again(view).copied, old.position if old else ZERO))
     new = State(stream.key, stream.prefix, stream.address, layout, view.guard.token, start, "", "")
     relay.tables.reset(old, new)
     return start
@@ -117,13 +118,18 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
     view = _take_over(stream, view)
     while _retry(_save_entries, relay, view):
         pass
+    _retry(_refuse_older_snapshots, relay)
+    for keys in stream.scan(view, state.layout):
+        stream.call("erase", view, keys, restoring=view.guard.token)
     stream.call("forget", view)
-    without_hash = view._replace(server="")
-    with contextlib.suppress(ConflictError):  # a relay has found no more keys, and has begun to restore
-        for keys in stream.scan(without_hash, state.layout):
-            stream.call("erase", without_hash, keys)
     while not refusals.is_in_use(*_retry(_read_complete, relay)):
         _retry(relay.step)
+
+
+def _refuse_older_snapshots(relay: Relay) -> None:
+    """They would bring back the keys that the operator replaces now."""
+    state, _ = _read_complete(relay)
+    relay.tables.update(state, complete=next_epoch(state.position))
 
 
 def _save_entries(relay: Relay, expected: View) -> bool:
@@ -134,15 +140,15 @@ def _save_entries(relay: Relay, expected: View) -> bool:
         return relay.copy(state, view)
     if view.entries:
         relay.tables.report_late(state, view.entries)
-        relay.stream.trim(view, view.entries[-1].position, view.entries[-1].digest)
+        relay.stream.trim(view, view.entries[-1])
     return bool(view.entries)
 
 
 def compare(relay: Relay) -> list[Difference]:
     """Return the keys that differ. Clients continue meanwhile. Entries that wait are copied first."""
     state, view = _retry(_read_complete, relay)
+    refusals.check(relay.stream, relay.tables, state, view)
     if not refusals.is_in_use(state, view):
-        refusals.check(relay.stream, relay.tables, state, view)
         raise RefusedError("Redis must be restored first; start a relay: redislock relay --accounts")
     pages = itertools.chain(relay.stream.scan(view, state.layout), relay.tables.names())
     found = {each.key: each for keys in pages for each in _compare_keys(relay, view, keys)}
@@ -152,7 +158,7 @@ def compare(relay: Relay) -> list[Difference]:
 def _compare_keys(relay: Relay, view: View, keys: Sequence[str]) -> Iterator[Difference]:
     """Yield the differences. Keys that clients change during each attempt are left out."""
     for _ in range(_ATTEMPTS):
-        _, before = relay.stream.progress(view)
+        before = relay.stream.read_again(view).last
         on_redis = relay.stream.images(view, keys)
         _catch_up(relay, view)
         in_database, changed = relay.tables.images(keys, before)
@@ -209,10 +215,9 @@ def _take_over(stream: Stream, view: View) -> View:
 
 def _catch_up(relay: Relay, view: View) -> None:
     """Work like a relay until the entries that exist now are in the database."""
-    copied, last = relay.stream.progress(view)
-    while copied < last:
+    last = relay.stream.read_again(view).last
+    while relay.stream.read_again(view).copied < last:
         _retry(relay.step)
-        copied, _ = relay.stream.progress(view)
 
 
 def _retry(function: Callable[..., T], *arguments: object) -> T:

@@ -10,8 +10,9 @@ from redislock.recovery.errors import RefusedError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from redislock.recovery.schema import State
     from redislock.recovery.stream import Stream, View
-    from redislock.recovery.tables import State, Tables
+    from redislock.recovery.tables import Tables
 
 TRUST_REDIS: Final = "redislock reconcile --trust redis"
 TRUST_DATABASE: Final = "redislock reconcile --trust database"
@@ -36,7 +37,7 @@ def has_gap(view: View) -> bool:
     phase, _, handled = view.cursor.partition(" ")
     before = to_position(handled) if phase == "entries" else view.copied
     if not view.entries:
-        return not view.has_stream
+        return not view.last if phase == "keys" else view.last != before
     first, last = view.entries[0].position, view.entries[-1].position
     return first != advance(before, 1) or last != advance(before, len(view.entries))
 
@@ -90,7 +91,9 @@ def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> 
     if not view.copied and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
         raise RefusedError(
             f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}. After a "
-            "loss, or after that second command was interrupted, the database is right"
+            "loss, the database is right"
         )
     if view.token and view.copied < state.complete and not follows(state, view):
-        raise RefusedError(f"Redis has old data from the time of the first copy; run `{TRUST_DATABASE}`")
+        raise RefusedError(
+            f"Redis has old data from before the last `reconcile --trust` had ended; run `{TRUST_DATABASE}`"
+        )

@@ -7,6 +7,7 @@ was read is still true. So several relays can work at the same time, and each ca
 from __future__ import annotations
 
 import contextlib
+import gc
 import json
 import logging
 import secrets
@@ -25,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
+    from redislock.recovery.schema import State
     from redislock.recovery.stream import View
-    from redislock.recovery.tables import State
 
 logger = logging.getLogger("redislock.relay")
 
@@ -107,12 +108,15 @@ class Relay:
             RefusedError: an operator must decide.
             redislock.Error: Redis or the database has failed.
         """
+        gc.disable()  # a batch has many objects and no cycles, so collections would only cost time
         try:
             state = self.read_state()
             return self._work(state, self.stream.read(state.position if state else "", self.batch))
         except ConflictError:  # another relay has made progress, or Redis has changed
             time.sleep(_CONFLICT_PAUSE)
             return True
+        finally:
+            gc.enable()
 
     def read_state(self) -> State | None:
         """Return the state of the stream. Refuse a database that belongs to other accounts."""
@@ -129,7 +133,7 @@ class Relay:
         if state is None:
             return self.append(view)
         if state.address != self.stream.address:
-            self.tables.move(state, self.stream.address)
+            self.tables.update(state, address=self.stream.address)
             return True
         self.may_move = False  # otherwise, two relays could move the accounts back and forth
         if refusals.is_in_use(state, view):
@@ -142,22 +146,18 @@ class Relay:
         if not view.entries:
             return False
         self.tables.append(view.entries)
-        last = view.entries[-1]
-        self.stream.trim(view, last.position, last.digest)
+        self.stream.trim(view, view.entries[-1])
         self.moved += len(view.entries)
         return True
 
     def copy(self, state: State, view: View) -> bool:
         """Copy one batch from a server that follows the database. Return False if the stream is empty."""
-        if view.copied != state.position:  # a relay has committed entries, but not trimmed them yet
-            self.stream.trim(view, state.position, state.digest, state.token)
-            return True
-        if not view.entries:
-            return False
-        self.tables.copy(state, view.entries)
-        self.moved += len(view.entries)
-        last = view.entries[-1]
-        self.stream.trim(view, last.position, last.digest, state.token)
+        if view.copied == state.position:  # otherwise, a relay has committed entries, but not trimmed them
+            if not view.entries:
+                return False
+            state = self.tables.copy(state, view.entries)
+            self.moved += len(view.entries)
+        self.stream.acknowledge(view, state)
         return True
 
     def _recover(self, state: State, view: View) -> None:

@@ -2,24 +2,39 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from sqlalchemy import BigInteger, Column, Index, LargeBinary, MetaData, PrimaryKeyConstraint, Table, Text
 
 metadata = MetaData()
 _Ascii = Text().with_variant(Text(collation="C"), "postgresql")  # is compared byte by byte
 
+
+class State(NamedTuple):
+    """What the database knows about a stream with recovery."""
+
+    stream: str
+    prefix: str
+    address: str
+    """Of the Redis server."""
+    layout: str
+    """Patterns that match all keys that can be restored."""
+    token: str
+    """Of the current epoch."""
+    position: str
+    """Of the last entry that was copied, or the start of the epoch."""
+    digest: str
+    """Of this entry. Empty at the start of an epoch."""
+    complete: str
+    """The position at which the last `reconcile --trust` has ended. Empty during the first copy."""
+
+
 relay_state = Table(
     "redislock_relay_state",
     metadata,
-    Column("stream", Text, primary_key=True),
-    Column("prefix", Text, nullable=False),
-    Column("address", Text, nullable=False),
-    Column("layout", Text, nullable=False),
-    Column("token", Text, nullable=False),
-    Column("position", Text, nullable=False),
-    Column("digest", Text, nullable=False),
-    Column("complete", Text, nullable=False),
+    *(Column(name, Text, nullable=False, primary_key=name == "stream") for name in State._fields),
 )
-"""One row for each stream with recovery, see `tables.State`."""
+"""One row for each stream with recovery."""
 
 relay_epochs = Table(
     "redislock_relay_epochs",

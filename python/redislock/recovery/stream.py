@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import urllib.parse
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import redislock
 from redislock import _core
@@ -16,6 +16,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from redislock.recovery.entries import Entry
+    from redislock.recovery.schema import State
+
+# Precedes the token in `copied` during the first copy. Clients do not know such a token, so they keep waiting
+# for the database, which could not restore their changes yet.
+_INCOMPLETE: Final = "incomplete-"
 
 
 class Guard(NamedTuple):
@@ -34,7 +39,8 @@ class View(NamedTuple):
     server: str
     """The `master_replid`. Empty without recovery."""
     has_hash: bool
-    has_stream: bool
+    last: str
+    """The position of the last entry that was appended, even if it was deleted. Empty without a stream."""
     guard: Guard
     token: str
     """The token in `copied`."""
@@ -101,26 +107,26 @@ class Stream:
                 f"recovery needs INFO replication in scripts, which {self.client.url} does not allow; allow "
                 "+info in its ACL, or use change_stream=True without recovery"
             )
-        if found["is_replica"]:
+        if found.pop("is_replica"):
             raise redislock.ServerError(f"{self.client.url} is a replica; use the URL of its master")
-        token, _, copied = found["copied"].partition(":")
-        return View(
-            server=found["server"],
-            has_hash=found["has_hash"],
-            has_stream=found["has_stream"],
-            guard=Guard(*found["guard"].split(":", 2)),
-            token=token,
-            copied=copied and to_position(copied),
-            cursor=found["cursor"],
-            restoring=found["restoring"],
-            digest=found["digest"],
-            entries=[parse_entry(*each) for each in found["entries"]],
-        )
+        found["token"], _, copied = found["copied"].removeprefix(_INCOMPLETE).partition(":")
+        found["copied"], found["last"] = to_position(copied), to_position(found["last"])
+        found["guard"] = Guard(*found["guard"].split(":", 2))
+        found["entries"] = [parse_entry(*each) for each in found["entries"]]
+        return View(**found)
 
-    def trim(self, view: View, position: str, digest: str, token: str = "") -> None:
-        """Delete the entries up to the one with this position and digest. With a token, set `copied`."""
-        last = to_id(position)
-        self.call("trim", view, id=last, digest=digest, copied=token and f"{token}:{last}")
+    def read_again(self, view: View) -> View:
+        """Return a newer view of the same server and guard, without entries."""
+        return self.read(ZERO, 0, view)
+
+    def trim(self, view: View, last: Entry) -> None:
+        """Delete the entries up to this one."""
+        self.call("trim", view, id=to_id(last.position), digest=last.digest, copied="")
+
+    def acknowledge(self, view: View, state: State) -> None:
+        """Delete the entries that the database contains, and set `copied`."""
+        last, token = to_id(state.position), state.token if state.complete else _INCOMPLETE + state.token
+        self.call("trim", view, id=last, digest=state.digest, copied=f"{token}:{last}")
 
     def close(self, view: View, mode: str, token: str) -> Guard:
         """Let all clients wait. Return the new guard."""
@@ -156,14 +162,7 @@ class Stream:
             raise redislock.ServerError(
                 f"waiting until most Sentinels or nodes of {self.client.url} agree on the master"
             )
-        self.progress(view)  # checks that requests still go to the server of the view
-
-    def progress(self, view: View) -> tuple[str, str]:
-        """Return the position in `copied`, and that of the last entry that was appended."""
-        found = self.call("progress", view)
-        _, _, copied = found["copied"].partition(":")
-        copied = to_position(copied) if copied else ZERO
-        return copied, to_position(found["last"]) if found["last"] else copied
+        self.read_again(view)  # checks that requests still go to the server of the view
 
     def scan(self, view: View, layout: str) -> Iterator[list[str]]:
         """Yield lists of the keys that match a layout and belong to this stream. A key can appear twice."""

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import sqlalchemy as sa
 
 from redislock.recovery.database import Database
-from redislock.recovery.entries import ZERO, Image, epoch_of, images_of, start_of, to_integer
+from redislock.recovery.entries import ZERO, Image, epoch_of, images_of, next_epoch, to_integer
 from redislock.recovery.errors import ConflictError
 from redislock.recovery.schema import (
+    State,
     account_changes,
     late_changes,
     redis_keys,
@@ -30,25 +31,6 @@ MEMBERS_PER_PAGE: Final = 5000
 _KEPT_LONGER: Final = 3_600_000  # milliseconds for which a row remains after its `keep`
 _MAX_TEXT: Final = 2000  # bytes
 _ALL_STATES: Final = sa.select(relay_state)
-
-
-class State(NamedTuple):
-    """What the database knows about a stream with recovery."""
-
-    stream: str
-    prefix: str
-    address: str
-    """Of the Redis server."""
-    layout: str
-    """Patterns that match all keys that can be restored."""
-    token: str
-    """Of the current epoch."""
-    position: str
-    """Of the last entry that was copied, or the start of the epoch."""
-    digest: str
-    """Of this entry. Empty at the start of an epoch."""
-    complete: str
-    """The position at which the first copy has ended. Empty until then."""
 
 
 class Place(NamedTuple):
@@ -100,20 +82,21 @@ class Tables:
             columns.token == old.token,
             columns.position == old.position,
             columns.address == old.address,
+            columns.complete == old.complete,
         )
         with self.database.transaction() as db:
             if db.execute(update, new._asdict()).rowcount != 1:
                 raise ConflictError
             yield db
 
-    def move(self, state: State, address: str) -> None:
-        """Store the address of another Redis server."""
-        with self._change(state, state._replace(address=address)):
+    def update(self, state: State, **fields: str) -> None:
+        """Change some fields of the state."""
+        with self._change(state, state._replace(**fields)):
             pass
 
     def begin_epoch(self, state: State, token: str) -> None:
         """End the current epoch. From now on, its remaining entries do not count."""
-        new = state._replace(token=token, position=start_of(epoch_of(state.position) + 1), digest="")
+        new = state._replace(token=token, position=next_epoch(state.position), digest="")
         with self._change(state, new) as db:
             db.execute(
                 relay_epochs.insert().values(stream=state.stream, token=state.token, position=state.position)
@@ -135,8 +118,8 @@ class Tables:
         with self.database.transaction() as db:
             self.database.upsert(db, account_changes, rows)
 
-    def copy(self, state: State, entries: Sequence[Entry]) -> None:
-        """Store the entries that follow the position, and delete some rows that are no longer needed."""
+    def copy(self, state: State, entries: Sequence[Entry]) -> State:
+        """Store the entries that follow the position, and delete some old rows. Return the new state."""
         last = entries[-1]
         complete = next((each.position for each in entries if "complete" in each.fields), "")
         new = state._replace(position=last.position, digest=last.digest, complete=state.complete or complete)
@@ -147,6 +130,7 @@ class Tables:
             self.database.upsert(db, account_changes, changes)
             # By the clock, a relay that lags would delete sets that later entries prolong.
             self._clean(db, now=to_integer(last.fields.get("at")) or 0, limit=2 * len(images) + 100)
+        return new
 
     def _write_keys(
         self, db: sa.Connection, images: Mapping[bytes, tuple[str, Image]], position: str

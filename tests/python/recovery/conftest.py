@@ -26,11 +26,23 @@ def database(request, tmp_path, user):
     return server.url.replace("/postgres?", f"/{user}?")
 
 
-@pytest.fixture
-def own_server():
-    """A server without other data, which the test may stop or empty."""
+@pytest.fixture(scope="session")
+def reused_server():
     with TemporaryServer() as server:
         yield server
+
+
+@pytest.fixture
+def own_server(reused_server):
+    """A server without other data, which the test may restart or empty, and whose users it may change."""
+    (reused_server.socket.parent / "dump.rdb").unlink(missing_ok=True)
+    with redis.Redis(unix_socket_path=str(reused_server.socket)) as raw:
+        raw.execute_command("ACL", "SETUSER", "default", "+@all")
+        for name in set(raw.acl_users()) - {"default"}:
+            raw.acl_deluser(name)
+        raw.config_set("maxmemory", 0)
+        raw.flushall()
+    return reused_server
 
 
 @pytest.fixture

@@ -91,7 +91,8 @@ def test_entries_are_stored_once_if_the_relay_crashes_before_it_trims(
     client.init("ann", 100)
     for _ in range(60):
         assert client.withdraw("ann", 1)
-    before_next(monkeypatch, relay.stream, "trim", lambda: 1 / 0)
+    for method in ("trim", "acknowledge"):
+        before_next(monkeypatch, relay.stream, method, lambda: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         relay.step()
     assert client.withdraw("ann", 1)

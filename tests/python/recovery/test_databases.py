@@ -131,10 +131,11 @@ def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
 
 
 @on_both_databases
-def test_no_step_reads_a_whole_table(bank, relay, raw, database):
+def test_no_step_reads_a_whole_table(bank, relay, raw, own_server, database):
     """So a million stored results make neither copying nor a small restore slower."""
-    writes = [["set", f"result-{each}", "9000000000000", "ok"] for each in range(20_000)]
-    writes += [["add", f"set-{each % 100}", "", f"member-{each}", "1"] for each in range(20_000)]
+    rows = range(200 if database.startswith("sqlite") else 20_000)  # only PostgreSQL plans by the size
+    writes = [["set", f"result-{each}", "9000000000000", "ok"] for each in rows]
+    writes += [["add", f"set-{each % 100}", "", f"member-{each}", "1"] for each in rows]
     raw.xadd(STREAM, {"writes": json.dumps(writes)})
     finish(relay)
     plans = []
@@ -151,9 +152,9 @@ def test_no_step_reads_a_whole_table(bank, relay, raw, database):
         bank.reserve("ann", 1, name, hold=100)
         finish(relay)
     bank.confirm("ann", "confirmed")
-    copied = raw.hget(f"{STREAM}:recovery", "copied")
+    raw.save()
     finish(relay)
-    raw.hset(f"{STREAM}:recovery", "copied", copied)
+    crash(own_server)
     finish(relay)
     assert len(plans) > 5
     for plan in plans:

@@ -22,6 +22,7 @@ def connect(own_server, stack):
 def crash_and_restore(own_server, relay):
     def run():
         finish(relay)
+        assert compare(relay) == []
         crash(own_server)
         finish(relay)
 
@@ -43,7 +44,7 @@ def test_short_extension_does_not_shorten_a_restored_reservation(bank, crash_and
     assert bank.balance("ann") == 999
 
 
-def test_reservation_of_a_tuple_expires_while_entries_wait(bank, crash_and_restore):
+def test_reservation_of_a_tuple_expires_while_entries_wait(bank, relay, crash_and_restore):
     for user, balance in {"coupon": 100, "ann": 100, "bob": 600}.items():
         bank.init(user, balance)
     assert bank.reserve(("coupon", "ann"), 60, "job", hold=0.01)
@@ -51,6 +52,7 @@ def test_reservation_of_a_tuple_expires_while_entries_wait(bank, crash_and_resto
         assert bank.withdraw("bob", 1)
     wait_until(lambda: bank.balance("coupon") == 100)
     assert bank.withdraw("coupon", 1)
+    relay.batch = 250
     crash_and_restore()
     assert [bank.balance(each) for each in ("coupon", "ann", "bob")] == [99, 100, 0]
 

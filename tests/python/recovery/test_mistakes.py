@@ -1,7 +1,11 @@
 """An operator interrupts a command, forgets an option, or switches recovery off and on again."""
 
+import sys
+from pathlib import Path
+
 import pytest
-from relay_steps import HASH, STREAM, before_next, crash, execute, finish
+from relay_steps import HASH, STREAM, before_next, crash, execute, finish, refusal
+from waiting import in_background, wait_until
 
 import redislock
 from redislock.recovery.reconcile import trust_database, trust_redis
@@ -67,6 +71,79 @@ def test_incomplete_copy_is_not_deleted_without_a_question_after_a_loss(bank, re
     finish(relay)
     raw.flushall()
     assert "may have lost changes" in switch_on(relay)
+
+
+def test_database_acknowledges_nothing_until_the_first_copy_is_complete(bank, relay, raw, monkeypatch):
+    """An incomplete copy cannot be restored."""
+
+    def deposit():
+        calls.append(in_background(lambda: bank.deposit("ann", 5, acks="database")))
+        wait_until(lambda: raw.xlen(STREAM))
+        finish(relay)
+        with pytest.raises(TimeoutError):
+            calls[0].result(0.1)
+
+    calls = []
+    bank.init("ann", 100)
+    before_next(monkeypatch, relay.stream, "images", deposit)
+    switch_on(relay)
+    assert calls[0].result(30).balance == 105
+
+
+def test_older_snapshot_does_not_undo_a_repair(bank, relay, raw, own_server):
+    bank.init("ann", 100)
+    finish(relay)
+    raw.set(bank.keys("ann")["balance"], 9999)
+    raw.save()
+    trust_database(relay, print)
+    crash(own_server)
+    assert "--trust database" in refusal(relay)
+    trust_database(relay, print)
+    raw.save()
+    assert bank.withdraw("ann", 1)
+    finish(relay)
+    crash(own_server)  # a newer snapshot needs no operator
+    finish(relay)
+    assert bank.balance("ann") == 99
+
+
+def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch):
+    def scan_one_page(*arguments):
+        yield next(scan(*arguments))
+        interrupt()
+
+    bank.init("ann", 100)
+    bank.reserve("ann", 60, "job")
+    scan = relay.stream.scan
+    with monkeypatch.context() as patch, pytest.raises(InterruptedError):  # noqa: PT012
+        patch.setattr(relay.stream, "scan", scan_one_page)
+        trust_database(relay, print)
+    with redislock.Client(own_server.url) as other, pytest.raises(redislock.ConfigurationError):
+        other.init("ann", 100, if_missing=True)
+    assert "run it again" in refusal(relay)
+    with pytest.raises(SystemExit, match="half restored"):
+        trust_redis(relay, bank._accounts.layout, sys.exit)
+    trust_database(relay, print)
+    assert bank.balance("ann") == 40
+
+
+def test_nothing_is_copied_to_a_deleted_file(bank, relay, raw, database):
+    file = Path(database.removeprefix("sqlite:///"))
+    for each in file.parent.glob(f"{file.name}*"):
+        each.unlink()
+    bank.init("ann", 100)
+    with pytest.raises(redislock.Error, match="no such table"):
+        relay.step()
+    assert "has no copy" in refusal(relay)
+    assert raw.xlen(STREAM) == 1
+
+
+def test_first_copy_says_if_the_prefix_has_no_accounts(cli, database, raw):
+    raw.set("shop:{ann}:balance", 100)
+    switch = ("reconcile", "--trust", "redis", "--database", database, "--prefix")
+    assert "no accounts with the prefix 'shpo'" in cli(*switch, "shpo")
+    execute(database, "DELETE FROM redislock_relay_state")
+    assert "contains all accounts" in cli(*switch, "shop")
 
 
 @pytest.mark.parametrize(("right", "wrong"), [("{eu}", None), (None, "{eu}")])

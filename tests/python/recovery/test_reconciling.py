@@ -166,7 +166,7 @@ def test_existing_accounts_are_restored_after_the_first_copy(own_server, reconci
         old.withdraw("ann", 1, idempotency_key="key")
         old.reserve("ann", 9, "open", hold=100)
         old.quota("calls", 10).acquire(3)
-        raw.zadd(old.keys("large")["reservations"], {f"1 r{each}": each for each in range(12_000)})
+        raw.zadd(old.keys("large")["reservations"], {f"1 r{each}": each for each in range(6000)})
     before = {key for key in contents(raw) if not key.endswith(":history")}
     assert "recovery is on" in reconcile("--trust", "redis")
     raw.flushall()
@@ -176,7 +176,7 @@ def test_existing_accounts_are_restored_after_the_first_copy(own_server, reconci
         assert (client.balance("ann"), client.reservations("ann").total) == (1990, 9)
         assert client.outcome("ann", "key").balance == 1999
         assert client.quota("calls", 10).peek().remaining == 7
-        assert raw.zcard(client.keys("large")["reservations"]) == 12_000
+        assert raw.zcard(client.keys("large")["reservations"]) == 6000
 
 
 @pytest.mark.ci

@@ -131,18 +131,25 @@ def test_half_restored_from_another_database(bank, relay, make_relay, refuses, r
     assert "half restored" in cli("reconcile", "--trust", "redis", "--database", backup, code=REFUSED)
 
 
-@pytest.mark.parametrize("deleted", ["first", "middle", "stream", "stream, then a call"])
-def test_gap_in_the_stream(bank, relay, raw, refuses, trust, deleted):
+@pytest.mark.parametrize(
+    "deleted", ["first", "middle", "all", "all, then a restart", "stream", "stream, then a call"]
+)
+def test_gap_in_the_stream(bank, relay, raw, own_server, refuses, trust, deleted):
     for _ in range(3):
         assert bank.withdraw("ann", 10)
     first, middle, _ = (each for each, _ in raw.xrange(STREAM))
     if deleted.startswith("stream"):
         raw.delete(STREAM)
+    elif deleted.startswith("all"):
+        raw.xtrim(STREAM, 0, approximate=False)
     else:
         raw.xdel(STREAM, first if deleted == "first" else middle)
     if deleted.endswith("call"):
         assert bank.withdraw("ann", 10)
     balance = bank.balance("ann")
+    if deleted.endswith("restart"):
+        raw.save()
+        crash(own_server)
     assert "--trust redis" in refuses(relay)
     trust("redis")
     raw.flushall()

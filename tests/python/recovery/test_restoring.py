@@ -5,7 +5,7 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from relay_steps import HASH, STREAM, contents, crash, finish, go_back, on_both_databases
+from relay_steps import STREAM, contents, crash, finish, go_back, on_both_databases
 from sql_query import query
 from waiting import in_background, wait_until
 
@@ -114,37 +114,6 @@ def test_extended_reservation_does_not_hide_expired_ones(bank, lose_everything):
     assert bank.balance("ann") == 80
 
 
-def test_short_extension_does_not_lose_a_reservation(bank, lose_everything):
-    bank.init("ann", 1000)
-    bank.reserve("ann", 600, "id", hold=600)
-    bank.extend("ann", "id", 0.01)
-    time.sleep(0.02)
-    assert bank.withdraw("ann", 1)
-    lose_everything()
-    assert bank.cancel("ann", "id").balance == 999
-
-
-def test_reservation_of_a_tuple_expires_while_entries_wait(bank, relay, lose_everything):
-    bank.init("coupon", 100)
-    bank.init("paid", 100)
-    bank.reserve(("coupon", "paid"), 60, "id", hold=0.01)
-    for _ in range(20):
-        bank.deposit("paid", 1)
-    time.sleep(0.02)
-    assert bank.withdraw("coupon", 1)
-    relay.batch = 5
-    lose_everything()
-    assert (bank.balance("coupon"), bank.balance("paid")) == (99, 120)
-
-
-def test_missing_account_of_a_tuple_is_not_created(bank, lose_everything):
-    bank.init("paid", 100)
-    assert bank.reserve(("coupon", "paid"), 10, "id").confirm()
-    lose_everything()
-    assert bank.balance("coupon") is None
-    assert bank.init("coupon", 20, if_missing=True)
-
-
 def test_members_of_an_expired_set_do_not_return(bank, raw, lose_everything):
     bank.init("ann", 100)
     bank.reserve("ann", 10, "old", hold=100)
@@ -220,33 +189,6 @@ def test_asyncio_calls_continue_after_the_recovery(own_server, raw, relay):
     assert len(asyncio.run(pay())) == 50
 
 
-def test_client_without_recovery_is_refused(own_server, bank, raw):
-    bank.init("ann", 100)
-    before = contents(raw)
-    with redislock.Client(own_server.url) as other:
-        calls = [
-            *(lambda each=each: other.withdraw("ann", 1, strategy=each) for each in ("lua", "watch")),
-            lambda: other.balance("ann"),
-            lambda: other.deposit("ann", 1),
-            lambda: other.reserve("ann", 1, "id"),
-            lambda: other.quota("calls", 5).acquire(1),
-            lambda: other.init("bob", 1),
-            lambda: other.delete("ann"),
-        ]
-        for call in calls:
-            with pytest.raises(redislock.ConfigurationError, match="recovery=True"):
-                call()
-    assert contents(raw) == before
-
-
-def test_client_with_another_balance_key_is_refused(own_server, relay):
-    with (
-        redislock.Client(own_server.url, recovery=True, balance_key="credits:{user}") as other,
-        pytest.raises(redislock.ConfigurationError, match="balance_key"),
-    ):
-        other.init("ann", 1)
-
-
 # ---- acks="database"
 
 
@@ -299,30 +241,6 @@ def test_lost_change_with_an_id_is_repeated(bank, relay, raw, waiting, running, 
     with running(relay):
         assert result.result(30).balance == 40
     assert query(database, "SELECT amount FROM redislock_account_changes WHERE request = 'key'") == [(-60,)]
-
-
-@pytest.mark.timing
-@pytest.mark.parametrize("key", [None, "key"])
-def test_guard_vanishes_while_a_call_waits(bank, raw, waiting, key):
-    result = waiting(lambda: bank.withdraw("ann", 60, idempotency_key=key, acks="database", timeout=0.3))
-    raw.hdel(HASH, "guard")
-    assert isinstance(result.exception(30), redislock.NotReplicatedError)
-
-
-def test_former_master_acknowledges_nothing(bank, relay, raw, running):
-    """Its guard is open and its stream is empty, but it lacks the confirmation."""
-    bank.init("ann", 100)
-    finish(relay)
-    old_master = contents(raw)
-    raw.flushall()
-    finish(relay)
-    assert bank.reserve("ann", 60, "id").confirm()
-    finish(relay)
-    go_back(raw, old_master)
-    result = in_background(lambda: bank.confirm("ann", "id", acks="database"))
-    wait_until(lambda: raw.xlen(STREAM))
-    with running(relay):
-        assert (result.result(30).status, result.result().balance) == ("ok", 40)
 
 
 def test_database_as_default_does_not_affect_locks_and_stock(own_server):
