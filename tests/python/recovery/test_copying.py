@@ -23,8 +23,10 @@ from sql_query import query
 
 import redislock
 from redislock.recovery.entries import FOREVER
+from redislock.recovery.reconcile import trust_database
 
-PAGE = (Path(__file__).parents[3] / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8")
+DOCS = Path(__file__).parents[3] / "docs"
+PAGE = (DOCS / "how-to" / "recovery.md").read_text(encoding="utf-8")
 HOUR = 3_600_000
 
 
@@ -189,6 +191,23 @@ def test_database_error_stops_copying_until_it_is_gone(bank, relay, raw, databas
     execute(database, "DROP TRIGGER small")
     finish(relay)
     assert changes(database, "amount") == [(100,), (-60,)]
+
+
+def test_documented_permissions_are_enough(make_relay, own_server, raw):
+    guarantees = (DOCS / "reference" / "guarantees.md").read_text(encoding="utf-8")
+    [rule] = re.findall(r"^ACL SETUSER shop on .*\+multi \+exec$", guarantees, re.MULTILINE)
+    [for_clients] = re.findall(r"accounts also need `\+xadd.*?`\.", guarantees, re.DOTALL)
+    [for_relays] = re.findall(r"`reconcile` also need `(.*?)`", PAGE)
+    raw.execute_command(*rule.split(), *re.findall(r"\+\w+", for_clients + for_relays))
+    url = own_server.url.replace("://", "://shop:secret@")
+    with redislock.Client(url) as old:
+        old.init("ann", 100)
+        old.reserve("ann", 60, "job", hold=100)
+    relay = make_relay(url, switch_on=True)
+    trust_database(relay, print)
+    assert relay.drain(30)
+    with redislock.Client(url, recovery=True) as client:
+        assert client.balance("ann") == 40
 
 
 def test_batch_is_limited_in_bytes(relay, raw):
