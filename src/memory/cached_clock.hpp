@@ -43,18 +43,14 @@ public:
         return wall_;
     }
 
-    /// The monotonic time `count` units from now, or now if `count` is negative. Nothing if the clock of
-    /// Redis, which counts milliseconds, would overflow: Redis rejects such an expiry. Durations of more than
-    /// 146,000 years are shortened to that.
-    std::optional<micros> after(std::int64_t count, nanos unit) noexcept {
-        constexpr std::int64_t max = std::numeric_limits<std::int64_t>::max();
-        constexpr std::int64_t min = std::numeric_limits<std::int64_t>::min();
-        const std::int64_t factor = unit / millisecond;
-        if (count > max / factor || count < min / factor) return std::nullopt;
-        if (count > 0 && count * factor > max - wall() / millisecond) return std::nullopt;
-        if (count <= 0) return now();
-        const micros step = unit / microsecond;
-        return now() + std::min(count, longest / step) * step;
+    /// The monotonic time `ms` milliseconds from now, or now if `ms` is negative. Nothing if the clock of
+    /// Redis would overflow: Redis rejects such an expiry. Durations of more than 146,000 years are shortened
+    /// to that.
+    std::optional<micros> after(std::int64_t ms) noexcept {
+        if (ms <= 0) return now();
+        if (ms > std::numeric_limits<std::int64_t>::max() - wall() / millisecond) return std::nullopt;
+        constexpr micros step = millisecond / microsecond;
+        return now() + std::min(ms, longest / step) * step;
     }
 
 private:

@@ -47,20 +47,6 @@ wire::reply run_hmget(call& call, hash_table* hash) {
     return reply;
 }
 
-wire::reply run_hgetall(call& /*call*/, hash_table* hash) {
-    auto reply = make_array(hash != nullptr ? hash->size() * 2 : 0);
-    if (hash == nullptr) return reply;
-    for (const auto& [field, value] : *hash) {
-        reply.items.push_back(make_text(field));
-        reply.items.push_back(make_text(value));
-    }
-    return reply;
-}
-
-wire::reply run_hexists(call& call, hash_table* hash) {
-    return make_integer(hash != nullptr && hash->contains(call.argument(2)) ? 1 : 0);
-}
-
 wire::reply run_hincrby(call& call) {
     const auto increment = parse_number(call.argument(3));
     if (!increment) return make_error(not_an_integer);

@@ -1,4 +1,4 @@
-// Commands on keys of any type: DEL, EXPIRE, SCAN and others.
+// Commands on keys of any type: DEL, PEXPIRE, SCAN and others.
 #include <array>
 #include <optional>
 #include <string>
@@ -10,13 +10,13 @@
 namespace redislock::memory {
 namespace {
 
-// The time until the key expires, plus `offset` (for rounding, or the current time), in whole units.
-wire::reply remaining_time(call& call, nanos unit, nanos offset) {
+// The time until the key expires, plus `offset` (for rounding, or the current time), in milliseconds.
+wire::reply remaining_time(call& call, nanos offset) {
     entry* found = call.server.keys.find(call.argument(1));
     if (found == nullptr) return make_integer(-2);
     if (found->expires_at == never) return make_integer(-1);
     const micros remaining = found->expires_at - call.server.clock.now();
-    return make_integer((remaining + offset / microsecond) / (unit / microsecond));
+    return make_integer((remaining + offset / microsecond) / (millisecond / microsecond));
 }
 
 // Deletes the key if it expires now or in the past.
@@ -29,36 +29,19 @@ wire::reply expire_at(call& call, std::int64_t remaining, micros expires_at) {
     return make_integer(1);
 }
 
-wire::reply expire(call& call, std::string_view name, nanos unit) {
-    const auto duration = parse_number(call.argument(2));
-    if (!duration) return make_error(not_an_integer);
-    if (call.arguments.size() > 3)
-        return make_error("ERR Unsupported option " + std::string(call.argument(3)));
-    const auto expires_at = call.server.clock.after(*duration, unit);
-    if (!expires_at) return make_error("ERR invalid expire time in '" + std::string(name) + "' command");
-    return expire_at(call, *duration, *expires_at);
-}
-
 std::string_view type_of(entry* entry) noexcept {
     if (entry == nullptr) return "none";
     static constexpr std::array<std::string_view, 5> names{"string", "list", "hash", "zset", "stream"};
     return names[entry->value.index()];
 }
 
-struct scan_options {
-    std::string_view pattern = "*";
-    std::string_view type;
-};
-
-// Returns an error message if the options are invalid. COUNT is checked, but has no effect.
-std::optional<std::string_view> parse_options(const call& call, scan_options& options) {
+// Returns an error message if the options of SCAN are invalid. COUNT is checked, but has no effect.
+std::optional<std::string_view> parse_pattern(const call& call, std::string_view& pattern) {
     for (std::size_t i = 2; i < call.arguments.size(); i += 2) {
         if (i + 1 == call.arguments.size()) return syntax_error;
         const auto value = call.argument(i + 1);
         if (is_keyword(call.argument(i), "MATCH")) {
-            options.pattern = value;
-        } else if (is_keyword(call.argument(i), "TYPE")) {
-            options.type = value;
+            pattern = value;
         } else if (is_keyword(call.argument(i), "COUNT")) {
             const auto count = parse_number(value);
             if (!count) return not_an_integer;
@@ -91,13 +74,17 @@ wire::reply run_exists(call& call) {
 wire::reply run_type(call& call) { return make_status(type_of(call.server.keys.find(call.argument(1)))); }
 
 // Rounded up: a key that still exists never has 0 ms left.
-wire::reply run_pttl(call& call) { return remaining_time(call, millisecond, millisecond - 1); }
+wire::reply run_pttl(call& call) { return remaining_time(call, millisecond - 1); }
 
-wire::reply run_ttl(call& call) { return remaining_time(call, second, second / 2); }
-
-wire::reply run_pexpire(call& call) { return expire(call, "pexpire", millisecond); }
-
-wire::reply run_expire(call& call) { return expire(call, "expire", second); }
+wire::reply run_pexpire(call& call) {
+    const auto duration = parse_number(call.argument(2));
+    if (!duration) return make_error(not_an_integer);
+    if (call.arguments.size() > 3)
+        return make_error("ERR Unsupported option " + std::string(call.argument(3)));
+    const auto expires_at = call.server.clock.after(*duration);
+    if (!expires_at) return make_error("ERR invalid expire time in 'pexpire' command");
+    return expire_at(call, *duration, *expires_at);
+}
 
 wire::reply run_pexpireat(call& call) {
     const auto timestamp = parse_number(call.argument(2));
@@ -108,14 +95,14 @@ wire::reply run_pexpireat(call& call) {
     const nanos now = call.server.clock.wall();
     const auto expires_at =
         *timestamp >= 0 && !__builtin_sub_overflow(*timestamp, now / millisecond, &remaining)
-            ? call.server.clock.after(remaining, millisecond)
+            ? call.server.clock.after(remaining)
             : std::nullopt;
     if (!expires_at) return make_error("ERR invalid expire time in 'pexpireat' command");
     return expire_at(call, remaining, *expires_at - now % millisecond / microsecond);
 }
 
 wire::reply run_pexpiretime(call& call) {
-    return remaining_time(call, millisecond, call.server.clock.wall() + millisecond / 2);
+    return remaining_time(call, call.server.clock.wall() + millisecond / 2);
 }
 
 wire::reply run_persist(call& call) {
@@ -130,13 +117,12 @@ wire::reply run_persist(call& call) {
 wire::reply run_scan(call& call) {
     const auto cursor = parse_number(call.argument(1));
     if (!cursor || *cursor < 0) return make_error("ERR invalid cursor");
-    scan_options options;
-    if (const auto error = parse_options(call, options)) return make_error(*error);
+    std::string_view pattern = "*";
+    if (const auto error = parse_pattern(call, pattern)) return make_error(*error);
     auto found = make_array();
     if (*cursor == 0) {
-        call.server.keys.for_each([&](std::string_view key, entry& entry) {
-            if (!options.type.empty() && type_of(&entry) != options.type) return;
-            if (matches_glob(options.pattern, key)) found.items.push_back(make_text(key));
+        call.server.keys.for_each([&](std::string_view key) {
+            if (matches_glob(pattern, key)) found.items.push_back(make_text(key));
         });
     }
     return make_pair(make_text("0"), std::move(found));
@@ -144,11 +130,6 @@ wire::reply run_scan(call& call) {
 
 wire::reply run_dbsize(call& call) {
     return make_integer(static_cast<std::int64_t>(call.server.keys.size()));
-}
-
-wire::reply run_flush(call& call) {
-    call.server.keys.clear();
-    return make_ok();
 }
 
 }  // namespace redislock::memory

@@ -5,17 +5,6 @@
 #include "memory/replies.hpp"
 
 namespace redislock::memory {
-namespace {
-
-wire::reply push(call& call, string_ring* value, std::string& (string_ring::*add)()) {
-    const auto key = call.argument(1);
-    string_ring& list = value != nullptr ? *value : call.server.keys.make<string_ring>(key);
-    for (std::size_t i = 2; i < call.arguments.size(); ++i) (list.*add)().assign(call.argument(i));
-    call.server.keys.touch(key);
-    return make_integer(static_cast<std::int64_t>(list.size()));
-}
-
-}  // namespace
 
 index_range to_range(std::int64_t first, std::int64_t last, std::size_t size) noexcept {
     const auto length = static_cast<std::int64_t>(size);
@@ -26,9 +15,13 @@ index_range to_range(std::int64_t first, std::int64_t last, std::size_t size) no
     return {static_cast<std::size_t>(first), static_cast<std::size_t>(last - first + 1)};
 }
 
-wire::reply run_lpush(call& call, string_ring* list) { return push(call, list, &string_ring::push_front); }
-
-wire::reply run_rpush(call& call, string_ring* list) { return push(call, list, &string_ring::push_back); }
+wire::reply run_lpush(call& call, string_ring* value) {
+    const auto key = call.argument(1);
+    string_ring& list = value != nullptr ? *value : call.server.keys.make<string_ring>(key);
+    for (std::size_t i = 2; i < call.arguments.size(); ++i) list.push_front().assign(call.argument(i));
+    call.server.keys.touch(key);
+    return make_integer(static_cast<std::int64_t>(list.size()));
+}
 
 wire::reply run_ltrim(call& call) {
     const auto first = parse_number(call.argument(2));

@@ -1,12 +1,11 @@
 // Commands on ranges of sorted sets, by score or by index.
 // https://redis.io/docs/latest/commands/zrange/
 #include <iterator>
-#include <vector>
+#include <optional>
 
 #include "memory/decimals.hpp"
 #include "memory/handlers.hpp"
 #include "memory/replies.hpp"
-#include "memory/score_range.hpp"
 
 namespace redislock::memory {
 namespace {
@@ -14,23 +13,17 @@ namespace {
 constexpr std::string_view invalid_bound = "ERR min or max is not a float";
 
 struct range_options {
-    bool by_score = false;
-    bool reverse = false;
     bool with_scores = false;
     std::int64_t offset = 0;
     std::int64_t count = -1;
 };
 
-std::optional<std::string_view> parse_options(const call& call, bool is_zrange, range_options& options) {
+std::optional<std::string_view> parse_options(const call& call, bool by_score, range_options& options) {
     for (std::size_t i = 4; i < call.arguments.size(); ++i) {
         const auto option = call.argument(i);
         if (is_keyword(option, "WITHSCORES")) {
             options.with_scores = true;
-        } else if (is_zrange && is_keyword(option, "BYSCORE")) {
-            options.by_score = true;
-        } else if (is_zrange && is_keyword(option, "REV")) {
-            options.reverse = true;
-        } else if (is_keyword(option, "LIMIT") && i + 2 < call.arguments.size()) {
+        } else if (by_score && is_keyword(option, "LIMIT") && i + 2 < call.arguments.size()) {
             const auto offset = parse_number(call.argument(i + 1));
             const auto count = parse_number(call.argument(i + 2));
             if (!offset || !count) return not_an_integer;
@@ -41,12 +34,22 @@ std::optional<std::string_view> parse_options(const call& call, bool is_zrange, 
             return syntax_error;
         }
     }
-    // Like Redis, accept LIMIT without BYSCORE if its count is -1, and ignore it.
-    if (!options.by_score) options.offset = 0;
-    if (!options.by_score && options.count != -1) {
-        return "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
-    }
     return std::nullopt;
+}
+
+struct score_bound {
+    double value = 0;
+    bool exclusive = false;
+};
+
+// "5", "(5", "-inf", "+inf".
+std::optional<score_bound> parse_bound(std::string_view text) {
+    const bool exclusive = text.starts_with('(');
+    if (exclusive) text.remove_prefix(1);
+    if (text.empty()) return score_bound{0, exclusive};  // as in Redis
+    const auto value = parse_decimal(text);
+    if (!value) return std::nullopt;
+    return score_bound{*value, exclusive};
 }
 
 struct member_range {
@@ -63,11 +66,20 @@ member_range range_by_score(const sorted_set& set, const score_bound& min, const
     return {first, last};
 }
 
-member_range range_by_index(const sorted_set& set, std::int64_t first, std::int64_t last, bool reverse) {
+member_range range_by_index(const sorted_set& set, std::int64_t first, std::int64_t last) {
     const auto range = to_range(first, last, set.size());
-    const std::size_t skipped = reverse ? set.size() - range.first - range.count : range.first;
-    const auto begin = std::next(set.begin(), static_cast<std::ptrdiff_t>(skipped));
+    const auto begin = std::next(set.begin(), static_cast<std::ptrdiff_t>(range.first));
     return {begin, std::next(begin, static_cast<std::ptrdiff_t>(range.count))};
+}
+
+// Appends a member. Its score follows as the next item or, if `nested`, both form an array, as in RESP3.
+void append_member(wire::reply& reply, const sorted_set::member& member, bool with_score, bool nested) {
+    if (with_score && nested) {
+        reply.items.push_back(make_pair(make_text(member.second), make_text(to_decimal(member.first))));
+        return;
+    }
+    reply.items.push_back(make_text(member.second));
+    if (with_score) reply.items.push_back(make_text(to_decimal(member.first)));
 }
 
 wire::reply make_range_reply(const call& call, const member_range& range, const range_options& options) {
@@ -75,32 +87,12 @@ wire::reply make_range_reply(const call& call, const member_range& range, const 
     if (options.offset < 0) return reply;
     std::int64_t skip = options.offset;
     std::int64_t remaining = options.count;  // negative: no limit
-    const auto append = [&](const sorted_set::member& member) {
-        if (skip-- > 0) return true;
-        if (remaining == 0) return false;
+    for (auto member = range.begin; member != range.end && remaining != 0; ++member) {
+        if (skip-- > 0) continue;
         --remaining;
-        append_member(reply, member, options.with_scores, !call.in_script);
-        return true;
-    };
-    if (options.reverse) {
-        auto member = std::make_reverse_iterator(range.end);
-        const auto end = std::make_reverse_iterator(range.begin);
-        while (member != end && append(*member)) ++member;
-    } else {
-        auto member = range.begin;
-        while (member != range.end && append(*member)) ++member;
+        append_member(reply, *member, options.with_scores, !call.in_script);
     }
     return reply;
-}
-
-wire::reply reply_by_score(call& call, const range_options& options) {
-    const auto min = parse_bound(call.argument(options.reverse ? 3 : 2));
-    const auto max = parse_bound(call.argument(options.reverse ? 2 : 3));
-    if (!min || !max) return make_error(invalid_bound);
-    const auto set = find_value<sorted_set>(call);
-    if (!set) return make_error(wrong_type);
-    return *set != nullptr ? make_range_reply(call, range_by_score(**set, *min, *max), options)
-                           : make_array();
 }
 
 // Counts the members between two scores and, if `removes`, removes them.
@@ -122,42 +114,28 @@ wire::reply count_by_score(call& call, bool removes) {
 
 }  // namespace
 
-std::optional<score_bound> parse_bound(std::string_view text) {
-    const bool exclusive = text.starts_with('(');
-    if (exclusive) text.remove_prefix(1);
-    if (text.empty()) return score_bound{0, exclusive};  // as in Redis
-    const auto value = parse_decimal(text);
-    if (!value) return std::nullopt;
-    return score_bound{*value, exclusive};
-}
-
-void append_member(wire::reply& reply, const sorted_set::member& member, bool with_score, bool nested) {
-    if (with_score && nested) {
-        reply.items.push_back(make_pair(make_text(member.second), make_text(to_decimal(member.first))));
-        return;
-    }
-    reply.items.push_back(make_text(member.second));
-    if (with_score) reply.items.push_back(make_text(to_decimal(member.first)));
-}
-
 wire::reply run_zrange(call& call) {
     range_options options;
-    if (const auto error = parse_options(call, true, options)) return make_error(*error);
-    if (options.by_score) return reply_by_score(call, options);
+    if (const auto error = parse_options(call, false, options)) return make_error(*error);
     const auto first = parse_number(call.argument(2));
     const auto last = parse_number(call.argument(3));
     if (!first || !last) return make_error(not_an_integer);
     const auto set = find_value<sorted_set>(call);
     if (!set) return make_error(wrong_type);
     if (*set == nullptr) return make_array();
-    return make_range_reply(call, range_by_index(**set, *first, *last, options.reverse), options);
+    return make_range_reply(call, range_by_index(**set, *first, *last), options);
 }
 
 wire::reply run_zrangebyscore(call& call) {
     range_options options;
-    options.by_score = true;
-    if (const auto error = parse_options(call, false, options)) return make_error(*error);
-    return reply_by_score(call, options);
+    if (const auto error = parse_options(call, true, options)) return make_error(*error);
+    const auto min = parse_bound(call.argument(2));
+    const auto max = parse_bound(call.argument(3));
+    if (!min || !max) return make_error(invalid_bound);
+    const auto set = find_value<sorted_set>(call);
+    if (!set) return make_error(wrong_type);
+    if (*set == nullptr) return make_array();
+    return make_range_reply(call, range_by_score(**set, *min, *max), options);
 }
 
 wire::reply run_zcount(call& call) { return count_by_score(call, false); }

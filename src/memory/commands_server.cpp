@@ -1,4 +1,4 @@
-// Commands about the server and its clients: PING, TIME, INFO, CONFIG GET, CLIENT.
+// Commands about the server and its clients: PING, TIME, INFO, CONFIG GET, CLIENT, PUBLISH.
 #include <array>
 #include <string>
 
@@ -9,10 +9,7 @@
 
 namespace redislock::memory {
 
-wire::reply run_ping(call& call) {
-    if (call.arguments.size() > 2) return arity_error("PING");
-    return call.arguments.size() == 2 ? make_text(call.argument(1)) : make_status("PONG");
-}
+wire::reply run_ping(call& /*call*/) { return make_status("PONG"); }
 
 wire::reply run_echo(call& call) { return make_text(call.argument(1)); }
 
@@ -31,10 +28,8 @@ wire::reply run_info(call& call) {
     text +=
         "\r\n# Memory\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n"
         "# Persistence\r\nloading:0\r\naof_enabled:0\r\n"
-        "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n"
-        "# Keyspace\r\ndb0:keys=";
-    text.append(digits(static_cast<std::int64_t>(call.server.keys.size())).view());
-    return make_text(text + "\r\n");
+        "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n";
+    return make_text(text);
 }
 
 wire::reply run_config(call& call) {
@@ -61,21 +56,17 @@ wire::reply run_config(call& call) {
 wire::reply run_client(call& call) {
     const auto subcommand = call.argument(1);
     if (is_keyword(subcommand, "ID")) return make_integer(call.client.id);
-    if (is_keyword(subcommand, "GETNAME"))
-        return call.client.name.empty() ? make_nil() : make_text(call.client.name);
-    if (is_keyword(subcommand, "SETNAME") && call.arguments.size() == 3) {
-        call.client.name = call.argument(2);
-        return make_ok();
-    }
     // The engine uses KILL to stop requests of a lost connection. Here, no connection can be lost.
     if (is_keyword(subcommand, "KILL") && call.arguments.size() >= 4) return make_integer(0);
     return unknown_subcommand_error(call, "CLIENT");
 }
 
-wire::reply run_select(call& call) {
-    const auto index = parse_number(call.argument(1));
-    if (!index) return make_error(not_an_integer);
-    return *index == 0 ? make_ok() : make_error("ERR DB index is out of range");
+// For SUBSCRIBE, see memory_subscription.hpp.
+wire::reply run_publish(call& call) {
+    const auto found = call.server.subscribers.find(call.argument(1));
+    if (found == call.server.subscribers.end()) return make_integer(0);
+    for (message_queue* queue : found->second) queue->push(call.argument(2));
+    return make_integer(static_cast<std::int64_t>(found->second.size()));
 }
 
 }  // namespace redislock::memory

@@ -44,41 +44,6 @@ std::optional<range_end> parse_end(std::string_view text, bool upper) noexcept {
     return end;
 }
 
-// Parses MAXLEN and its argument at `position`, and moves `position` behind them.
-std::optional<std::string_view> parse_maxlen(const call& call, std::size_t& position,
-                                             std::int64_t& max_size) {
-    ++position;
-    if (position < call.arguments.size() &&
-        (call.argument(position) == "~" || call.argument(position) == "="))
-        ++position;
-    if (position >= call.arguments.size()) return syntax_error;
-    const auto argument = parse_number(call.argument(position++));
-    if (!argument) return not_an_integer;
-    if (*argument < 0) return "ERR The MAXLEN argument must be >= 0.";
-    max_size = *argument;
-    return std::nullopt;
-}
-
-struct xadd_options {
-    bool create = true;
-    std::int64_t max_size = -1;  // negative: no limit
-    std::size_t id_position = 2;
-};
-
-std::optional<std::string_view> parse_options(const call& call, xadd_options& options) {
-    for (auto& position = options.id_position; position < call.arguments.size();) {
-        if (is_keyword(call.argument(position), "NOMKSTREAM")) {
-            options.create = false;
-            ++position;
-        } else if (is_keyword(call.argument(position), "MAXLEN")) {
-            if (const auto error = parse_maxlen(call, position, options.max_size)) return error;
-        } else {
-            return std::nullopt;
-        }
-    }
-    return syntax_error;
-}
-
 }  // namespace
 
 std::string to_text(stream_id id) { return std::to_string(id.ms) + "-" + std::to_string(id.seq); }
@@ -92,19 +57,10 @@ std::optional<stream_id> parse_stream_id(std::string_view text, std::uint64_t de
     return stream_id{*ms, *seq};
 }
 
-std::size_t stream::trim(std::size_t max_size) {
-    std::size_t removed = 0;
-    for (; entries.size() > max_size; ++removed) entries.erase(entries.begin());
-    return removed;
-}
-
 wire::reply run_xadd(call& call) {
-    xadd_options options;
-    if (const auto error = parse_options(call, options)) return make_error(*error);
-    const std::size_t first = options.id_position + 1;
-    if (first >= call.arguments.size() || (call.arguments.size() - first) % 2 != 0)
-        return arity_error("XADD");
-    const auto argument = call.argument(options.id_position);
+    constexpr std::size_t first = 3;  // the index of the first field
+    if ((call.arguments.size() - first) % 2 != 0) return arity_error("XADD");
+    const auto argument = call.argument(2);
     const auto id = argument == "*" ? std::optional(stream_id{}) : parse_stream_id(argument);
     if (!id) return make_error(invalid_id);
     if (argument != "*" && *id == stream_id{}) {
@@ -112,7 +68,6 @@ wire::reply run_xadd(call& call) {
     }
     const auto found = find_value<stream>(call);
     if (!found) return make_error(wrong_type);
-    if (*found == nullptr && !options.create) return make_nil();
     if (*found != nullptr && argument != "*" && *id <= (*found)->last_id) {
         return make_error("ERR The ID specified in XADD is equal or smaller than the target stream top item");
     }
@@ -121,7 +76,6 @@ wire::reply run_xadd(call& call) {
     target.last_id = argument == "*" ? target.next_id(now) : *id;
     auto& fields = target.entries[target.last_id];
     for (std::size_t i = first; i < call.arguments.size(); ++i) fields.emplace_back(call.argument(i));
-    if (options.max_size >= 0) target.trim(static_cast<std::size_t>(options.max_size));
     call.server.keys.touch(call.argument(1));
     return make_text(to_text(target.last_id));
 }
@@ -165,19 +119,6 @@ wire::reply run_xdel(call& call, stream* value) {
     for (const auto& id : ids) removed += static_cast<std::int64_t>(value->entries.erase(id));
     if (removed > 0) call.server.keys.touch(call.argument(1));
     return make_integer(removed);
-}
-
-wire::reply run_xtrim(call& call) {
-    std::size_t position = 2;
-    std::int64_t max_size = 0;
-    if (!is_keyword(call.argument(position), "MAXLEN")) return make_error(syntax_error);
-    if (const auto error = parse_maxlen(call, position, max_size)) return make_error(*error);
-    if (position != call.arguments.size()) return make_error(syntax_error);
-    const auto found = find_value<stream>(call);
-    if (!found) return make_error(wrong_type);
-    const std::size_t removed = *found != nullptr ? (*found)->trim(static_cast<std::size_t>(max_size)) : 0;
-    if (removed > 0) call.server.keys.touch(call.argument(1));
-    return make_integer(static_cast<std::int64_t>(removed));
 }
 
 }  // namespace redislock::memory

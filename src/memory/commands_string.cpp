@@ -1,4 +1,4 @@
-// Commands on strings: GET, SET, INCR and others.
+// Commands on strings: GET, SET, INCRBY and others.
 #include <limits>
 #include <optional>
 
@@ -14,34 +14,18 @@ constexpr std::int64_t min_integer = std::numeric_limits<std::int64_t>::min();
 struct set_options {
     bool only_new = false;
     bool only_existing = false;
-    bool keep_ttl = false;
-    bool return_old = false;
-    std::string_view duration;  ///< the argument of EX or PX
-    nanos unit = 0;             ///< 0: no EX or PX
-    micros expires_at = never;
+    std::optional<std::string_view> duration;  ///< the argument of PX
 };
-
-nanos unit_of(std::string_view option) noexcept {
-    if (is_keyword(option, "EX")) return second;
-    return is_keyword(option, "PX") ? millisecond : 0;
-}
 
 // Returns false if the options are unknown or contradict each other.
 bool parse_options(const call& call, set_options& options) {
     for (std::size_t i = 3; i < call.arguments.size(); ++i) {
         const auto option = call.argument(i);
-        const nanos unit = unit_of(option);
         if (is_keyword(option, "NX") && !options.only_existing) {
             options.only_new = true;
         } else if (is_keyword(option, "XX") && !options.only_new) {
             options.only_existing = true;
-        } else if (is_keyword(option, "KEEPTTL") && options.unit == 0) {
-            options.keep_ttl = true;
-        } else if (is_keyword(option, "GET")) {
-            options.return_old = true;
-        } else if (unit != 0 && (options.unit == 0 || options.unit == unit) && !options.keep_ttl &&
-                   i + 1 < call.arguments.size()) {
-            options.unit = unit;
+        } else if (is_keyword(option, "PX") && i + 1 < call.arguments.size()) {
             options.duration = call.argument(++i);
         } else {
             return false;
@@ -85,42 +69,23 @@ wire::reply run_get(call& call) {
     return make_text(*found->as_string());
 }
 
-wire::reply run_mget(call& call) {
-    auto reply = make_array(call.arguments.size() - 1);
-    for (std::size_t i = 1; i < call.arguments.size(); ++i) {
-        entry* found = call.server.keys.find(call.argument(i));
-        const bool is_string = found != nullptr && found->as_string() != nullptr;
-        reply.items.push_back(is_string ? make_text(*found->as_string()) : make_nil());
-    }
-    return reply;
-}
-
 wire::reply run_set(call& call) {
     set_options options;
     if (!parse_options(call, options)) return make_error(syntax_error);
-    if (options.unit != 0) {
-        const auto duration = parse_number(options.duration);
+    micros expires_at = never;
+    if (options.duration) {
+        const auto duration = parse_number(*options.duration);
         if (!duration) return make_error(not_an_integer);
-        const auto expires_at = call.server.clock.after(*duration, options.unit);
-        if (*duration <= 0 || !expires_at) return make_error("ERR invalid expire time in 'set' command");
-        options.expires_at = *expires_at;
+        const auto end = call.server.clock.after(*duration);
+        if (*duration <= 0 || !end) return make_error("ERR invalid expire time in 'set' command");
+        expires_at = *end;
     }
     const auto key = call.argument(1);
-    entry* found = call.server.keys.find(key);
-    auto old = make_nil();
-    if (options.return_old && found != nullptr) {
-        if (found->as_string() == nullptr) return make_error(wrong_type);
-        old = make_text(*found->as_string());
-    }
-    if (found == nullptr ? options.only_existing : options.only_new) return old;
-    if (options.keep_ttl && found != nullptr) options.expires_at = found->expires_at;
-    call.server.keys.set(key, call.argument(2), options.expires_at);
-    return options.return_old ? old : make_ok();
+    const bool exists = call.server.keys.find(key) != nullptr;
+    if (exists ? options.only_new : options.only_existing) return make_nil();
+    call.server.keys.set(key, call.argument(2), expires_at);
+    return make_ok();
 }
-
-wire::reply run_incr(call& call) { return add(call, 1); }
-
-wire::reply run_decr(call& call) { return add(call, -1); }
 
 wire::reply run_incrby(call& call) {
     const auto increment = parse_number(call.argument(2));

@@ -1,4 +1,4 @@
-// Glob patterns of SCAN, CONFIG GET and PUBSUB: `*`, `?`, `[a-z]`, `[^x]`, and a backslash before a literal.
+// Glob patterns of SCAN and CONFIG GET: `*`, `?`, `[a-z]`, `[^x]`, and a backslash before a literal.
 // https://redis.io/docs/latest/commands/keys/
 #pragma once
 

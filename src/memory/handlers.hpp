@@ -59,7 +59,7 @@ wire::reply remove_elements(call& call, Value* value) {
     return make_integer(removed);
 }
 
-/// Handles HLEN, LLEN, XLEN and ZCARD.
+/// Handles LLEN, XLEN and ZCARD.
 template <class Value>
 wire::reply count_elements(call& /*call*/, Value* value) {
     return make_integer(value != nullptr ? static_cast<std::int64_t>(value->size()) : 0);
@@ -68,41 +68,38 @@ wire::reply count_elements(call& /*call*/, Value* value) {
 // The handlers of the other commands. `handler run_get` declares `wire::reply run_get(call& call)`.
 
 // commands_string.cpp
-handler run_get, run_mget, run_set, run_incr, run_decr, run_incrby, run_decrby, run_increx;
+handler run_get, run_set, run_incrby, run_decrby, run_increx;
 
 // commands_list.cpp
 handler run_ltrim, run_lrange;
-value_handler<string_ring> run_lpush, run_rpush;
+value_handler<string_ring> run_lpush;
 
 // commands_hash.cpp
 handler run_hset, run_hincrby;
-value_handler<hash_table> run_hget, run_hmget, run_hgetall, run_hexists;
+value_handler<hash_table> run_hget, run_hmget;
 
 // commands_sorted_set.cpp
-handler run_zadd, run_zincrby, run_zpopmin;
+handler run_zadd;
 value_handler<sorted_set> run_zscore, run_zrank;
 
 // commands_score_range.cpp
 handler run_zrange, run_zrangebyscore, run_zcount, run_zremrangebyscore;
 
 // commands_stream.cpp
-handler run_xadd, run_xrange, run_xtrim;
+handler run_xadd, run_xrange;
 value_handler<stream> run_xdel;
 
 // commands_key.cpp
-handler run_del, run_exists, run_type, run_pttl, run_ttl, run_pexpire, run_expire, run_pexpireat,
-    run_pexpiretime, run_persist, run_scan, run_dbsize, run_flush;
+handler run_del, run_exists, run_type, run_pttl, run_pexpire, run_pexpireat, run_pexpiretime, run_persist,
+    run_scan, run_dbsize;
 
 // transactions.cpp
-handler run_watch, run_unwatch, run_multi, run_exec, run_discard;
-
-// commands_publish.cpp
-handler run_publish, run_pubsub;
+handler run_watch, run_unwatch, run_multi, run_exec;
 
 // scripts.cpp
 handler run_eval, run_evalsha, run_script;
 
 // commands_server.cpp
-handler run_ping, run_echo, run_time, run_info, run_config, run_client, run_select;
+handler run_ping, run_echo, run_time, run_info, run_config, run_client, run_publish;
 
 }  // namespace redislock::memory

@@ -46,14 +46,6 @@ bool keyspace::erase(std::string_view key) {
     return existed;
 }
 
-void keyspace::clear() {
-    for (auto& [key, watchers] : watchers_) {
-        if (!entries_.contains(key)) continue;
-        for (watcher* each : watchers) each->touched = true;
-    }
-    entries_.clear();
-}
-
 void keyspace::expire_at(std::string_view key, entry& entry, micros expires_at) {
     entry.expires_at = expires_at;
     touch(key);

@@ -82,7 +82,6 @@ public:
     }
     /// Returns false if the key did not exist.
     bool erase(std::string_view key);
-    void clear();
     void expire_at(std::string_view key, entry& entry, micros expires_at);
 
     /// Tells watchers about a change. Call it after every change that is made through an `entry`.
@@ -95,11 +94,11 @@ public:
     bool was_touched(watcher& watcher);
 
     std::size_t size() const noexcept { return entries_.size(); }
-    /// Calls `visit(key, entry)` for every key that has not expired.
+    /// Calls `visit(key)` for every key that has not expired.
     template <class Visitor>
     void for_each(Visitor visit) {
         for (auto& [key, entry] : entries_) {
-            if (!expired(entry)) visit(std::string_view(key), entry);
+            if (!expired(entry)) visit(std::string_view(key));
         }
     }
 

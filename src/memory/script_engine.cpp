@@ -172,10 +172,4 @@ wire::reply script_engine::run(client& client, std::string_view sha1, strings ke
     return std::move(job.reply);
 }
 
-void script_engine::clear() {
-    for (const auto& [sha1, function] : interpreter_->scripts)
-        luaL_unref(interpreter_->lua, LUA_REGISTRYINDEX, function);
-    interpreter_->scripts.clear();
-}
-
 }  // namespace redislock::memory

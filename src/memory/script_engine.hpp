@@ -37,7 +37,6 @@ public:
     std::optional<wire::reply> load(const std::string& sha1, std::string_view body);
     /// Runs a stored script. If it fails, the reply is an error worded like that of Redis.
     wire::reply run(client& client, std::string_view sha1, strings keys, strings arguments);
-    void clear();
 
 private:
     struct interpreter;

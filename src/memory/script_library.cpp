@@ -1,6 +1,5 @@
 #include "memory/script_library.hpp"
 
-#include <array>
 #include <string>
 
 #include "memory/commands.hpp"
@@ -73,17 +72,6 @@ int error_reply(lua_State* lua) {
     return 1;
 }
 
-int status_reply(lua_State* lua) {
-    if (lua_gettop(lua) != 1 || lua_type(lua, 1) != LUA_TSTRING) {
-        push_error(lua, "ERR wrong number or type of arguments");
-        return 1;
-    }
-    lua_createtable(lua, 0, 1);
-    lua_pushvalue(lua, 1);
-    lua_setfield(lua, -2, "ok");
-    return 1;
-}
-
 int raise_error(lua_State* lua, const char* message) {
     push_error(lua, message);
     return lua_error(lua);
@@ -93,23 +81,6 @@ int sha1hex(lua_State* lua) {
     if (lua_gettop(lua) != 1) return raise_error(lua, "ERR wrong number of arguments");
     push_string(lua, sha1_of(string_at(lua, 1)));
     return 1;
-}
-
-// Checks its arguments like Redis, but logs nothing.
-int redis_log(lua_State* lua) {
-    if (lua_gettop(lua) < 2) return raise_error(lua, "ERR redis.log() requires two arguments or more.");
-    if (lua_isnumber(lua, 1) == 0) {
-        return raise_error(lua, "ERR First argument must be a number (log level).");
-    }
-    const lua_Number level = lua_tonumber(lua, 1);
-    if (level < 0 || level > 3) return raise_error(lua, "ERR Invalid log level.");
-    return 0;
-}
-
-int setresp(lua_State* lua) {
-    if (lua_gettop(lua) != 1) return raise_error(lua, "ERR redis.setresp() requires one argument.");
-    if (lua_tonumber(lua, 1) != 2) return raise_error(lua, "ERR RESP version must be 2");
-    return 0;
 }
 
 // --- replacements for functions of Lua -----------------------------------------------------------
@@ -128,62 +99,7 @@ int safe_pcall(lua_State* lua) {
     return lua_gettop(lua);
 }
 
-// Calls the error handler after the failed function has ended. Lua's own xpcall calls it earlier: if a hook
-// has raised the error, as after a timeout, hooks are still disabled at that time, and an endless handler
-// could not be stopped.
-int safe_xpcall(lua_State* lua) {
-    luaL_checkany(lua, 2);
-    lua_settop(lua, 2);
-    lua_insert(lua, 1);
-    const bool failed = lua_pcall(lua, 0, LUA_MULTRET, 0) != 0;
-    if (failed) {
-        lua_pcall(lua, 1, 1, 0);
-        lua_pushboolean(lua, 0);
-        lua_insert(lua, 1);
-        return 2;
-    }
-    lua_pushboolean(lua, 1);
-    lua_replace(lua, 1);
-    return lua_gettop(lua);
-}
-
-// Rejects bytecode, because Lua does not validate it.
-int safe_loadstring(lua_State* lua) {
-    std::size_t size = 0;
-    const char* text = luaL_checklstring(lua, 1, &size);
-    const char* name = luaL_optstring(lua, 2, text);
-    if (size == 0 || text[0] != LUA_SIGNATURE[0]) {
-        if (luaL_loadbuffer(lua, text, size, name) == 0) return 1;
-    } else {
-        lua_pushliteral(lua, "bytecode is not allowed");
-    }
-    lua_pushnil(lua);
-    lua_insert(lua, -2);
-    return 2;
-}
-
-// Only "count" has an effect: a script must not influence the garbage collection of others.
-int safe_collectgarbage(lua_State* lua) {
-    const std::string_view option = luaL_optstring(lua, 1, "collect");
-    lua_pushnumber(lua, option == "count" ? lua_gc(lua, LUA_GCCOUNT, 0) : 0);
-    return 1;
-}
-
 int reject_change(lua_State* lua) { return luaL_error(lua, "Attempt to modify a readonly table"); }
-
-int safe_rawset(lua_State* lua) {
-    luaL_checktype(lua, 1, LUA_TTABLE);
-    if (lua_getmetatable(lua, 1) != 0) {
-        lua_getfield(lua, -1, "__newindex");
-        if (lua_tocfunction(lua, -1) == reject_change) {
-            lua_pushliteral(lua, "Attempt to modify a readonly table");
-            return lua_error(lua);
-        }
-    }
-    lua_settop(lua, 3);
-    lua_rawset(lua, 1);
-    return 1;
-}
 
 int reject_unknown_global(lua_State* lua) {
     const char* name = lua_tostring(lua, 2);
@@ -220,27 +136,19 @@ void make_readonly(lua_State* lua) {
 }
 
 void push_redis(lua_State* lua, script_context& context) {
-    static constexpr std::array<luaL_Reg, 7> functions{{{"call", redis_call},
-                                                        {"pcall", redis_pcall},
-                                                        {"error_reply", error_reply},
-                                                        {"status_reply", status_reply},
-                                                        {"sha1hex", sha1hex},
-                                                        {"log", redis_log},
-                                                        {"setresp", setresp}}};
-    static constexpr std::array<const char*, 4> levels{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE",
-                                                       "LOG_WARNING"};
     lua_newtable(lua);
-    for (const auto& each : functions) add_function(lua, each.name, each.func, &context);
-    for (std::size_t i = 0; i < levels.size(); ++i) {
-        lua_pushnumber(lua, static_cast<lua_Number>(i));
-        lua_setfield(lua, -2, levels[i]);
-    }
+    add_function(lua, "call", redis_call, &context);
+    add_function(lua, "pcall", redis_pcall, &context);
+    add_function(lua, "error_reply", error_reply, &context);
+    add_function(lua, "sha1hex", sha1hex, &context);
 }
 
-// Also removes math.random, which uses the random generator of the whole process.
+// Removes more than Redis does, because no script of redislock needs these: `loadstring` accepts bytecode,
+// `rawset` changes read-only tables, the time limit cannot stop the handler of `xpcall`, `collectgarbage`
+// affects other scripts, and `math.random` uses the random generator of the whole process.
 void remove_unsafe_functions(lua_State* lua) {
-    for (const char* name :
-         {"dofile", "load", "loadfile", "newproxy", "print", "getfenv", "setfenv", "gcinfo"}) {
+    for (const char* name : {"dofile", "load", "loadfile", "newproxy", "print", "getfenv", "setfenv",
+                             "gcinfo", "loadstring", "rawset", "xpcall", "collectgarbage"}) {
         lua_pushnil(lua);
         lua_setfield(lua, LUA_GLOBALSINDEX, name);
     }
@@ -293,10 +201,6 @@ void open_script_library(lua_State* lua, script_context& context) {
     lua_setfield(lua, LUA_GLOBALSINDEX, "redis");
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
     add_function(lua, "pcall", safe_pcall, nullptr);
-    add_function(lua, "xpcall", safe_xpcall, nullptr);
-    add_function(lua, "loadstring", safe_loadstring, nullptr);
-    add_function(lua, "collectgarbage", safe_collectgarbage, nullptr);
-    add_function(lua, "rawset", safe_rawset, nullptr);
     lua_pop(lua, 1);
     make_globals_readonly(lua);
 }

@@ -44,26 +44,11 @@ wire::reply run_eval(call& call) {
     return run_loaded_script(call, sha1);
 }
 
+// Tests use SCRIPT FLUSH to check that the engine sends scripts again.
 wire::reply run_script(call& call) {
-    const auto subcommand = call.argument(1);
-    if (is_keyword(subcommand, "FLUSH")) {
-        if (call.server.scripts) call.server.scripts->clear();
-        return make_ok();
-    }
-    if (is_keyword(subcommand, "LOAD") && call.arguments.size() == 3) {
-        const auto body = call.argument(2);
-        const std::string sha1 = sha1_of(body);
-        if (auto error = engine_of(call.server).load(sha1, body)) return std::move(*error);
-        return make_text(sha1);
-    }
-    if (is_keyword(subcommand, "EXISTS") && call.arguments.size() >= 3) {
-        auto reply = make_array(call.arguments.size() - 2);
-        for (std::size_t i = 2; i < call.arguments.size(); ++i) {
-            reply.items.push_back(make_integer(is_loaded(call.server, to_lower(call.argument(i))) ? 1 : 0));
-        }
-        return reply;
-    }
-    return unknown_subcommand_error(call, "SCRIPT");
+    if (!is_keyword(call.argument(1), "FLUSH")) return unknown_subcommand_error(call, "SCRIPT");
+    call.server.scripts.reset();
+    return make_ok();
 }
 
 }  // namespace redislock::memory

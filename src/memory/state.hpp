@@ -31,7 +31,6 @@ struct state {
 
 struct client : watcher {
     std::int64_t id = 0;
-    std::string name;
     bool in_transaction = false;      ///< between MULTI and EXEC
     bool transaction_failed = false;  ///< a command could not be queued, so EXEC must fail
     std::string queued;               ///< requests in the Redis protocol

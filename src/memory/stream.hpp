@@ -31,8 +31,6 @@ struct stream {
     stream_id next_id(std::uint64_t now_ms) const noexcept {
         return now_ms > last_id.ms ? stream_id{now_ms, 0} : stream_id{last_id.ms, last_id.seq + 1};
     }
-    /// Removes the oldest entries until at most `max_size` are left. Returns how many were removed.
-    std::size_t trim(std::size_t max_size);
 };
 
 }  // namespace redislock::memory

@@ -17,13 +17,6 @@ std::string& string_ring::push_front() {
     return slots_[front_];
 }
 
-std::string& string_ring::push_back() {
-    if (size_ == slots_.size()) reallocate(size_ == 0 ? min_capacity : size_ * 2);
-    std::string& added = slots_[slot_of(size_++)];
-    added.clear();
-    return added;
-}
-
 void string_ring::trim(std::size_t first, std::size_t count) {
     front_ = slot_of(first);
     size_ = count;

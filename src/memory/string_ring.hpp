@@ -11,14 +11,11 @@ namespace redislock::memory {
 class string_ring {
 public:
     std::size_t size() const noexcept { return size_; }
-    bool empty() const noexcept { return size_ == 0; }
 
     const std::string& operator[](std::size_t index) const noexcept { return slots_[slot_of(index)]; }
 
     /// Adds an empty first element and returns it.
     std::string& push_front();
-    /// Adds an empty last element and returns it.
-    std::string& push_back();
 
     /// Keeps `count` elements, beginning at index `first`. All of them must exist.
     void trim(std::size_t first, std::size_t count);

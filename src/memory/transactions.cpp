@@ -23,13 +23,6 @@ wire::reply run_multi(call& call) {
     return make_ok();
 }
 
-wire::reply run_discard(call& call) {
-    if (!call.client.in_transaction) return make_error("ERR DISCARD without MULTI");
-    call.client.end_transaction();
-    call.server.keys.unwatch(call.client);
-    return make_ok();
-}
-
 wire::reply run_exec(call& call) {
     client& client = call.client;
     if (!client.in_transaction) return make_error("ERR EXEC without MULTI");

@@ -99,7 +99,6 @@ def names_on(*backends: Backend) -> tuple[str, ...]:
 
 FOR_ALL_CHANGES: Final = names_on(*_REDIS, *_SQL)
 ON_REDIS: Final = names_on("redis")
-ON_POSTGRESQL: Final = names_on("postgresql")
 ON_SQL_ONLY: Final = tuple(name for name in names_on(*_SQL) if name not in ON_REDIS)
 UNSAFE: Final = frozenset(each.name for each in _ALL if each.can_lose)
 """The strategies that are expected to lose money under contention."""

@@ -19,13 +19,11 @@ public:
     test_client c{server};
 };
 
-TEST_F(memory_server, replies_to_ping_echo_and_select) {
+TEST_F(memory_server, replies_to_ping_and_echo) {
     EXPECT_EQ(c("PING"), "PONG");
-    EXPECT_EQ(c("ping", "hello"), "'hello'");
+    EXPECT_EQ(c("ping"), "PONG");
     EXPECT_EQ(c("PING", "a", "b"), "-ERR wrong number of arguments for 'ping' command");
     EXPECT_EQ(c("ECHO", "hello"), "'hello'");
-    EXPECT_EQ(c("SELECT", 0), "OK");
-    EXPECT_EQ(c("SELECT", 1), "-ERR DB index is out of range");
 }
 
 TEST_F(memory_server, rejects_unknown_commands_and_wrong_arity) {
@@ -79,11 +77,10 @@ TEST_F(memory_server, get_returns_what_set_stored) {
 TEST_F(memory_server, set_rejects_invalid_options) {
     EXPECT_EQ(c("SET", "k", "v", "NX", "XX"), "-ERR syntax error");
     EXPECT_EQ(c("SET", "k", "v", "PX"), "-ERR syntax error");
-    EXPECT_EQ(c("SET", "k", "v", "PX", 1, "EX", 1), "-ERR syntax error");
     EXPECT_EQ(c("SET", "k", "v", "SOON"), "-ERR syntax error");
     EXPECT_EQ(c("SET", "k", "v", "PX", "x"), not_an_integer);
     EXPECT_EQ(c("SET", "k", "v", "PX", 0), "-ERR invalid expire time in 'set' command");
-    EXPECT_EQ(c("SET", "k", "v", "EX", -1), "-ERR invalid expire time in 'set' command");
+    EXPECT_EQ(c("SET", "k", "v", "PX", -1), "-ERR invalid expire time in 'set' command");
     EXPECT_EQ(c("EXISTS", "k"), "0");
 }
 
@@ -91,17 +88,15 @@ TEST_F(memory_server, keys_expire) {
     EXPECT_EQ(c("PTTL", "k"), "-2");
     EXPECT_EQ(c("SET", "k", "v", "PX", 1500), "OK");
     EXPECT_EQ(c("PTTL", "k"), "1500");
-    EXPECT_EQ(c("TTL", "k"), "2");
     advance(1499 * millisecond);
     EXPECT_EQ(c("PTTL", "k"), "1");
     EXPECT_EQ(c("GET", "k"), "'v'");
     advance(1 * millisecond);
     EXPECT_EQ(c("GET", "k"), "nil");
     EXPECT_EQ(c("PTTL", "k"), "-2");
-    EXPECT_EQ(c("SET", "k", "w", "NX", "EX", 1), "OK");
+    EXPECT_EQ(c("SET", "k", "w", "NX", "PX", 1000), "OK");
     EXPECT_EQ(c("INCRBY", "n", 5), "5");
     EXPECT_EQ(c("PTTL", "n"), "-1");
-    EXPECT_EQ(c("SET", "k", "w", "KEEPTTL"), "OK");
     EXPECT_EQ(c("PTTL", "k"), "1000");
     EXPECT_EQ(c("SET", "k", "w"), "OK");
     EXPECT_EQ(c("PTTL", "k"), "-1");
@@ -113,13 +108,12 @@ TEST_F(memory_server, expiry_can_be_changed) {
     EXPECT_EQ(c("PEXPIRE", "k", 10), "1");
     EXPECT_EQ(c("PEXPIRE", "k", "x"), not_an_integer);
     EXPECT_EQ(c("PEXPIRE", "k", max_amount), "-ERR invalid expire time in 'pexpire' command");
-    EXPECT_EQ(c("EXPIRE", "k", max_amount / 2), "-ERR invalid expire time in 'expire' command");
     EXPECT_EQ(c("INCRBY", "k", 1), "6");
     EXPECT_EQ(c("PTTL", "k"), "10");
     EXPECT_EQ(c("PERSIST", "k"), "1");
     EXPECT_EQ(c("PERSIST", "k"), "0");
     EXPECT_EQ(c("PTTL", "k"), "-1");
-    EXPECT_EQ(c("EXPIRE", "k", 2), "1");
+    EXPECT_EQ(c("PEXPIRE", "k", 2000), "1");
     EXPECT_EQ(c("PTTL", "k"), "2000");
     EXPECT_EQ(c("PEXPIRE", "k", -max_amount - 1), "1");
     EXPECT_EQ(c("EXISTS", "k"), "0");
@@ -144,8 +138,6 @@ TEST_F(memory_server, expired_keys_are_deleted_without_being_read) {
 }
 
 TEST_F(memory_server, increments_and_decrements) {
-    EXPECT_EQ(c("INCR", "n"), "1");
-    EXPECT_EQ(c("DECR", "n"), "0");
     EXPECT_EQ(c("DECRBY", "n", 7), "-7");
     EXPECT_EQ(c("GET", "n"), "'-7'");
     EXPECT_EQ(c("INCRBY", "n", "1.5"), not_an_integer);
@@ -167,8 +159,8 @@ TEST_F(memory_server, list_commands_reply_like_redis) {
     EXPECT_EQ(c("LLEN", "l"), "0");
     EXPECT_EQ(c("LRANGE", "l", 0, -1), "[]");
     EXPECT_EQ(c("LTRIM", "l", 0, 1), "OK");
-    EXPECT_EQ(c("LPUSH", "l", "b", "a"), "2");
-    EXPECT_EQ(c("RPUSH", "l", "c", "d", "e", "f"), "6");
+    EXPECT_EQ(c("LPUSH", "l", "f", "e"), "2");
+    EXPECT_EQ(c("LPUSH", "l", "d", "c", "b", "a"), "6");
     EXPECT_EQ(c("LRANGE", "l", 0, -1), "['a', 'b', 'c', 'd', 'e', 'f']");
     EXPECT_EQ(c("LRANGE", "l", -2, 100), "['e', 'f']");
     EXPECT_EQ(c("LRANGE", "l", -100, 0), "['a']");
@@ -180,7 +172,7 @@ TEST_F(memory_server, list_commands_reply_like_redis) {
     EXPECT_EQ(c("LTRIM", "l", 5, 9), "OK");
     EXPECT_EQ(c("EXISTS", "l"), "0");
     EXPECT_EQ(c("SET", "t", "x"), "OK");
-    for (const char* command : {"LPUSH", "RPUSH"}) EXPECT_EQ(c(command, "t", "x"), wrong_type_reply);
+    EXPECT_EQ(c("LPUSH", "t", "x"), wrong_type_reply);
     for (const char* command : {"LRANGE", "LTRIM"}) EXPECT_EQ(c(command, "t", 0, 1), wrong_type_reply);
     EXPECT_EQ(c("LLEN", "t"), wrong_type_reply);
 }
@@ -191,11 +183,11 @@ TEST_F(memory_server, trimmed_list_stays_in_order) {
         c("LTRIM", "l", 0, 4);
     }
     EXPECT_EQ(c("LRANGE", "l", 0, -1), "['999', '998', '997', '996', '995']");
-    for (int i = 0; i < 100; ++i) c("RPUSH", "l", i);
-    EXPECT_EQ(c("LRANGE", "l", 0, 5), "['999', '998', '997', '996', '995', '0']");
-    EXPECT_EQ(c("LRANGE", "l", -1, -1), "['99']");
-    EXPECT_EQ(c("LTRIM", "l", 3, 6), "OK");
-    EXPECT_EQ(c("LRANGE", "l", 0, -1), "['996', '995', '0', '1']");
+    for (int i = 0; i < 100; ++i) c("LPUSH", "l", i);
+    EXPECT_EQ(c("LRANGE", "l", -6, -1), "['0', '999', '998', '997', '996', '995']");
+    EXPECT_EQ(c("LRANGE", "l", 0, 0), "['99']");
+    EXPECT_EQ(c("LTRIM", "l", 98, 101), "OK");
+    EXPECT_EQ(c("LRANGE", "l", 0, -1), "['1', '0', '999', '998']");
 }
 
 TEST_F(memory_server, deletes_keys) {
@@ -204,10 +196,8 @@ TEST_F(memory_server, deletes_keys) {
     EXPECT_EQ(c("EXISTS", "a", "b", "c", "a"), "3");
     EXPECT_EQ(c("DEL", "a", "b", "c"), "2");
     EXPECT_EQ(c("SET", "a", 1), "OK");
-    EXPECT_EQ(c("UNLINK", "a", "a"), "1");
+    EXPECT_EQ(c("DEL", "a", "a"), "1");
     EXPECT_EQ(c("TYPE", "a"), "none");
-    EXPECT_EQ(c("SET", "a", 1), "OK");
-    EXPECT_EQ(c("FLUSHALL"), "OK");
     EXPECT_EQ(c("DBSIZE"), "0");
 }
 
@@ -217,7 +207,6 @@ TEST_F(memory_server, scan_filters_keys) {
     c("LPUSH", "p:{1}:history", 1);
     c("SET", "q", 1);
     EXPECT_EQ(c("SCAN", 0, "MATCH", "p:*balance", "COUNT", 1000), "['0', ['p:{1}:balance']]");
-    EXPECT_EQ(c("SCAN", 0, "TYPE", "list"), "['0', ['p:{1}:history']]");
     EXPECT_EQ(c("SCAN", 0, "MATCH", "?"), "['0', ['q']]");
     EXPECT_EQ(c("SCAN", 0, "MATCH", "[a-o]"), "['0', []]");
     EXPECT_EQ(c("SCAN", 0, "MATCH", "[^a-o]"), "['0', ['q']]");
@@ -243,9 +232,6 @@ TEST_F(memory_server, replies_to_info_config_and_client) {
     EXPECT_EQ(c("CONFIG", "SET", "save", ""), "-ERR unknown subcommand 'SET'. Try CONFIG HELP.");
     EXPECT_EQ(c("CLIENT", "ID"), "1");
     EXPECT_EQ(test_client(server)("CLIENT", "ID"), "2");
-    EXPECT_EQ(c("CLIENT", "GETNAME"), "nil");
-    EXPECT_EQ(c("CLIENT", "SETNAME", "me"), "OK");
-    EXPECT_EQ(c("CLIENT", "GETNAME"), "'me'");
     EXPECT_EQ(c("CLIENT", "KILL", "ID", 77), "0");
 }
 
@@ -259,12 +245,8 @@ TEST_F(memory_server, evalsha_runs_loaded_scripts) {
     EXPECT_EQ(run_init("EVALSHA", init.sha1, 10), "'status=ok balances=10'");
     EXPECT_EQ(c("SCRIPT", "FLUSH"), "OK");
     EXPECT_EQ(run_init("EVALSHA", init.sha1, 10), "-NOSCRIPT No matching script. Please use EVAL.");
-    EXPECT_EQ(c("SCRIPT", "EXISTS", init.sha1, "x"), "[0, 0]");
     EXPECT_EQ(run_init("EVAL", init.body, 11), "'status=ok balances=11'");
     EXPECT_EQ(run_init("EVALSHA", init.sha1, 12), "'status=ok balances=12'");
-    EXPECT_EQ(c("SCRIPT", "LOAD", accounts::scripts::remove.body),
-              "'" + std::string(accounts::scripts::remove.sha1) + "'");
-    EXPECT_EQ(c("SCRIPT", "EXISTS", accounts::scripts::remove.sha1, init.sha1), "[1, 1]");
     EXPECT_EQ(c("EVAL", "return 1", 0), "1");
     EXPECT_EQ(c("EVALSHA", init.sha1, -1, "b"), "-ERR Number of keys can't be negative");
     EXPECT_EQ(c("EVALSHA", init.sha1, 3, "b"), "-ERR Number of keys can't be greater than number of args");

@@ -221,7 +221,6 @@ TEST_F(memory_ledger, scripts_are_sent_again_after_script_flush) {
     c("SCRIPT", "FLUSH");
     EXPECT_EQ(ann.withdraw(strategy::lock, 1), "ok 8");
     EXPECT_TRUE(runner.reactor().loop().has_log());
-    EXPECT_EQ(c("SCRIPT", "EXISTS", std::string(40, '0')), "[0]");
 }
 
 }  // namespace

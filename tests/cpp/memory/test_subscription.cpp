@@ -73,19 +73,15 @@ TEST_F(memory_subscription_test, messages_are_delivered_by_the_loop) {
     EXPECT_EQ(subscriber.events.size(), 4U);
 }
 
-TEST_F(memory_subscription_test, pubsub_reports_channels_and_subscribers) {
+TEST_F(memory_subscription_test, publish_counts_the_subscribers) {
     recording_subscriber second;
     subscriber.subscription = loop.backend->subscribe("a", subscriber);
     second.subscription = loop.backend->subscribe("a", second);
     EXPECT_EQ(c("PUBLISH", "a", "x"), "2");
-    EXPECT_EQ(c("PUBSUB", "CHANNELS"), "['a']");
-    EXPECT_EQ(c("PUBSUB", "CHANNELS", "b*"), "[]");
-    EXPECT_EQ(c("PUBSUB", "NUMSUB", "a", "b"), "['a', 2, 'b', 0]");
     subscriber.subscription.reset();
-    EXPECT_EQ(c("PUBSUB", "NUMSUB", "a"), "['a', 1]");
+    EXPECT_EQ(c("PUBLISH", "a", "x"), "1");
     second.subscription.reset();
-    EXPECT_EQ(c("PUBSUB", "CHANNELS"), "[]");
-    EXPECT_EQ(c("PUBSUB", "HELP").substr(0, 4), "-ERR");
+    EXPECT_EQ(c("PUBLISH", "a", "x"), "0");
 }
 
 TEST_F(memory_subscription_test, subscriber_can_unsubscribe_in_a_callback) {

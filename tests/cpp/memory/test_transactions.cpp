@@ -43,17 +43,6 @@ TEST_F(memory_transactions, exec_runs_queued_commands) {
     EXPECT_EQ(c("EXEC"), "[]");
 }
 
-TEST_F(memory_transactions, discard_drops_commands_and_watched_keys) {
-    EXPECT_EQ(c("DISCARD"), "-ERR DISCARD without MULTI");
-    c("WATCH", "k");
-    other("SET", "k", 1);
-    c("MULTI");
-    c("SET", "k", 2);
-    EXPECT_EQ(c("DISCARD"), "OK");
-    EXPECT_EQ(c("GET", "k"), "'1'");
-    EXPECT_EQ(commit(), "[2]");  // DISCARD has ended WATCH, too
-}
-
 TEST_F(memory_transactions, exec_fails_after_a_queueing_error) {
     c("MULTI");
     c("SET", "k", 2);
@@ -80,20 +69,15 @@ TEST_F(memory_transactions, every_change_of_a_watched_key_is_a_conflict) {
         {"INCRBY", "k", "1"},
         {"DEL", "k"},
         {"PEXPIRE", "k", "1000"},
-        {"FLUSHALL"},
-        {"EVALSHA", std::string(accounts::scripts::change.sha1), "3", "k", "h", "r", "lua", "ann", "-1", "0",
+        {"EVAL", std::string(accounts::scripts::change.body), "3", "k", "h", "r", "lua", "ann", "-1", "0",
          "10"},
-        {"EVALSHA", std::string(accounts::scripts::change.sha1), "3", "k", "h", "r", "deposit", "ann", "1",
-         "0", "10"},
-        {"EVALSHA", std::string(accounts::scripts::init.sha1), "4", "k", "h", "r", "unused", "init", "ann",
-         "1", "0", "10", "", "0", "", "replaces=yes"},
-        {"EVALSHA", std::string(accounts::scripts::remove.sha1), "4", "k", "h", "r", "unused", "delete",
-         "ann", "0", "0", "10", "", "0", "", "replaces=yes"},
+        {"EVAL", std::string(accounts::scripts::change.body), "3", "k", "h", "r", "deposit", "ann", "1", "0",
+         "10"},
+        {"EVAL", std::string(accounts::scripts::init.body), "4", "k", "h", "r", "unused", "init", "ann", "1",
+         "0", "10", "", "0", "", "replaces=yes"},
+        {"EVAL", std::string(accounts::scripts::remove.body), "4", "k", "h", "r", "unused", "delete", "ann",
+         "0", "0", "10", "", "0", "", "replaces=yes"},
     };
-    for (const auto* script :
-         {&accounts::scripts::change, &accounts::scripts::init, &accounts::scripts::remove}) {
-        other("SCRIPT", "LOAD", script->body);
-    }
     for (const auto& change : changes) {
         other("SET", "k", 100);
         EXPECT_EQ(c("WATCH", "unrelated", "k"), "OK");
@@ -109,11 +93,9 @@ TEST_F(memory_transactions, every_change_of_a_watched_key_is_a_conflict) {
 
 TEST_F(memory_transactions, changes_of_lists_and_own_changes_are_conflicts) {
     other("LPUSH", "l", 1);
-    for (const auto* command : {"LPUSH", "RPUSH"}) {
-        c("WATCH", "l");
-        other(command, "l", 2);
-        EXPECT_EQ(commit(), "nil");
-    }
+    c("WATCH", "l");
+    other("LPUSH", "l", 2);
+    EXPECT_EQ(commit(), "nil");
     c("WATCH", "l");
     other("LTRIM", "l", 0, 1);
     EXPECT_EQ(commit(), "nil");

@@ -92,10 +92,7 @@ def normalize(reply, command=()):
     if isinstance(reply, bytes):
         return normalize_text(reply)
     if isinstance(reply, list):
-        name = next((each for each in command if each in ("HGETALL", "SCAN")), None)
-        if name == "HGETALL":
-            return sorted(zip(reply[::2], reply[1::2], strict=True))
-        if name == "SCAN" and len(reply) == 2:
+        if "SCAN" in command and len(reply) == 2:
             return sorted(reply[1])
         return [normalize(each) for each in reply]
     return reply
@@ -114,7 +111,8 @@ def in_script(function, command):
     return ["EVAL", f"return redis.{function}(unpack(ARGV))", "0", *command]
 
 
-keys = st.sampled_from(["a", "b", "c", "d"])
+KEYS = ["a", "b", "c", "d"]
+keys = st.sampled_from(KEYS)
 members = st.sampled_from(["m", "n", "o", "", "5"])
 scores = st.sampled_from(["0", "1", "-1", "1.5", "0.1", "3e5", "inf", "-inf", "1e17", "123456789012345678"])
 bad_scores = st.sampled_from(["nan", "x", "", " 1", "1 "])
@@ -147,42 +145,34 @@ ids = st.sampled_from(
 )
 some_ids = st.lists(ids, min_size=1, max_size=3)
 id_bounds = ids | st.sampled_from(["-", "+", "(1-1", "(2", "(3-7", "(", "(-"])
-max_length = st.tuples(st.just("MAXLEN"), options("="), integers).map(flatten)
 fields = st.lists(st.tuples(members, values), min_size=1, max_size=2).map(flatten)
 
 COMMANDS = st.one_of(
-    command("SET", keys, values, options("NX", "XX", "GET", "KEEPTTL")),
-    command("SET", keys, values, "PX", st.just("100000"), options("NX", "XX", "GET")),
+    command("SET", keys, values, options("NX", "XX")),
+    command("SET", keys, values, "PX", st.just("100000"), options("NX", "XX")),
     command("GET", keys),
-    command("MGET", st.lists(keys, min_size=1, max_size=3)),
     command("INCRBY", keys, some_invalid_integers),
-    command(st.sampled_from(["DEL", "UNLINK", "EXISTS"]), st.lists(keys, min_size=1, max_size=2)),
+    command(st.sampled_from(["DEL", "EXISTS"]), st.lists(keys, min_size=1, max_size=2)),
     command("TYPE", keys),
     command("PEXPIREAT", keys, st.sampled_from(["1", "99999999999999", "x"])),
     command("PEXPIRETIME", st.sampled_from(["nokey"])),  # other replies depend on the time
     command("PERSIST", keys),
-    command(st.sampled_from(["LPUSH", "RPUSH"]), keys, some_members),
+    command("LPUSH", keys, some_members),
     command("LRANGE", keys, integers, integers),
     command("HSET", keys, members, values, st.just([]) | st.tuples(members, values).map(list)),
     command("HSET", keys, members, values, members),
-    command(st.sampled_from(["HGET", "HEXISTS"]), keys, members),
-    command(st.sampled_from(["HGETALL", "HLEN", "ZCARD", "LLEN"]), keys),
+    command("HGET", keys, members),
+    command(st.sampled_from(["ZCARD", "LLEN"]), keys),
     command(st.sampled_from(["HMGET", "HDEL", "ZREM"]), keys, some_members),
     command("HINCRBY", keys, members, some_invalid_integers),
-    command("ZADD", keys, options("NX", "XX", "GT", "LT", "CH", "INCR"), pairs),
+    command("ZADD", keys, options("NX", "XX"), pairs),
     command("ZADD", keys, pairs),
     command("ZADD", keys, pairs, members),
-    command("ZINCRBY", keys, scores | bad_scores, members),
     command(st.sampled_from(["ZSCORE", "ZRANK"]), keys, members),
-    command("ZPOPMIN", keys),
-    command("ZPOPMIN", keys, some_invalid_integers),
     command(st.sampled_from(["ZCOUNT", "ZREMRANGEBYSCORE"]), keys, bounds, bounds),
-    command("ZRANGE", keys, integers, integers, options("REV", "WITHSCORES")),
-    command("ZRANGE", keys, bounds, bounds, "BYSCORE", options("REV", "WITHSCORES"), limits),
-    command("ZRANGE", keys, some_invalid_integers, bounds, options("REV", "WITHSCORES", "BYSCORE"), limits),
+    command("ZRANGE", keys, some_invalid_integers, integers, options("WITHSCORES")),
     command("ZRANGEBYSCORE", keys, bounds, bounds, options("WITHSCORES"), limits),
     command("XADD", keys, ids, fields),
-    command("XADD", keys, options("NOMKSTREAM"), st.just([]) | max_length, ids, fields),
     command("XADD", keys, ids, members),
     command("XDEL", keys, some_ids),
     command("XLEN", keys),
@@ -193,8 +183,7 @@ COMMANDS = st.one_of(
         id_bounds,
         st.just([]) | st.tuples(st.just("COUNT"), some_invalid_integers).map(list),
     ),
-    command("XTRIM", keys, max_length),
-    command("SCAN", "0", st.sampled_from([["TYPE", "hash"], ["TYPE", "zset"], ["MATCH", "[ab]"]])),
+    command("SCAN", "0", "MATCH", st.sampled_from(["*", "[ab]"])),
     command("PUBLISH", keys, values),
 )
 steps = st.lists(st.tuples(st.sampled_from(["direct", "call", "pcall"]), COMMANDS), min_size=30, max_size=30)
@@ -205,7 +194,7 @@ def test_commands_return_the_same_replies(sessions):
     @given(steps)
     def compare(steps):
         for session in sessions:
-            session.execute("FLUSHALL")
+            session.execute("DEL", *KEYS)
         for function, command in steps:
             sent = command if function == "direct" else in_script(function, command)
             expected, reply = (normalize(each.execute(*sent), command) for each in sessions)
@@ -282,8 +271,6 @@ SCRIPTS = [
     "return redis.error_reply(5)",
     "return redis.error_reply()",
     "return redis.error_reply('a\\r\\nb c')",
-    "return redis.status_reply('a\\r\\nb')",
-    "return redis.status_reply(5)",
     "return redis.pcall('get').err",
     "return redis.pcall('nothing').err",
     "return redis.pcall('eval', 'return 1', '0').err",
@@ -292,8 +279,6 @@ SCRIPTS = [
     "local ok, e = pcall(error, {err = 'A b'}) return {tostring(ok), type(e), e}",
     "local ok, e = pcall(error, {1}) return {tostring(ok), type(e), e}",
     "return {pcall(function(...) return ... end, 1, 'a')}",
-    "return {xpcall(function() return 1, 2 end, tostring)}",
-    "return select(2, xpcall(function() error('x', 0) end, function(e) return e .. '!' end))",
     "local x = nothing",
     "x = 1",
     "local y = _G.nothing",
@@ -301,8 +286,6 @@ SCRIPTS = [
     "string.foo = 1",
     "redis.foo = 1",
     "return redis.nothing",
-    "rawset(_G, 'x', 1)",
-    "local t = {} rawset(t, 1, 5) return t",
     "KEYS = {}",
     "KEYS[1] = 'a' return KEYS",
     "return {#KEYS, #ARGV}",
@@ -313,17 +296,11 @@ SCRIPTS = [
     "return debug",
     "return getfenv",
     "return newproxy",
-    "return loadstring('return 5')()",
-    "return {loadstring('return +')}",
     "return {1, function() end, 3}",
     "local t = {} t.x = t return t",
     "return redis.sha1hex('abc')",
     "return redis.sha1hex(5)",
     "return redis.sha1hex()",
-    "return redis.log(redis.LOG_WARNING, 'x')",
-    "return redis.log('x', 'x')",
-    "return {redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING}",
-    "return redis.setresp(2)",
     "return redis.call('multi')",
     "return redis.call('client', 'id')",
     "return redis.call('config', 'get', 'save')",
@@ -351,14 +328,12 @@ def test_scripts_return_the_same_replies_and_errors(sessions):
     assert differences == []
 
 
-# Error messages differ between servers. In memory://, scripts have neither `os` nor RESP3.
+# Error messages differ between servers. In memory://, scripts have no `os`.
 FAILING_SCRIPTS = [
-    "return redis.setresp(4)",
     "return os.time()",
     "return redis.call()",
     "return redis.pcall({})",
     "return redis.pcall('get', true)",
-    "return redis.log(9, 'x')",
 ]
 
 

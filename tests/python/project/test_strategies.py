@@ -11,7 +11,7 @@ from redislock._base import strategies
 
 def test_strategies_match_the_type_hints():
     assert set(get_args(strategies.Strategy)) == {*strategies.ON_REDIS, "increx"}
-    assert set(get_args(strategies.SqlStrategy)) == set(strategies.ON_POSTGRESQL)
+    assert set(get_args(strategies.SqlStrategy)) == set(strategies.names_on("postgresql"))
 
 
 @pytest.mark.parametrize("name", strategies.ON_REDIS)
@@ -28,7 +28,7 @@ def test_redis_client_refuses_sql_strategies(name):
 
 
 def test_sql_clients_run_the_strategies_of_their_database(tmp_path):
-    assert set(sql.STRATEGIES) == set(strategies.ON_POSTGRESQL)
+    assert set(sql.STRATEGIES) == set(strategies.names_on("postgresql"))
     with sql.connect(f"sqlite:///{tmp_path}/bank.db") as client:
         assert client.strategies == strategies.names_on("sqlite")
 
