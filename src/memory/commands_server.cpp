@@ -2,7 +2,6 @@
 #include <array>
 #include <string>
 
-#include "memory/glob.hpp"
 #include "memory/handlers.hpp"
 #include "memory/replies.hpp"
 #include "types/amount.hpp"
@@ -40,17 +39,11 @@ wire::reply run_config(call& call) {
          {"maxmemory-policy", "noeviction"},
          {"save", ""}}};
     if (!is_keyword(call.argument(1), "GET")) return unknown_subcommand_error(call, "CONFIG");
-    if (call.arguments.size() < 3) return arity_error("CONFIG|GET");
-    auto reply = make_array();
+    if (call.arguments.size() != 3) return arity_error("CONFIG|GET");
     for (const auto& [name, value] : settings) {
-        for (std::size_t i = 2; i < call.arguments.size(); ++i) {
-            if (!matches_glob(call.argument(i), name)) continue;
-            reply.items.push_back(make_text(name));
-            reply.items.push_back(make_text(value));
-            break;
-        }
+        if (name == call.argument(2)) return make_pair(make_text(name), make_text(value));
     }
-    return reply;
+    return make_array();
 }
 
 wire::reply run_client(call& call) {

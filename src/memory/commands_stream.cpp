@@ -27,21 +27,11 @@ wire::reply entry_reply(const stream_id& id, const std::vector<std::string>& str
     return make_pair(make_text(to_text(id)), std::move(fields));
 }
 
-// One end of a range: an id, "-" or "+" for the first or last entry, or "(" and an id that is excluded.
-struct range_end {
-    stream_id id;
-    bool exclusive = false;
-};
-
-std::optional<range_end> parse_end(std::string_view text, bool upper) noexcept {
-    if (text == "-") return range_end{};
-    if (text == "+") return range_end{max_id};
-    range_end end;
-    end.exclusive = text.starts_with('(');
-    const auto id = parse_stream_id(text.substr(end.exclusive ? 1 : 0), upper ? UINT64_MAX : 0);
-    if (!id) return std::nullopt;
-    end.id = *id;
-    return end;
+// One end of a range: an id, or "-" or "+" for the first or last entry.
+std::optional<stream_id> parse_end(std::string_view text, bool upper) noexcept {
+    if (text == "-") return stream_id{};
+    if (text == "+") return max_id;
+    return parse_stream_id(text, upper ? UINT64_MAX : 0);
 }
 
 }  // namespace
@@ -98,9 +88,9 @@ wire::reply run_xrange(call& call) {
     if (*found == nullptr) return reply;
     if (remaining == 0) return make_nil();  // as in Redis
     const auto& entries = (*found)->entries;
-    auto position = from->exclusive ? entries.upper_bound(from->id) : entries.lower_bound(from->id);
+    auto position = entries.lower_bound(*from);
     for (; position != entries.end() && remaining != 0; ++position, --remaining) {
-        if (position->first > to->id || (to->exclusive && position->first == to->id)) break;
+        if (position->first > *to) break;
         reply.items.push_back(entry_reply(position->first, position->second));
     }
     return reply;

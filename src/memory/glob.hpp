@@ -1,4 +1,5 @@
-// Glob patterns of SCAN and CONFIG GET: `*`, `?`, `[a-z]`, `[^x]`, and a backslash before a literal.
+// The patterns that redislock passes to SCAN: `*`, `?`, and a backslash before a literal. `[` has no special
+// meaning here.
 // https://redis.io/docs/latest/commands/keys/
 #pragma once
 

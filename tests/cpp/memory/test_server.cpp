@@ -208,8 +208,6 @@ TEST_F(memory_server, scan_filters_keys) {
     c("SET", "q", 1);
     EXPECT_EQ(c("SCAN", 0, "MATCH", "p:*balance", "COUNT", 1000), "['0', ['p:{1}:balance']]");
     EXPECT_EQ(c("SCAN", 0, "MATCH", "?"), "['0', ['q']]");
-    EXPECT_EQ(c("SCAN", 0, "MATCH", "[a-o]"), "['0', []]");
-    EXPECT_EQ(c("SCAN", 0, "MATCH", "[^a-o]"), "['0', ['q']]");
     EXPECT_EQ(c("SCAN", 0, "MATCH", "\\q"), "['0', ['q']]");
     EXPECT_EQ(c("SCAN", "x"), "-ERR invalid cursor");
     EXPECT_EQ(c("SCAN", 0, "COUNT", 0), "-ERR syntax error");
@@ -227,7 +225,7 @@ TEST_F(memory_server, replies_to_info_config_and_client) {
     EXPECT_NE(info.find("server_name:memory\r\n"), std::string::npos);
     EXPECT_NE(info.find("role:master\r\n"), std::string::npos);
     EXPECT_EQ(c("CONFIG", "GET", "save"), "['save', '']");
-    EXPECT_EQ(c("CONFIG", "GET", "maxmemory*"), "['maxmemory', '0', 'maxmemory-policy', 'noeviction']");
+    EXPECT_EQ(c("CONFIG", "GET", "maxmemory-policy"), "['maxmemory-policy', 'noeviction']");
     EXPECT_EQ(c("CONFIG", "GET", "nonsense"), "[]");
     EXPECT_EQ(c("CONFIG", "SET", "save", ""), "-ERR unknown subcommand 'SET'. Try CONFIG HELP.");
     EXPECT_EQ(c("CLIENT", "ID"), "1");

@@ -144,7 +144,7 @@ ids = st.sampled_from(
     ["1-1", "1-2", "2-0", "2", "3-7", "99999999999999-1", "0-0", "1-x", "", "-1", "18446744073709551615-5"]
 )
 some_ids = st.lists(ids, min_size=1, max_size=3)
-id_bounds = ids | st.sampled_from(["-", "+", "(1-1", "(2", "(3-7", "(", "(-"])
+id_bounds = ids | st.sampled_from(["-", "+"])
 fields = st.lists(st.tuples(members, values), min_size=1, max_size=2).map(flatten)
 
 COMMANDS = st.one_of(
@@ -183,7 +183,7 @@ COMMANDS = st.one_of(
         id_bounds,
         st.just([]) | st.tuples(st.just("COUNT"), some_invalid_integers).map(list),
     ),
-    command("SCAN", "0", "MATCH", st.sampled_from(["*", "[ab]"])),
+    command("SCAN", "0", "MATCH", st.sampled_from(["*", "?", "a*", "\\b"])),
     command("PUBLISH", keys, values),
 )
 steps = st.lists(st.tuples(st.sampled_from(["direct", "call", "pcall"]), COMMANDS), min_size=30, max_size=30)
