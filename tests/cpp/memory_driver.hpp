@@ -10,7 +10,9 @@
 #include "accounts/ledger.hpp"
 #include "accounts/naive.hpp"
 #include "engine/reactor.hpp"
+#include "long_limit.hpp"
 #include "memory/memory_backend.hpp"
+#include "memory_fixture.hpp"
 #include "receipt_text.hpp"
 
 namespace redislock::memory {
@@ -31,16 +33,16 @@ private:
 
 class driver {
 public:
-    explicit driver(std::shared_ptr<memory::server> server = memory::server::named(""),
-                    std::uint32_t max_connections = 64)
+    explicit driver(std::shared_ptr<memory::server> server = make_test_server(),
+                    std::uint32_t max_connections = 64, clock_source clock = monotonic_now)
         : server_(std::move(server)) {
         wire::options options;
         options.scheme = wire::scheme::memory;
         options.max_connections = max_connections;
-        reactor_ = std::move(
-            *engine::reactor::make([&](engine::loop& loop) -> result<std::unique_ptr<engine::backend>> {
-                return memory_backend::make(loop, server_, options);
-            }));
+        const auto factory = [&](engine::loop& loop) -> result<std::unique_ptr<engine::backend>> {
+            return memory_backend::make(loop, server_, options);
+        };
+        reactor_ = std::move(*engine::reactor::make(factory, clock));
     }
 
     engine::reactor& reactor() noexcept { return *reactor_; }
@@ -48,13 +50,13 @@ public:
 
     template <class T>
     std::shared_ptr<function_operation<T>> submit(function_operation<T>::function_type function,
-                                                  nanos timeout = 5 * second) {
+                                                  nanos timeout = long_limit) {
         auto operation = std::make_shared<function_operation<T>>(std::move(function), timeout);
         reactor_->submit(operation);
         return operation;
     }
     template <class T>
-    result<T> run(function_operation<T>::function_type function, nanos timeout = 5 * second) {
+    result<T> run(function_operation<T>::function_type function, nanos timeout = long_limit) {
         auto operation = submit<T>(std::move(function), timeout);
         finish_all();
         return operation->outcome();
@@ -84,6 +86,7 @@ class test_account {
 public:
     explicit test_account(driver& driver, std::string_view user = "ann") : driver_(driver) {
         rules.client = *accounts::make_client_state(*key_scheme::make("t", ""));
+        rules.lock_wait = long_limit;
         keys_ = *rules.client->scheme.keys_of(user);
     }
 

@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "long_limit.hpp"
 #include "memory/server.hpp"
 #include "wire/command.hpp"
 
@@ -29,6 +30,12 @@ inline void advance(nanos duration) noexcept {
 
 inline constexpr clock_sources fake_clocks{[]() noexcept { return fake_monotonic; },
                                            []() noexcept { return fake_wall; }};
+
+/// A server on which nothing expires unless the test calls `advance`. Resets the clock.
+inline std::shared_ptr<server> make_test_server() {
+    reset_time();
+    return std::make_shared<server>(fake_clocks, script_limits{.duration = long_limit});
+}
 
 /// A reply as text: `OK`, `'text'`, `7`, `nil`, `-ERR ...` or `['a', 1]`.
 inline std::string show(const wire::reply& reply) {

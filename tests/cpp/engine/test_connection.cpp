@@ -6,6 +6,7 @@
 #include <memory>
 #include <string>
 
+#include "long_limit.hpp"
 #include "scripted_peer.hpp"
 
 namespace redislock::engine {
@@ -106,7 +107,8 @@ TEST(connections, every_address_of_a_host_is_tried) {
     auto operation = std::make_shared<request>(command_list{"READ"}, resend::read);
     (*localhost_reactor)->submit(operation);
     std::unique_ptr<server_connection> connection;
-    for (int round = 0; round < 100 && !connection; ++round) {
+    const nanos until = monotonic_now() + long_limit;  // another thread resolves the name
+    while (!connection && monotonic_now() < until) {
         (*localhost_reactor)->pump(millisecond);
         connection = harness.peer.accept_now();
     }

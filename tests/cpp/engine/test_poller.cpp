@@ -12,6 +12,8 @@
 #include <memory>
 #include <thread>
 
+#include "long_limit.hpp"
+
 namespace redislock::engine {
 namespace {
 
@@ -132,7 +134,7 @@ TEST(poller, another_thread_can_wake_the_poller) {
         waker->wake();
         waker->wake();
     });
-    poller.wait(10 * second);
+    poller.wait(long_limit);
     other.join();
     EXPECT_TRUE(poller.dispatch());
     poller.wait(0);
@@ -172,7 +174,9 @@ TEST(poller, exact_wait_can_be_shorter_than_a_millisecond) {
     if (!poller.is_exact()) GTEST_SKIP() << "this kernel has no epoll_pwait2";
     constexpr nanos timeout = 200 * microsecond;
     nanos shortest = never;
-    for (int i = 0; i < 100; ++i) {
+    // A busy machine delays many wake-ups. But if the timeout were rounded up, no wait could be this short.
+    const nanos until = monotonic_now() + long_limit;
+    for (int i = 0; i < 100 || (shortest >= millisecond && monotonic_now() < until); ++i) {
         const nanos before = monotonic_now();
         poller.wait_exactly(timeout);
         shortest = std::min(shortest, monotonic_now() - before);

@@ -13,6 +13,7 @@
 #include "engine/async_queue.hpp"
 #include "engine/poller.hpp"
 #include "engine/reactor.hpp"
+#include "long_limit.hpp"
 
 namespace redislock::engine {
 namespace {
@@ -21,7 +22,7 @@ namespace {
 class echo_messages final : public operation_of<std::string> {
 public:
     explicit echo_messages(std::shared_ptr<async_queue> queue)
-        : operation_of(60 * second), queue_(std::move(queue)) {}
+        : operation_of(long_limit), queue_(std::move(queue)) {}
 
 private:
     task<result<std::string>> body(context& ctx) override {
@@ -47,7 +48,7 @@ private:
 class nested_reactor final : public pollable {
 public:
     nested_reactor(poller& outer, const std::string& url) : outer_(outer) {
-        core_ = std::move(*reactor::make(make_backend_factory(url)));
+        core_ = std::move(*reactor::make(make_backend_factory(url + "?timeout=120")));
         token_ = outer_.add(core_->loop().poller(), *this);
     }
     nested_reactor(const nested_reactor&) = delete;

@@ -23,11 +23,10 @@
 #if defined(__linux__)
 #include <sys/prctl.h>
 #endif
+#include "long_limit.hpp"
 
 namespace redislock::engine {
 namespace {
-
-constexpr nanos max_wait = 20 * second;
 
 // A redis-server on a unix socket in a temporary folder, without persistence.
 class temporary_server {
@@ -105,7 +104,7 @@ public:
 class command final : public operation_of<std::string> {
 public:
     explicit command(std::string command_line)
-        : operation_of(max_wait), command_line_(std::move(command_line)) {}
+        : operation_of(long_limit), command_line_(std::move(command_line)) {}
 
 private:
     task<result<std::string>> body(context& ctx) override {
@@ -135,7 +134,7 @@ protected:
     }
     template <class Condition>
     static bool wait_for(reactor& core, const Condition& condition) {
-        const nanos until = monotonic_now() + max_wait;
+        const nanos until = monotonic_now() + long_limit;
         while (!condition() && monotonic_now() < until) {
             core.pump(100 * millisecond);
             core.take_finished();

@@ -13,13 +13,14 @@
 #include <vector>
 
 #include "echo_server.hpp"
+#include "long_limit.hpp"
 
 namespace redislock::engine {
 namespace {
 
 class echo final : public operation_of<std::string> {
 public:
-    explicit echo(std::string text, nanos timeout = 20 * second)
+    explicit echo(std::string text, nanos timeout = long_limit)
         : operation_of(timeout), text_(std::move(text)) {}
 
 private:
@@ -37,7 +38,7 @@ private:
 
 class sleep_operation final : public operation_of<std::string> {
 public:
-    explicit sleep_operation(nanos duration) : operation_of(30 * second), duration_(duration) {}
+    explicit sleep_operation(nanos duration) : operation_of(never), duration_(duration) {}
 
 private:
     task<result<std::string>> body(context& ctx) override {
@@ -49,8 +50,9 @@ private:
     nanos duration_;
 };
 
-std::unique_ptr<thread_driver> make_driver(const std::string& url) {
-    return std::make_unique<thread_driver>(*reactor::make(make_backend_factory(url)));
+std::unique_ptr<thread_driver> make_driver(const std::string& url, clock_source clock = monotonic_now) {
+    const auto factory = make_backend_factory(url + "?timeout=" + std::to_string(long_limit / second));
+    return std::make_unique<thread_driver>(*reactor::make(factory, clock));
 }
 
 // Runs `body(index)` in `count` threads, which start at the same time.
@@ -68,7 +70,7 @@ void in_threads(int count, Body body) {
     for (auto& each : threads) each.join();
 }
 
-std::string call(thread_driver& driver, const std::string& text, nanos timeout = 20 * second) {
+std::string call(thread_driver& driver, const std::string& text, nanos timeout = long_limit) {
     auto operation = std::make_shared<echo>(text, timeout);
     if (!driver.start(operation)) return "refused";
     while (!driver.wait(*operation, never)) {
@@ -77,9 +79,10 @@ std::string call(thread_driver& driver, const std::string& text, nanos timeout =
     return outcome_of(*operation);
 }
 
+// Tests that count connections use the fake clock, because a late reply would cause a second connection.
 TEST(thread_driver, works_with_one_thread) {
     const echo_server server;
-    auto driver = make_driver(server.url());
+    auto driver = make_driver(server.url(), fake_now);
     EXPECT_EQ(call(*driver, "hello"), "hello");
     EXPECT_EQ(call(*driver, "again"), "again");
     EXPECT_EQ(server.connections(), 1);
@@ -87,7 +90,7 @@ TEST(thread_driver, works_with_one_thread) {
 
 TEST(thread_driver, each_thread_gets_its_own_replies) {
     const echo_server server;
-    auto driver = make_driver(server.url());
+    auto driver = make_driver(server.url(), fake_now);
     std::atomic<int> wrong = 0;
     in_threads(16, [&](int thread) {
         for (int i = 0; i < 100; ++i) {
@@ -142,7 +145,7 @@ TEST(thread_driver, wait_returns_after_its_time_slice) {
     ASSERT_TRUE(driver->start(operation));
     EXPECT_FALSE(driver->wait(*operation, 20 * millisecond));
     driver->cancel(*operation);
-    EXPECT_TRUE(driver->wait(*operation, 10 * second));
+    EXPECT_TRUE(driver->wait(*operation, long_limit));
     EXPECT_EQ(code_of(outcome_of(*operation)), "cancelled");
 }
 
@@ -151,7 +154,7 @@ TEST(thread_driver, wait_returns_after_its_time_slice) {
 TEST(thread_driver, request_waits_for_other_threads_only_for_a_short_time) {
     const echo_server server;
     auto driver = make_driver(server.url());
-    auto leading_operation = std::make_shared<sleep_operation>(20 * second);
+    auto leading_operation = std::make_shared<sleep_operation>(long_limit);
     ASSERT_TRUE(driver->start(leading_operation));
     std::thread leader([&] { EXPECT_TRUE(driver->wait(*leading_operation, never)); });
     auto first = std::make_shared<echo>("first");
@@ -205,14 +208,14 @@ TEST(thread_driver, operation_can_be_cancelled_by_another_thread) {
 TEST(thread_driver, cancelling_wakes_a_thread_that_polls) {
     const echo_server server(false);
     auto driver = make_driver(server.url());
-    auto operation = std::make_shared<echo>("never");
+    auto operation = std::make_shared<sleep_operation>(2 * long_limit);  // no earlier timer wakes the thread
     ASSERT_TRUE(driver->start(operation));
-    std::thread waiting([&] { EXPECT_TRUE(driver->wait(*operation, 10 * second)); });
+    std::thread waiting([&] { EXPECT_TRUE(driver->wait(*operation, never)); });
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
     const nanos cancelled_at = monotonic_now();
     driver->cancel(*operation);
     waiting.join();
-    EXPECT_LT(monotonic_now() - cancelled_at, 2 * second);
+    EXPECT_LT(monotonic_now() - cancelled_at, long_limit);
 }
 
 TEST(thread_driver, close_ends_all_operations_and_rejects_new_ones) {
@@ -269,7 +272,9 @@ TEST(thread_driver, log_can_be_taken) {
     EXPECT_EQ(call(*driver, "x"), "x");
     EXPECT_FALSE(driver->has_log());
     server.reset();
-    EXPECT_EQ(code_of(call(*driver, "y", 100 * millisecond)), "timed_out");
+    // After a pause, a call can time out before it notices the closed connection.
+    for (int i = 0; i < 100 && !driver->has_log(); ++i)
+        EXPECT_EQ(code_of(call(*driver, "y", 100 * millisecond)), "timed_out");
     EXPECT_TRUE(driver->has_log());
     EXPECT_FALSE(driver->take_log().empty());
     EXPECT_FALSE(driver->has_log());

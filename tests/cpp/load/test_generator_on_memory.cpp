@@ -5,7 +5,9 @@
 #include <string>
 
 #include "load/generator.hpp"
+#include "long_limit.hpp"
 #include "memory/memory_backend.hpp"
+#include "memory_fixture.hpp"
 
 namespace redislock::load {
 namespace {
@@ -18,7 +20,7 @@ protected:
     class read_balance final : public engine::operation_of<std::optional<amount>> {
     public:
         read_balance(account_keys keys, bool reset)
-            : operation_of(second), keys_(std::move(keys)), reset_(reset) {}
+            : operation_of(long_limit), keys_(std::move(keys)), reset_(reset) {}
 
     private:
         engine::task<result<std::optional<amount>>> body(engine::context& ctx) override {
@@ -58,6 +60,8 @@ protected:
         for (std::size_t i = 1; i <= accounts; ++i)
             settings.accounts.push_back(*scheme->keys_of(std::to_string(i)));
         settings.users = 16;
+        settings.timeout = long_limit;
+        settings.rules.lock_wait = long_limit;
         settings.warmup = 5 * millisecond;
         settings.count = 2000;
         settings.jitter = 2;
@@ -65,7 +69,7 @@ protected:
         return settings;
     }
 
-    std::shared_ptr<memory::server> server_ = memory::server::named("");
+    std::shared_ptr<memory::server> server_ = memory::make_test_server();
 };
 
 TEST_P(load_memory, balances_are_consistent_after_contention) {

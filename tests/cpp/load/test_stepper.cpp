@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "fake_engine.hpp"
+#include "long_limit.hpp"
 #include "memory_driver.hpp"
 
 namespace redislock::load {
@@ -202,9 +203,9 @@ std::vector<std::string> run_in_turns(stepper& race, std::size_t buyers) {
         running = false;
         for (std::size_t i = 0; i < buyers; ++i) {
             if (race.outcome(i) != nullptr) continue;
-            EXPECT_TRUE(race.settle(i, second));
+            EXPECT_TRUE(race.settle(i, long_limit));
             race.release(i);
-            EXPECT_TRUE(race.settle(i, second));
+            EXPECT_TRUE(race.settle(i, long_limit));
             running = true;
         }
     }
@@ -227,6 +228,7 @@ TEST(stepper, only_naive_loses_updates_on_memory) {
         settings.strategy = tested_strategy;
         settings.account = account.keys();
         settings.buyers = 3;
+        settings.rules.lock_wait = long_limit;
         auto created =
             stepper::make(settings, [&](engine::loop& loop) -> result<std::unique_ptr<engine::backend>> {
                 wire::options options;

@@ -16,7 +16,6 @@ namespace {
 class memory_accounts : public ::testing::Test {
 public:
     memory_accounts() {
-        reset_time();
         ann.init(100);
         bob.init(0);
     }
@@ -64,7 +63,7 @@ public:
     }
 
     std::string token = "1";  // of the next request
-    driver runner{std::make_shared<memory::server>(fake_clocks)};
+    driver runner;
     test_account ann{runner};
     test_account bob{runner, "bob"};
     test_client c{runner.server()};

@@ -38,7 +38,6 @@ class memory_contention : public ::testing::Test {
 public:
     memory_contention() {
         ann.rules.max_retries = 1000;
-        ann.rules.lock_wait = 60 * second;
         ann.rules.history_limit = 100;
         ann.init(initial_balance);
     }
@@ -48,8 +47,7 @@ public:
         operations.reserve(users);
         for (int i = 0; i < users; ++i) {
             operations.push_back(runner.submit<counts>(
-                [&](auto& ctx) { return withdraw_repeatedly(ctx, strategy, ann.rules, change); },
-                120 * second));
+                [&](auto& ctx) { return withdraw_repeatedly(ctx, strategy, ann.rules, change); }));
         }
         runner.finish_all();
         counts total;
@@ -63,6 +61,18 @@ public:
         return total;
     }
     amount balance() { return **ann.balance(); }
+    // Withdraws with the strategy `lock`. The client uses the server's fake clock, which advances in steps.
+    result<accounts::receipt> withdraw_with_fake_clock(nanos timeout = long_limit) {
+        const auto change = ann.change(1);
+        driver stepped(runner.server(), 1, fake_clocks.monotonic);
+        const auto operation = stepped.submit<accounts::receipt>(
+            [&](auto& ctx) { return accounts::withdraw_lock(ctx, ann.rules, change); }, timeout);
+        while (!operation->finished()) {
+            stepped.pump(1);
+            advance(100 * microsecond);
+        }
+        return operation->outcome();
+    }
 
     driver runner;
     test_account ann{runner};
@@ -105,8 +115,7 @@ TEST_F(memory_contention, watch_queues_for_exclusive_connections) {
     operations.reserve(users);
     for (int i = 0; i < users; ++i) {
         operations.push_back(limited.submit<counts>(
-            [&](auto& ctx) { return withdraw_repeatedly(ctx, strategy::watch, ann.rules, change); },
-            120 * second));
+            [&](auto& ctx) { return withdraw_repeatedly(ctx, strategy::watch, ann.rules, change); }));
     }
     limited.finish_all();
     for (auto& each : operations) EXPECT_TRUE(each->outcome());
@@ -128,8 +137,7 @@ TEST_F(memory_contention, concurrent_requests_with_one_idempotency_key_charge_on
         operations.reserve(users);
         for (int i = 0; i < users; ++i) {
             operations.push_back(runner.submit<accounts::receipt>(
-                [&](auto& ctx) { return accounts::function_of(strategy)(ctx, ann.rules, change); },
-                120 * second));
+                [&](auto& ctx) { return accounts::function_of(strategy)(ctx, ann.rules, change); }));
         }
         runner.finish_all();
         int charged = 0;
@@ -155,8 +163,7 @@ TEST_F(memory_contention, threads_can_share_a_server) {
             operations.reserve(8);
             for (int i = 0; i < 8; ++i) {
                 operations.push_back(thread_runner.submit<counts>(
-                    [&](auto& ctx) { return withdraw_repeatedly(ctx, strategy, ann.rules, change); },
-                    120 * second));
+                    [&](auto& ctx) { return withdraw_repeatedly(ctx, strategy, ann.rules, change); }));
             }
             thread_runner.finish_all();
             for (auto& each : operations) EXPECT_EQ(each->outcome()->ok, withdrawals_per_user);
@@ -181,13 +188,13 @@ TEST_F(memory_contention, reused_connection_watches_no_old_keys) {
 TEST_F(memory_contention, withdrawal_waits_for_a_held_lock) {
     ann.rules.lock_wait = 30 * millisecond;
     c("SET", ann.keys().lock(), "somebody", "PX", 60'000);
-    const auto receipt = ann.withdrawal(strategy::lock, 1);
+    const auto receipt = withdraw_with_fake_clock();
     EXPECT_EQ(show(receipt), "lock_busy");
     EXPECT_GE(receipt->attempts, 2U);
     EXPECT_EQ(c("GET", ann.keys().lock()), "'somebody'");
     c("PEXPIRE", ann.keys().lock(), 20);
     ann.rules.lock_wait = 2 * second;
-    EXPECT_EQ(ann.withdraw(strategy::lock, 1), "ok 999999");
+    EXPECT_EQ(show(withdraw_with_fake_clock()), "ok 999999");
 }
 
 // Deletes or replaces the lock between the two round trips of a withdrawal.
@@ -234,12 +241,9 @@ TEST_F(memory_contention, cancelled_request_is_not_sent) {
 
 TEST_F(memory_contention, timeout_ends_the_wait_for_a_lock) {
     c("SET", ann.keys().lock(), "somebody");
-    const auto change = ann.change(1);
-    const auto started_at = monotonic_now();
-    const auto receipt = runner.run<accounts::receipt>(
-        [&](auto& ctx) { return accounts::withdraw_lock(ctx, ann.rules, change); }, 50 * millisecond);
-    EXPECT_EQ(show(receipt), "-timed_out");
-    EXPECT_LT(monotonic_now() - started_at, 2 * second);
+    const nanos started_at = fake_monotonic;
+    EXPECT_EQ(show(withdraw_with_fake_clock(50 * millisecond)), "-timed_out");
+    EXPECT_LT(fake_monotonic - started_at, 55 * millisecond);
     EXPECT_EQ(c("GET", ann.keys().lock()), "'somebody'");
 }
 

@@ -10,8 +10,6 @@ namespace {
 
 class memory_scripts : public ::testing::Test {
 public:
-    memory_scripts() { reset_time(); }
-
     std::string eval(std::string_view body) { return c("EVAL", body, 1, "k1", "a1", "a2"); }
     /// Returns an error without its position in the script.
     std::string eval_error(std::string_view body) {
@@ -19,7 +17,7 @@ public:
         return reply.substr(0, reply.find(" script: "));
     }
 
-    std::shared_ptr<memory::server> server = std::make_shared<memory::server>(fake_clocks);
+    std::shared_ptr<memory::server> server = make_test_server();
     test_client c{server};
 };
 

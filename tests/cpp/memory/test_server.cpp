@@ -13,9 +13,7 @@ constexpr const char* not_an_integer = "-ERR value is not an integer or out of r
 
 class memory_server : public ::testing::Test {
 public:
-    memory_server() { reset_time(); }
-
-    std::shared_ptr<memory::server> server = std::make_shared<memory::server>(fake_clocks);
+    std::shared_ptr<memory::server> server = make_test_server();
     test_client c{server};
 };
 

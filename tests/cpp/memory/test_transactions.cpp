@@ -14,17 +14,14 @@ namespace {
 
 class memory_transactions : public ::testing::Test {
 public:
-    memory_transactions() {
-        reset_time();
-        other("SET", "k", 100);
-    }
+    memory_transactions() { other("SET", "k", 100); }
     std::string commit() {
         c("MULTI");
         c("INCRBY", "k", 1);
         return c("EXEC");
     }
 
-    std::shared_ptr<memory::server> server = std::make_shared<memory::server>(fake_clocks);
+    std::shared_ptr<memory::server> server = make_test_server();
     test_client c{server};
     test_client other{server};
 };

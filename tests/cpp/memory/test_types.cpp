@@ -9,9 +9,7 @@ namespace {
 
 class memory_types : public ::testing::Test {
 public:
-    memory_types() { reset_time(); }
-
-    std::shared_ptr<memory::server> server = std::make_shared<memory::server>(fake_clocks);
+    std::shared_ptr<memory::server> server = make_test_server();
     test_client c{server};
 };
 
