@@ -233,6 +233,7 @@ def test_plot_is_written(compare, tmp_path, grid, suffix):
         assert ET.fromstring(data).tag == "{http://www.w3.org/2000/svg}svg"
 
 
+@pytest.mark.ci
 def test_plot_with_a_strategy_that_never_succeeded(tmp_path):
     pytest.importorskip("matplotlib", reason="matplotlib is not installed: pip install 'redislock[plots]'")
 
@@ -255,6 +256,7 @@ def test_plot_with_a_strategy_that_never_succeeded(tmp_path):
         plots.draw(cells, tmp_path / "chart.png")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("metric", "values", "scale"),
     [

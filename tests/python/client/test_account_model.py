@@ -18,7 +18,9 @@ from redislock.recovery.entries import parse_entry
 CORRECT_STRATEGIES = ["lua", "lock", "watch"]
 
 
-@pytest.mark.parametrize(("backend", "floor"), [("server", 0), ("memory", -7)])
+@pytest.mark.parametrize(
+    ("backend", "floor"), [pytest.param("server", 0, marks=pytest.mark.ci), ("memory", -7)]
+)
 def test_accounts_behave_like_the_model(request, backend, floor, user):
     url = request.getfixturevalue("server").url if backend == "server" else "memory://"
     strategies = [*CORRECT_STRATEGIES, "naive"]

@@ -6,6 +6,7 @@ A client with a change stream never takes the fast path.
 import random
 import re
 
+import pytest
 import redis
 from matrix import LONG
 
@@ -58,6 +59,7 @@ def count_general_calls(raw):
     return raw.info("commandstats").get("cmdstat_zcount", {}).get("calls", 0)
 
 
+@pytest.mark.ci
 def test_fast_path_agrees_with_the_general_code(start_server):
     url = start_server(port=0).url
     seed = random.randrange(2**32)

@@ -13,6 +13,7 @@ def output_of(program, url):
     return run_python(program, url, stderr=subprocess.STDOUT).split()
 
 
+@pytest.mark.ci
 def test_client_created_before_monkey_patching_is_cooperative(backend_url, user):
     program = f"""
 import sys, redislock

@@ -94,7 +94,7 @@ class EntityMachine(RuleBasedStateMachine):
         assert self.entity(name).get() == self.get_latest(name)
 
 
-@pytest.mark.parametrize("backend", ["server", "memory"])
+@pytest.mark.parametrize("backend", ["server", pytest.param("memory", marks=pytest.mark.ci)])
 def test_entities_behave_like_the_model(request, backend, user):
     url = request.getfixturevalue("server").url if backend == "server" else "memory://"
     numbers = itertools.count()

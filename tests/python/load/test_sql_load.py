@@ -103,6 +103,7 @@ def test_invalid_options_are_refused_before_anything_starts(postgres, server):
         load.run("postgresql://nobody@127.0.0.1:1/none", strategy="atomic")
 
 
+@pytest.mark.ci
 def test_compare_shows_redis_and_sql_in_one_table(postgres, server, tmp_path):
     files = ["--json", f"{tmp_path}/r.json", "--html", f"{tmp_path}/r.html", "--csv", f"{tmp_path}/r.csv"]
     result = invoke(

@@ -199,6 +199,7 @@ def test_errors_name_the_invalid_argument(server, name):
             held.extend(0)
 
 
+@pytest.mark.ci
 def test_errors_can_be_pickled_with_and_without_redis_py():
     program = """
 import pickle, sys, redislock

@@ -77,7 +77,9 @@ class Owners:
                     progress = True
 
 
-@pytest.mark.parametrize("locks", ["all", "mutexes", "permits", "shared"])
+@pytest.mark.parametrize(
+    "locks", ["all", *(pytest.param(each, marks=pytest.mark.ci) for each in ("mutexes", "permits", "shared"))]
+)
 def test_deadlock_is_reported_exactly_if_owners_are_stuck(locks, scripts, bytes_client, user):
     requests = {
         "all": REQUESTS,

@@ -313,6 +313,7 @@ def test_report_names_the_server_without_its_password(start_server, tmp_path, pr
     assert "s3same" not in run.log + text
 
 
+@pytest.mark.ci
 def test_report_does_not_contain_the_password_of_the_sentinels(sentinel, user, tmp_path):
     report = tmp_path / "report.html"
     url = f"{sentinel.url}?sentinel_username=default&sentinel_password=s3same"  # any password is accepted
@@ -435,6 +436,7 @@ def test_first_example_of_the_guide_works(server, user):
     assert balance_of(server, "gina", prefix=user) == 10**9 - 3 * run.ok("withdraw_lua") < 10**9
 
 
+@pytest.mark.ci
 def test_careless_user_of_the_guide_loses_money(server, user):
     run = run_user_of_the_guide("CarelessBuyer", code=1, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
     assert "consistency check: lost " in run.log

@@ -42,6 +42,7 @@ def test_bank_plan_succeeds_and_the_run_ends_by_itself(server, user, run_locust,
         assert [client.balance(f"{{bank}}:{each}") for each in "123"] == [1500, 1250, 1000]
 
 
+@pytest.mark.ci
 def test_other_commands_find_the_accounts_and_orders(start_server, tmp_path):
     url = start_server(port=0).url
     assert invoke("bank", "--reset", REDISLOCK_URL=url).exit_code == 0
@@ -71,11 +72,13 @@ def test_naive_fails(run_locust):
     assert "FAIL: user " in log
 
 
+@pytest.mark.ci
 def test_single_user_proves_nothing(run_locust):
     log = run_locust("--strategy", "naive", users=1, code=1)
     assert "FAIL: no race occurred" in log
 
 
+@pytest.mark.ci
 def test_unfinished_plan_fails(run_locust, tmp_path):
     plan = tmp_path / "plan.toml"
     plan.write_text(

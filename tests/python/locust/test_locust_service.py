@@ -52,6 +52,7 @@ def test_lost_money_fails_the_run(demo_app, user, processes):
     assert re.search(r"consistency check: lost [\d,]+: account", run.log)
 
 
+@pytest.mark.ci
 def test_refusals_are_no_errors_and_have_no_latency(demo_app, user):
     run = run_service(f"{demo_app}/", "--user-id", user, "--init-balance", "30")
     (entry,) = run.entries

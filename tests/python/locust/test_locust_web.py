@@ -294,6 +294,7 @@ def test_every_start_counts_from_zero(start, server, user, workers):
     assert log.count("consistency check: passed") == 2
 
 
+@pytest.mark.ci
 def test_invalid_form_input_starts_nothing(start):
     site = start()
     for field, value, expected in [

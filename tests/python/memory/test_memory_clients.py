@@ -128,6 +128,7 @@ def backends(server):
             each.close()
 
 
+@pytest.mark.ci
 def test_memory_behaves_like_a_server(backends, user):
     sequences = 0
     steps_run = 0

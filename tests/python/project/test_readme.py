@@ -96,6 +96,7 @@ def test_every_other_program_of_readme_is_tested():
     assert others == ["Locust", "pytest"]
 
 
+@pytest.mark.ci
 def test_readme_locust(shell, server, tmp_path):
     skip_without("locust")
     (tmp_path / "buyer.py").write_text(in_readme("Locust", "python"), encoding="utf-8")

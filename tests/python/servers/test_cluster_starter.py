@@ -42,6 +42,7 @@ def is_alive(pid):
 # --- cluster ---------------------------------------------------------------------------------
 
 
+@pytest.mark.ci
 def test_cluster_with_replicas():
     with TemporaryCluster(replicas=1) as cluster:
         ports = [each.port for each in cluster.nodes]

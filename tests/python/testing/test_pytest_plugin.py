@@ -230,6 +230,7 @@ SENTINEL = """
 """
 
 
+@pytest.mark.ci
 def test_sentinel_deployment_is_healthy_and_empty_for_each_test(run_suite):
     run_suite(SENTINEL, "-W", "ignore::ResourceWarning").assert_outcomes(passed=4)
 
@@ -349,6 +350,7 @@ def test_fixtures_of_the_user_begin_and_end_on_the_server_of_the_fixture(run_bes
     run_beside_real_server(suite).assert_outcomes(passed=3)
 
 
+@pytest.mark.ci
 def test_default_clients_of_earlier_tests_leave_no_connections(run_beside_real_server):
     suite = """
         import gc, time
@@ -585,6 +587,7 @@ ASYNCIO = """
 """
 
 
+@pytest.mark.ci
 def test_naive_async_callable_fails_and_a_correct_one_passes(run_suite):
     # redis-py does not close its connections here.
     result = run_suite(ASYNCIO, "-p", "counted_clock", "-W", "ignore::ResourceWarning")
@@ -611,6 +614,7 @@ def test_check_inside_an_event_loop_needs_the_async_fixture(run_suite):
     run_suite(suite, *ASYNCIO_PLUGIN, "-p", "counted_clock").assert_outcomes(passed=1)
 
 
+@pytest.mark.ci
 def test_check_uses_greenlets_after_monkey_patching(run_suite):
     skip_without("gevent")
     suite = """
