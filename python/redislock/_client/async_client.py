@@ -444,9 +444,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
                 return
 
     def stock(self, sku: str | int) -> Stock:
-        """Return the stock of an item. An account with the same name is independent of it. Nothing is
-        sent.
-        """
+        """Return the stock of an item, which is independent of an account with its name. Nothing is sent."""
         return Stock(self, sku)
 
     async def health(self, *, timeout: Seconds | None = None) -> Health:

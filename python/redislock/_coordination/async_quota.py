@@ -35,7 +35,7 @@ class Quota(BaseQuota):
 
     Example:
         >>> quota = client.quota("tokens:acme", 1_000_000, per="month", tz="Europe/Berlin")
-        >>> async with client.reserve(quota, 5_000, request_id) as reservation:  # the estimated price
+        >>> async with client.reserve(quota, 5_000, request_id) as reservation:  # an estimate
         ...     answer = await model(prompt)
         ...     await reservation.confirm(answer.usage.total_tokens)
     """

@@ -36,7 +36,7 @@ class Quota(BaseQuota):
 
     Example:
         >>> quota = client.quota("tokens:acme", 1_000_000, per="month", tz="Europe/Berlin")
-        >>> with client.reserve(quota, 5_000, request_id) as reservation:  # the estimated price
+        >>> with client.reserve(quota, 5_000, request_id) as reservation:  # an estimate
         ...     answer = model(prompt)
         ...     reservation.confirm(answer.usage.total_tokens)
     """
