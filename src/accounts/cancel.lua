@@ -9,8 +9,9 @@ local function check_record(request)
   if refusal then return refusal end
   if token and token ~= record.token or is_charged(record.state) then return {status = 'missing', state = record.state} end
   if record.state ~= 'cancelled' then return nil end
-  request.is_replayed = record.status == 'ok'
-  return request.is_replayed and record or {status = 'missing', state = state_of(request)}
+  if record.status ~= 'ok' then return {status = 'missing', state = state_of(request)} end  -- it had ended otherwise
+  request.is_replayed = true
+  return record
 end
 
 local function cancel(request)

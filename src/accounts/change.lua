@@ -6,14 +6,15 @@
 
 -- The fast path, for the usual withdrawal, deposit or order: one account or stock, no reservations, no change stream, and a
 -- new idempotency key, if any. It returns the reply, or nil if the general code must decide.
--- It stands first, because Lua needs time to create each function that it passes.
+-- Only the action `move` can have several budgets, tuples or quotas. A floor is never positive.
+-- The function stands first, because Lua needs time to create each function that it passes.
 local function change_quickly()
   local action, name, amount, floor, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)
   local balance_key, history_key, _, record_key = unpack(KEYS)
   local lock_key, has_id, has_memo = lock_token and lock_token ~= '' and KEYS[#KEYS], id and id ~= '', memo and memo ~= ''
   if options and options ~= 'same_memo=yes' or action == 'move' then return nil end
   if lock_key and redis.pcall('GET', lock_key) ~= lock_token then return nil end
-  -- reservations, the record, and the hashes of recovery
+  -- All further keys must be missing: reservations, the record, and the hashes of recovery. load.lua lists KEYS and ARGV.
   if redis.pcall('EXISTS', unpack(KEYS, 3, lock_key and #KEYS - 1 or #KEYS)) ~= 0 then return nil end
   local stored = redis.pcall('GET', balance_key)
   if type(stored) ~= 'string' or #stored > 15 or stored ~= '0' and not string.find(stored, '^%-?[1-9]%d*$') then return nil end
@@ -59,7 +60,8 @@ end
 -- A rule can return another amount each time.
 local function answer_repetition(request)
   local record, operation = request.record, operation_of(request)
-  if not record then return request.lock_key and not request.holds_lock and {status = 'lock_lost'} end
+  if not record and request.lock_key and not request.holds_lock then return {status = 'lock_lost'} end
+  if not record then return nil end
   local is_same = record.operation == operation and has_same_budgets(request) and not has_other_buyer(request) and
       (operation == 'rule' or record.requested == request.amounts)
   request.is_replayed = is_same
@@ -76,7 +78,7 @@ end
 local function change(request)
   local expected, balance = request.options.expected, request.accounts[1].balance
   if expected and balance and balance ~= tonumber(expected) then return {status = 'conflict'} end
-  local result = find_refusal(request, 1) or apply(request)
+  local result = find_refusal(request) or apply(request)
   -- Refused orders are not stored, because a sold-out item gets far more requests than orders.
   local is_final = result.status == 'ok' or result.status == 'insufficient' or result.status == 'overflow'
   if request.id and is_final and not result.order then

@@ -14,15 +14,18 @@ local function set_charges(request)
     budget.amount = budget.amount or requested[index]
     is_more = is_more or budget.amount > requested[index]
   end
-  request.charges, request.is_order = join(request.budgets, 'amount'), is_order(request, -1)
+  request.charges, request.is_order = join(request.budgets, 'amount'), is_order(request)
   if is_more and request.is_order then return {status = 'more_than_reserved'} end
 end
 
 -- Returns the result if nothing may be charged.
 local function check_record(request)
-  local record, refusal = request.record, require_reservation(request) or set_charges(request)
+  local record, refusal = request.record, require_reservation(request)
   if refusal then return refusal end
-  if record.status == 'insufficient' or is_charged(record.state) and record.charges == request.charges then
+  refusal = set_charges(request)
+  if refusal then return refusal end
+  local is_repeated = is_charged(record.state) and record.charges == request.charges
+  if is_repeated or record.status == 'insufficient' then  -- see `cancel_order`
     request.is_replayed = true
     return record
   end
@@ -40,7 +43,8 @@ local function charge(request, budget)
     add(account, -part)
     rest = rest - part
   end
-  if not budget.last.is_quota or budget.is_tuple or request.is_order then return take(budget.accounts, rest) end
+  local may_exceed_limit = budget.last.is_quota and not budget.is_tuple and not request.is_order
+  if not may_exceed_limit then return take(budget.accounts, rest) end
   add(budget.last, -rest)
   return 0
 end

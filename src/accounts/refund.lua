@@ -78,7 +78,8 @@ local function give_back(budget)
     if not account.balance then  -- it has expired or was deleted, or it is a quota whose period is over
       shortfall = shortfall + (account.is_quota and 0 or part)
     elseif account.is_quota then  -- it may have been reset; its usage never falls below what is reserved
-      add(account, math.min(part, math.max(0, -account.balance - account.all_reserved)))
+      local used = -account.balance
+      add(account, math.min(part, math.max(0, used - account.all_reserved)))
     else
       add(account, part)
     end

@@ -1,7 +1,8 @@
 -- Reserves an amount in each budget, or in none: subtracts it from the balances until the request is confirmed or
 -- cancelled, or expires. If the id is reserved already, lets that reservation last as long as a new one.
 --
--- Options: `hold` in ms; the `token` of this call, which may undo it. Without a token, nothing new is reserved.
+-- Options: `hold` in ms; the `token` of this call, which may undo it. The client omits the token only if it asks about the
+-- accounts in the record instead of the caller's; see "Reserving an id again" in protocols.md. Then nothing new is reserved.
 -- include ledger/run
 -- include ledger/reservations
 
@@ -24,7 +25,8 @@ local function answer_repetition(request)
     return record
   end
   if record.state == 'reserved' and record.budgets ~= request.names then return require_record(request) end
-  if not is_charged(record.state) and not is_open(request) then return nil end
+  local is_in_use = is_charged(record.state) or is_open(request)
+  if not is_in_use then return nil end  -- it was cancelled or has expired
   if record.requested ~= request.amounts or has_other_buyer(request) then return {status = 'mismatch'} end
   if record.state == 'reserved' then return repeat_open_reservation(request) end
   request.is_replayed = true
@@ -32,8 +34,8 @@ local function answer_repetition(request)
           balances = record.reserve_balances, amounts = record.reserved}
 end
 
--- The client has other accounts than the record, and has only asked about these. Its next call cannot find out that
--- nothing is reserved here any more, so the record must say it.
+-- For a call without a token: the reservation is over. The client will now reserve with the caller's accounts. That call
+-- does not have the keys of these sorted sets, so the record must tell it that they contain nothing any more.
 local function report_end(request)
   local record = request.record
   if record and record.state == 'reserved' then record.state, request.new_record = 'expired', record end
@@ -43,15 +45,17 @@ end
 local function reserve_in(request, budget)
   take(budget.accounts, budget.amount)
   for _, account in ipairs(budget.accounts) do
-    account.reserved, account.added, account.reserved_until = -account.added, 0, nil  -- the total stays the same
+    account.reserved = -account.added  -- what `take` has subtracted from the balance
+    account.added = 0                  -- reserved money still belongs to the total
+    account.reserved_until = nil       -- an earlier reservation with this id is over
     account.member = member_of(request, budget, account, account.reserved)
     if account.reserved > 0 then account.new_until = request.now + request.options.hold end
   end
 end
 
--- A confirmation is always appended to the change stream, so `backlog` applies here.
+-- A full change stream refuses `reserve`, because it must never refuse `confirm`.
 local function reserve(request)
-  local refusal = find_refusal(request, -1)
+  local refusal = find_refusal(request)
   if refusal then return refusal end
   for _, budget in ipairs(request.budgets) do reserve_in(request, budget) end
   local reserved = join(request.accounts, 'reserved')
@@ -64,7 +68,9 @@ local function reserve(request)
 end
 
 local function decide_with_record(request)
-  return answer_repetition(request) or not request.options.token and report_end(request)
+  local answer = answer_repetition(request)
+  if answer then return answer end
+  if not request.options.token then return report_end(request) end
 end
 
 return (run({load = load_reservation, from_record = decide_with_record, from_balances = reserve}))

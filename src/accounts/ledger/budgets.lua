@@ -39,34 +39,41 @@ local function list_balances(request)
   return join(request.budgets, 'balance')
 end
 
--- Whether the request takes from a stock. `add` does not count. `sign` is -1 if positive amounts are payments.
-local function is_order(request, sign)
+-- The amounts of `reserve` and `confirm` are payments. Those of change.lua are changes already.
+local function change_of(request, budget)
+  local is_payment = request.action == 'reserve' or request.action == 'confirm'
+  return is_payment and -budget.amount or budget.amount
+end
+
+-- Whether the request takes from a stock. A confirmation of 0 units counts, too, but `Stock.add` never does.
+local function is_order(request)
   for _, budget in ipairs(request.budgets) do
-    if budget.last.kind == 'stock' and sign * budget.amount <= 0 then return request.action ~= 'add' end
+    if budget.last.kind == 'stock' and change_of(request, budget) <= 0 then return request.action ~= 'add' end
   end
   return false
 end
 
-local function refuse(request, sign, status, index)
-  return {status = status, balances = list_balances(request), refused_by = index, order = is_order(request, sign) and 'yes'}
+local function refuse(request, status, index)
+  return {status = status, balances = list_balances(request), refused_by = index, order = is_order(request) and 'yes'}
 end
 
 -- Returns the result if a budget cannot pay its amount, or cannot receive it.
-local function find_refusal(request, sign)
+local function find_refusal(request)
   if request.has_other_period then return {status = 'other_period', now = request.now_text} end
   for index, budget in ipairs(request.budgets) do
-    local change, limit = sign * budget.amount, can_pay(budget)
+    local change, limit = change_of(request, budget), can_pay(budget)
     local status
     if not limit then status = 'missing'
     elseif limit < -change then status = 'insufficient'
     elseif change > 0 and budget.last.balance + change > MAX_BALANCE then status = 'overflow'
     end
-    if status then return refuse(request, sign, status, index) end
+    if status then return refuse(request, status, index) end
   end
-  if request.is_stream_full then return refuse(request, sign, 'retry_later') end
+  if request.is_stream_full then return refuse(request, 'retry_later') end
 end
 
 -- Whether the record is for the budgets of this request. Of a tuple, only the last account counts; of a quota, not the period.
+-- So 'free,paid;calls~quota:day~0~86400000' is compared as 'paid;calls~quota:day'.
 local function has_same_budgets(request)
   local stored = string.gsub(string.gsub(request.record.budgets, '[^;]*,', ''), '~%d+~%d+', '')
   local named = string.gsub(string.gsub(request.names, '[^;]*,', ''), '~%d+~%d+', '')

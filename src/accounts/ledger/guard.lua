@@ -1,4 +1,6 @@
--- With recovery, the guard says whether the data of this server are complete: `open:TOKEN:REPLID`. Only a relay opens it.
+-- This file matters only with recovery. Then a relay, which is another process, copies all writes to a SQL database, and
+-- restores them after a loss. It keeps a recovery hash on the server. The field `layout` has patterns of the keys to restore.
+-- The field `guard` says whether the data of this server are complete: `open:TOKEN:REPLID`. Only a relay opens it.
 -- REPLID is the `master_replid` of the server that the relay has checked. Redis gives itself a new one when it starts and
 -- when it becomes the master. So after any loss, the guard is missing or names another server.
 

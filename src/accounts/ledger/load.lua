@@ -2,8 +2,16 @@
 --
 -- ARGV  see `read_request`. Empty arguments at the end are omitted.
 -- KEYS  for each account: balance, history, reservations, and its record if the request has an id; the recovery hashes of
---       other clients; then, if they are needed: a key that never exists, the client's recovery hash, the change stream,
---       the lock. call.cpp writes both lists.
+--       other clients (see guard.lua); then, if they are needed: a key that never exists, the client's recovery hash, the
+--       change stream, the lock. call.cpp writes both lists.
+--
+-- Each script describes its own options. These apply to all:
+--   stream     append an entry to the change stream
+--   backlog    the request is refused if the change stream has this many entries
+--   acks       the caller will wait until a relay has copied the entry
+--   trials     KEYS contain the key that never exists; `init`, `delete` and `expire` need it for `write_last`
+--   replaces   for `init` and `delete`: the old balance is not read, only whether the account `existed`
+--   same_memo  the memo is the buyer, so a repetition must have the same one
 
 local MAX_BALANCE = 2^53 - 1  -- Lua's numbers are exact up to here
 local MAX_EXPIRED = 1000  -- reservations that one call returns; more would block the server for too long
@@ -27,6 +35,8 @@ end
 
 -- A stock is an account with the name 'SKU~stock'. A quota is an account for each period, named 'NAME~KIND~BEGIN~END' (ms).
 -- It begins at 0, and its floor is -limit. The limit of a buyer is a quota, too, but it need not have a period.
+-- Some scripts add fields to an account: `paid` and `refunded` (see `read_payments`); `is_replaced` (`init` and `delete`) or
+-- `has_new_expiry` (`expire`), with the new `expires_at`.
 local function read_account(request, name, floor)
   local first = request.used_keys + 1
   request.used_keys = first + (request.id and 3 or 2)
@@ -51,7 +61,8 @@ local function read_account(request, name, floor)
   return account
 end
 
--- The names are 'ann', 'ann;team' (two budgets) or 'free,paid' (a tuple). A tuple with one member is ',ann'.
+-- The names are 'ann', 'ann;team' (two budgets) or 'free,paid' (a tuple). A tuple with one member is ',ann'. So a budget is a
+-- tuple if a comma stands before its last name.
 local function read_budgets(request)
   local amounts, floors, accounts = split(request.amounts), split(request.floors), request.accounts
   local budget
@@ -81,9 +92,10 @@ local function read_request()
     ttl = ttl,             -- of the record, in ms
     memo = memo ~= '' and memo,  -- percent-encoded
     lock_token = lock_token ~= '' and lock_token,
-    options = options and decode(options) or {},  -- see each script; for all: `stream`, `backlog`, `acks`, `trials`
+    options = options and decode(options) or {},
     check = check and decode(check),  -- only with recovery, see `load_guard`
     record = nil, new_record = nil,   -- before and after the request, with named fields
+    is_replayed = nil,                -- the result is that of an earlier request
     used_keys = 0, last_key = #KEYS, may_return = MAX_EXPIRED, writes = {}, undo = {},
   }
   read_budgets(request)

@@ -15,7 +15,9 @@ end
 local function load_reservation(request)
   local record, index = request.record, 0
   request.reserved_until = 0
-  if not record or record.budgets ~= request.names or record.state ~= 'reserved' and record.state ~= 'expired' then return end
+  if not record or record.budgets ~= request.names then return end
+  -- The members of an expired reservation can still be in the sets, and `end_reservation` removes them.
+  if record.state ~= 'reserved' and record.state ~= 'expired' then return end
   local amounts = split(record.reserved)
   for _, budget in ipairs(request.budgets) do
     for _, account in ipairs(budget.accounts) do
@@ -79,7 +81,7 @@ local function prolong(request, time)
 end
 
 -- Removes the reservation from all accounts, and returns its money. `account.reserved` still says how much that was.
--- Returns whether anything was reserved. A member is removed even if it is gone: after ZREM, a full server allows all writes.
+-- Returns whether anything was reserved. ZREM is sent even if the member is gone, so that the script works on a full server.
 local function end_reservation(request)
   local floors, was_reserved = split(request.record.floors), false
   for index, account in ipairs(request.accounts) do

@@ -44,8 +44,10 @@ end
 -- Returns the reply, and the request. If a phase stops, nothing is changed.
 local function run(operation)
   local request = read_request()
-  local has_ended, reply = pcall(load_decide_save, request, operation)
-  if has_ended then return reply, request end
+  local ok, outcome = pcall(load_decide_save, request, operation)
+  if ok then return outcome, request end
   undo_writes(request)
-  return type(reply) == 'table' and reply.reply or error(reply, 0), request
+  local was_stopped = type(outcome) == 'table' and outcome.reply
+  if not was_stopped then error(outcome, 0) end
+  return outcome.reply, request
 end

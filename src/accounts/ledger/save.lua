@@ -3,6 +3,7 @@
 -- Redis does not roll scripts back. So each write comes with a command that undoes it, in case Redis refuses a later one,
 -- for example because of an ACL. A full server checks only the first write of a script, and always allows ZREM and DEL.
 
+-- `undo` is nil if undoing an earlier write of the same key also undoes this one.
 local function write(request, command, undo)
   local reply = call(unpack(command))
   request.writes[#request.writes + 1], request.undo[#request.undo + 1] = command, undo
@@ -53,7 +54,7 @@ local function history_entry(request, change, balance)
   return request.id and entry .. ' ' .. request.id or entry
 end
 
--- The history expires with its account. It needs an entry for this: later ones keep the expiry of the list.
+-- The history expires with its account. An empty list cannot have an expiry, so it gets one entry.
 local function save_expiry_of_history(request, account, is_empty)
   local history, unused = account.history_key, request.unused_key
   if is_empty then
@@ -93,7 +94,7 @@ local function save_member(request, account)
   local added = write(request, {'ZADD', key, digits(account.new_until), member}, old and {'ZADD', key, old, member})
   if added == 1 then
     request.undo[#request.undo + 1] = {'ZREM', key, member}
-  elseif not old then  -- an earlier call has subtracted the money already, but its record was evicted
+  elseif not old then  -- only now can we see that an earlier call has subtracted the money, and that its record was evicted
     account.balance = account.balance + account.reserved
     request.new_record.balances = list_balances(request)
   end
@@ -106,7 +107,8 @@ local function save_expiry_of_set(request, account)
   needed = math.max(needed, account.new_until - request.now)
   local left = call('PTTL', key)
   if left >= needed then return end
-  write(request, {'PEXPIREAT', key, digits(request.now + needed)}, left > 0 and {'PEXPIREAT', key, request.now + left} or nil)
+  local undo = left > 0 and {'PEXPIREAT', key, request.now + left} or {'PERSIST', key}
+  write(request, {'PEXPIREAT', key, digits(request.now + needed)}, undo)
 end
 
 local function save_balance(request, account)
@@ -157,8 +159,8 @@ local function save_record(request, text)
   end
 end
 
--- Returns the reply. With acks="database", each result needs an entry: only then does a former master notice that it was
--- replaced. But `retry_later` gets none, because the stream is full.
+-- Returns the reply. With acks="database", each result gets an entry, even a refusal. The caller waits until a relay has copied
+-- it, and no relay copies from a master that was replaced. But `retry_later` gets none, because the stream is full.
 local function save(request, result)
   for _, account in ipairs(request.accounts) do save_account(request, account) end
   local record = request.new_record and encode(request.new_record)

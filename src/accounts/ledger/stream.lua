@@ -1,12 +1,15 @@
 -- The entry of the change stream. It describes the changes for people. With recovery, it also lists the writes, which the
 -- relay stores without understanding them.
 
--- Describes one write by its result.
+-- Describes one write by its result: {KIND, KEY, EXPIRY, ...}; see "Recovery in the ledger" in protocols.md. The relay
+-- remembers a deleted key until this expiry, because an old snapshot could bring the key back until then.
 local function log_write(request, log, command, key, ...)
   local expiry = expiry_of(request, key)
   if command == 'DEL' or not expiry then
-    -- A history that is missing here can still be in a snapshot, so the relay must never forget a `delete`.
-    log[#log + 1] = {'delete', key, expiry or request.action == 'delete' and '' or '0'}
+    -- '0' says that the key was missing already. But a missing history can still be in a snapshot, so for `delete`, it
+    -- gets '', which means never.
+    local if_missing = request.action == 'delete' and '' or '0'
+    log[#log + 1] = {'delete', key, expiry or if_missing}
   elseif command == 'SET' or command == 'INCRBY' then
     log[#log + 1] = {'set', key, expiry, call('GET', key)}
   elseif command == 'ZADD' then
