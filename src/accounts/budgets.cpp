@@ -1,6 +1,7 @@
 #include "accounts/budgets.hpp"
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
@@ -30,6 +31,11 @@ std::optional<request> find_stored_request(const wire::reply& reply, const setti
         parse_budgets(settings.client->scheme, field(reply.text, "budgets"), field(reply.text, "floors"));
     if (!budgets) return std::nullopt;
     return request{std::move(*budgets), asked.id, asked.token, asked.hold};
+}
+
+bool contains(const std::vector<budget>& budgets, const std::string& identity) {
+    return std::any_of(budgets.begin(), budgets.end(),
+                       [&](const budget& each) { return identity_of(each) == identity; });
 }
 
 // If the caller gives up before it has the reply, cancels what may be reserved.
@@ -64,6 +70,9 @@ budget_outcome call_stored(engine::context& ctx, const settings& settings, reque
         const auto reply = co_await run_call(ctx, settings, current, calling);
         if (!reply) co_return reply.error();
         if (auto stored = find_stored_request(*reply, settings, current)) {
+            for (const auto& named : current.budgets) {
+                if (!contains(stored->budgets, identity_of(named))) co_return mismatch_error(current.id);
+            }
             current = std::move(*stored);
             continue;
         }
@@ -94,9 +103,7 @@ result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
         if (!each.amount) each.amount = charges.others;
     }
     for (const auto& [name, amount] : charges.by_budget) {
-        if (std::any_of(budgets.begin(), budgets.end(),
-                        [&name = name](auto& each) { return identity_of(each) == name; }))
-            continue;
+        if (contains(budgets, name)) continue;
         return {errc::invalid_argument, "amount names the budget '" + decode_name(name).value_or(name) +
                                             "', which is not a part of this request; nothing was changed"};
     }
@@ -133,6 +140,12 @@ budget_outcome refund(engine::context& ctx, const settings& settings, const requ
                       const charges& refunds, const std::string& key) {
     call refunding{.script = &scripts::refund, .action = "refund", .ttl = settings.idempotency_ttl};
     if (!key.empty()) add_field(refunding.options, "key", encode_name(key, " /;"));
+    std::string requested;  // only if the caller has named the charge by its dict
+    for (const auto& each : request.budgets) {
+        if (each.amount)
+            requested.append(requested.empty() ? "" : ",").append(digits(std::abs(*each.amount)).view());
+    }
+    if (!requested.empty()) add_field(refunding.options, "requested", requested);
     return call_stored(ctx, settings, request, std::move(refunding), &refunds);
 }
 

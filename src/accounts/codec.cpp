@@ -61,11 +61,13 @@ struct refusal {
     const char* message;
 };
 
-constexpr std::array<refusal, 6> refusals{{
+constexpr std::array<refusal, 7> refusals{{
     {"different_amounts", errc::invalid_argument,
      "the amounts of the budgets differ, so amount must be a dict with one for each, e.g. {tokens: 900}"},
     {"more_than_reserved", errc::invalid_argument,
      "amount is more than this order has reserved; charge the difference with another request"},
+    {"other_amounts", errc::invalid_argument,
+     "budget is a dict, but not that of the charge; pass one budget, and what to refund as amount"},
     {"too_many_refunds", errc::invalid_argument,
      "this charge has 100 refunds with an idempotency_key; refund the rest without amount and key"},
     {"no_charge", errc::idempotency_mismatch,
@@ -86,6 +88,12 @@ error wrong_type_error(std::string_view key) {
                                   "' holds another type or format than it should; nothing was changed"};
 }
 
+error mismatch_error(std::string_view id) {
+    return {errc::idempotency_mismatch, "'" + std::string(id) +
+                                            "' was used for another request; nothing was changed; use a new "
+                                            "idempotency key or reservation id"};
+}
+
 error needs_recovery_error() {
     return {errc::configuration,
             "recovery is switched on for these accounts, so this client needs recovery=True and the same "
@@ -99,11 +107,7 @@ error script_error(const wire::reply& reply, std::string_view id) {
     if (status == "corrupt") return corrupt(key);
     if (status == "wrong_type") return wrong_type_error(key);
     if (status == "needs_recovery") return needs_recovery_error();
-    if (status == "mismatch") {
-        return {errc::idempotency_mismatch, "'" + (key.empty() ? std::string(id) : key) +
-                                                "' was used for another request; nothing was changed; use a "
-                                                "new idempotency key or reservation id"};
-    }
+    if (status == "mismatch") return mismatch_error(key.empty() ? id : key);
     for (const auto& each : refusals) {
         if (status == each.status) return {each.code, std::string(each.message) + "; nothing was changed"};
     }

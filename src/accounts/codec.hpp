@@ -21,6 +21,7 @@ result<receipt> decode_outcome(const wire::reply& reply, std::string_view id = {
 /// The error for a reply that is no result, e.g. "status=corrupt key=...".
 error script_error(const wire::reply& reply, std::string_view id = {});
 error wrong_type_error(std::string_view key);
+error mismatch_error(std::string_view id);
 error needs_recovery_error();
 
 /// The record of a successful withdrawal, as change.lua stores it.

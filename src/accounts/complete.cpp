@@ -43,11 +43,14 @@ std::optional<error> find_doubt(const engine::context& ctx, const receipt& recei
     // No record would keep the earlier attempt of a refused order from succeeding.
     const bool may_succeed = receipt.is_refused_order && ctx.may_arrive_late();
     if (!may_succeed && (!ctx.in_doubt || !is_uncertain(receipt.status))) return std::nullopt;
-    return error{
-        errc::outcome_unknown,
-        "the reply to an earlier attempt was lost, and the next attempt returned " +
-            std::string(to_string(receipt.status)) +
-            ": the change may or may not have been applied; try again with the same idempotency key"};
+    const char* advice =
+        may_succeed
+            ? ": the earlier attempt may still arrive and succeed, even after another refusal; ask outcome() "
+              "later, and allow CLIENT KILL to prevent this"
+            : ": the change may or may not have been applied; try again with the same idempotency key";
+    return error{errc::outcome_unknown,
+                 "the reply to an earlier attempt was lost, and the next attempt returned " +
+                     std::string(to_string(receipt.status)) + advice};
 }
 
 engine::task<result<bool>> wait_until_copied(engine::context& ctx, const settings& settings,

@@ -2,6 +2,7 @@
 --
 -- The id is that of the charge. The amount of a budget is its refund, or '-' for all that is left. Options: `key` is the
 -- idempotency key of the refund, and only a refund of all that is left has none. `same`: as in confirm.lua.
+-- `requested`: the caller has named the charge by a dict with these amounts. If they differ, it may have meant the refund.
 -- include ledger/run
 -- include ledger/reservations
 
@@ -65,6 +66,8 @@ local function check_record(request)
   for _, account in ipairs(request.accounts) do
     if account.paid < 0 then return {status = 'no_charge'} end
   end
+  local named, requested = request.options.requested, string.gsub(request.record.requested, '%-', '')
+  if named and named ~= requested then return {status = 'other_amounts'} end
   return answer_repetition(request) or set_refunds(request)
 end
 

@@ -93,9 +93,11 @@ std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
     std::vector<std::string> seen;
     for (const auto& budget : budgets) {
-        for (const auto& each : budget.sources)
-            seen.push_back("'" + each.keys.name +
-                           (each.keys.kind.empty() ? "'" : "' (" + each.keys.kind + ")"));
+        for (const auto& each : budget.sources) {
+            const auto& keys = each.keys;
+            seen.push_back("'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")"));
+            seen.push_back("the key '" + keys.balance + "'");  // balance_key and stock_key can overlap
+        }
     }
     std::sort(seen.begin(), seen.end());
     const auto twice = std::adjacent_find(seen.begin(), seen.end());

@@ -19,7 +19,9 @@ end
 local function answer_repetition(request)
   local record = request.record
   if not record then return nil end
-  if record.operation ~= 'reserve' or not has_same_budgets(request) then return {status = 'mismatch'} end
+  if record.operation ~= 'reserve' or not has_same_budgets(request) or has_other_buyer(request) then
+    return {status = 'mismatch'}
+  end
   if record.status == 'insufficient' then  -- `confirm` has cancelled this order for good
     request.is_replayed = true
     return record
@@ -27,7 +29,7 @@ local function answer_repetition(request)
   if record.state == 'reserved' and record.budgets ~= request.names then return require_record(request) end
   local is_in_use = is_charged(record.state) or is_open(request)
   if not is_in_use then return nil end  -- it was cancelled or has expired
-  if record.requested ~= request.amounts or has_other_buyer(request) then return {status = 'mismatch'} end
+  if record.requested ~= request.amounts then return {status = 'mismatch'} end
   if record.state == 'reserved' then return repeat_open_reservation(request) end
   request.is_replayed = true
   return {status = record.state == 'refunded' and 'refunded' or 'ok', state = record.state, budgets = record.budgets,

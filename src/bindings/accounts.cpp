@@ -183,7 +183,7 @@ public:
                       const py::object& hold, const py::object& floor, std::string token,
                       const py::object& ttl, const py::object& timeout, const py::object& memo) const {
         const auto settings = with_memo(override_settings(floor, ttl), memo);
-        auto passed = to_request(client(), budgets, amount, settings.floor);
+        auto passed = to_request(client(), amounts::payments, budgets, amount, settings.floor);
         passed.request.id = to_name(id, "reservation_id");
         passed.request.token = std::move(token);
         passed.request.hold = to_expiry(hold, "hold");
@@ -237,7 +237,7 @@ public:
     py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& floor,
                    const py::object& ttl, const py::object& timeout, const py::object& memo) const {
         const auto settings = with_memo(override_settings(floor, ttl), memo);
-        auto passed = to_request(client(), changes, py::none(), settings.floor, -max_exact_amount);
+        auto passed = to_request(client(), amounts::changes, changes, py::none(), settings.floor);
         passed.request.id = to_idempotency_key(idempotency_key);
         return make_request(timeout, accounts::move, settings, std::move(passed));
     }
@@ -371,7 +371,7 @@ private:
 
     passed_request to_stored_request(const py::object& budgets, const py::object& id,
                                      const char* label) const {
-        auto passed = to_request(client(), budgets);
+        auto passed = to_request(client(), amounts::earlier, budgets);
         passed.request.id = to_name(id, label);
         return passed;
     }

@@ -74,8 +74,8 @@ accounts::budget to_budget(const client_state& client, const py::object& object,
     return budget;
 }
 
-passed_request to_request(const client_state& client, const py::object& budgets, const py::object& amount,
-                          redislock::amount floor, redislock::amount min) {
+passed_request to_request(const client_state& client, amounts kind, const py::object& budgets,
+                          const py::object& amount, redislock::amount floor) {
     const bool is_dict = is_mapping(budgets);
     passed_request passed;
     py::list objects;
@@ -84,11 +84,12 @@ passed_request to_request(const client_state& client, const py::object& budgets,
         auto& budget = passed.request.budgets.emplace_back(to_budget(client, object, floor));
         objects.append(object);
         count += budget.sources.size();
-        if (value.is_none()) return;
+        if (kind == amounts::earlier && !is_dict) return;
         const std::string label = is_dict ? "the amount of " + std::string(py::repr(object)) : "amount";
-        const auto number = to_money(value, label.c_str(), min);
+        const auto number = to_money(value, label.c_str(), kind == amounts::payments ? 1 : -max_exact_amount);
         if (number == 0) throw py::value_error(label + " must not be 0; leave this account out");
-        if ((budget.is_tuple || budget.sources.back().keys.is_quota()) && min < 0 && number > 0)
+        if ((budget.is_tuple || budget.sources.back().keys.is_quota()) && kind == amounts::changes &&
+            number > 0)
             throw py::value_error(label + " must be negative, because quotas and tuples can only pay");
         budget.amount = number;
     };

@@ -22,10 +22,16 @@ struct passed_request {
     py::list budgets;
 };
 
-/// `budgets` is one budget, or a dict with an amount for each, of at least `min`.
-passed_request to_request(const accounts::client_state& client, const py::object& budgets,
-                          const py::object& amount = py::none(), redislock::amount floor = 0,
-                          redislock::amount min = 1);
+/// What the amounts of a request are.
+enum class amounts : std::uint8_t {
+    payments,  ///< positive
+    changes,   ///< negative for payments
+    earlier,   ///< those of an earlier request; only a dict has them
+};
+
+/// `budgets` is one budget with `amount`, or a dict with an amount for each.
+passed_request to_request(const accounts::client_state& client, amounts kind, const py::object& budgets,
+                          const py::object& amount = py::none(), redislock::amount floor = 0);
 
 /// `amount` is None, a dict, or one number of at least `min`.
 accounts::charges to_charges(const accounts::client_state& client, const py::object& amount,

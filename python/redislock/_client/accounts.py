@@ -278,7 +278,7 @@ class AccountMethods:
         created again. All of this counts as refunded.
 
         Args:
-            budget: one of the charge's budgets.
+            budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
             id: the idempotency key of the charge, or the id of its reservation or order.
             amount: a number for each budget, if all have paid the same. Or a dict: budgets that it does not
                 name get nothing, except that the amount of a stock also applies to the buyer's limit.

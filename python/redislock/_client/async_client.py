@@ -104,7 +104,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             expires_at: when the account is deleted, with a time zone. What is reserved then can still be
                 charged. Servers with a `maxmemory-policy` of ``volatile-*`` can delete such accounts earlier.
                 Default: never.
-            memo: a note for the history and the change stream, at most 256 bytes.
+            memo: a note for the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
@@ -395,7 +395,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             user: the account.
             at: the time, with a time zone; see `expires_at` of `init`. None: never. If it is in the past, the
                 account is deleted at once.
-            memo: a note for the history and the change stream, at most 256 bytes.
+            memo: a note for the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 

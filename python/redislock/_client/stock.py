@@ -38,7 +38,8 @@ class Stock(OnlyCopyable, BudgetName):
 
     Example:
         >>> tickets = client.stock("ticket")
-        >>> with client.reserve({tickets: 2, tickets.limit("ann", 4): 2, "ann": 80}, order_id) as reservation:
+        >>> order = {tickets: 2, tickets.limit("ann", 4): 2, "ann": 80}
+        >>> with client.reserve(order, order_id) as reservation:
         ...     reservation.confirm()  # tickets and money: all or none
     """
 

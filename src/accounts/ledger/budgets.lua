@@ -72,12 +72,18 @@ local function find_refusal(request)
   if request.is_stream_full then return refuse(request, 'retry_later') end
 end
 
--- Whether the record is for the budgets of this request. Of a tuple, only the last account counts; of a quota, not the period.
--- So 'free,paid;calls~quota:day~0~86400000' is compared as 'paid;calls~quota:day'.
+-- What identifies budgets: of a tuple, only the last account; of a quota, not the period. For example,
+-- 'free,paid;calls~quota:day~0~86400000' becomes 'paid;calls~quota:day'.
+local function identity_of(names)
+  local kept = {}
+  for name, separator in string.gmatch(names, '([^,;]+)([,;]?)') do
+    if separator ~= ',' then kept[#kept + 1] = string.match(name, '^[^~]*~?[^~]*') end
+  end
+  return table.concat(kept, ';')
+end
+
 local function has_same_budgets(request)
-  local stored = string.gsub(string.gsub(request.record.budgets, '[^;]*,', ''), '~%d+~%d+', '')
-  local named = string.gsub(string.gsub(request.names, '[^;]*,', ''), '~%d+~%d+', '')
-  return stored == named and not request.has_two_records
+  return identity_of(request.record.budgets) == identity_of(request.names) and not request.has_two_records
 end
 
 -- A repetition may have another memo, unless the memo is the buyer.
