@@ -2,7 +2,8 @@
 -- expired, the balances pay the rest. An order, which takes from a stock, is paid completely or cancelled for good.
 --
 -- The amount of a budget is its charge, or '-' for what `reserve` has asked for. With the option `same`, the caller has
--- given one charge for all budgets, which is allowed only if they have reserved the same.
+-- given one charge for all budgets, as in `confirm(900)`. If they have reserved different amounts, they probably count
+-- different things, such as tokens and cents, so this is refused.
 -- include ledger/run
 -- include ledger/reservations
 

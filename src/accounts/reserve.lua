@@ -37,7 +37,8 @@ local function answer_repetition(request)
 end
 
 -- For a call without a token: the reservation is over. The client will now reserve with the caller's accounts. That call
--- does not have the keys of these sorted sets, so the record must tell it that they contain nothing any more.
+-- does not have the keys of these sorted sets, so the record must tell it that no part is open. The expired members stay
+-- until a script loads their account.
 local function report_end(request)
   local record = request.record
   if record and record.state == 'reserved' then record.state, request.new_record = 'expired', record end
@@ -55,7 +56,7 @@ local function reserve_in(request, budget)
   end
 end
 
--- A full change stream refuses `reserve`, because it must never refuse `confirm`.
+-- A full change stream refuses `reserve`. It never refuses `confirm`, because by then the work that is paid for is done.
 local function reserve(request)
   local refusal = find_refusal(request)
   if refusal then return refusal end

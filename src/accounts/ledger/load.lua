@@ -1,9 +1,9 @@
 -- The first phase: reads the request, and then its data from Redis. Writes nothing.
 --
 -- ARGV  see `read_request`. Empty arguments at the end are omitted.
--- KEYS  for each account: balance, history, reservations, and its record if the request has an id; the recovery hashes of
---       other clients (see guard.lua); then, if they are needed: a key that never exists, the client's recovery hash, the
---       change stream, the lock. call.cpp writes both lists.
+-- KEYS  for each account: balance, history, reservations, and its record if the request has an id; the recovery hashes that
+--       must not exist, because this client's writes would not be restored; then, if they are needed: a key that never
+--       exists, the client's own recovery hash (see guard.lua), the change stream, the lock. call.cpp writes both lists.
 --
 -- Each script describes its own options. These apply to all:
 --   stream     append an entry to the change stream
@@ -91,7 +91,7 @@ local function read_request()
     id = id ~= '' and id,  -- the idempotency key or reservation id
     ttl = ttl,             -- of the record, in ms
     memo = memo ~= '' and memo,  -- percent-encoded
-    lock_token = lock_token ~= '' and lock_token,
+    lock_token = lock_token ~= '' and lock_token, holds_lock = nil,  -- only for change.lua
     options = options and decode(options) or {},
     check = check and decode(check),  -- only with recovery, see `load_guard`
     record = nil, new_record = nil,   -- before and after the request, with named fields
@@ -111,7 +111,7 @@ end
 -- Stops unless this client may use the accounts now. A client with recovery sends the guard that its connection has
 -- compared with the server. If the connection has none, it sends its layout, and this call compares.
 local function load_guard(request)
-  local first, last = request.used_keys + 1, request.last_key  -- the recovery hashes of other clients
+  local first, last = request.used_keys + 1, request.last_key  -- the recovery hashes that must not exist
   if first <= last and call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
   if not request.check then return end
   local guard, failure = request.check.guard, nil
@@ -172,7 +172,7 @@ local function load_expired(request, account)
   for i = 1, #found, 2 do
     local member, score = found[i], found[i + 1]
     local amount = tonumber(string.match(member, '^%d+') or stop_at_key('wrong_type', key))
-    if account.balance + amount > MAX_BALANCE then return end  -- the rest stays reserved
+    if account.balance + amount > MAX_BALANCE then return end  -- the rest counts as reserved until there is room
     if request.may_return == 0 then
       request.is_unfinished = true
       return

@@ -1,9 +1,4 @@
--- What the scripts for reservations and refunds share. The record of a reservation has one of these states:
---   reserved    or expired, if no account has an open reservation any more
---   confirmed   it was charged
---   refunded    all of the charge was refunded; the record of any other charge gets this state, too
---   cancelled   with the status `missing` if it had expired before, and `insufficient` if an order could not be paid
---   expired     `reserve` has found that nothing is reserved any more
+-- What the scripts for reservations and refunds share. protocols.md has a table of the states that a record can have.
 
 -- 'AMOUNT ID'. The record of a tuple is at its last account, so the others name it: 'AMOUNT@LAST ID'.
 local function member_of(request, budget, account, amount)

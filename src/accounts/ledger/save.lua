@@ -57,7 +57,7 @@ end
 -- The history expires with its account. An empty list cannot have an expiry, so it gets one entry.
 local function save_expiry_of_history(request, account, is_empty)
   local history, unused = account.history_key, request.unused_key
-  if is_empty then
+  if is_empty then  -- this trial creates the unused key, and the next one deletes it, because its time is in the past
     write_last(request, {'LPUSH', history, history_entry(request, 0, account.balance)}, {'LPUSH', unused, ''})
   end
   write_last(request, {'PEXPIREAT', history, account.expires_at}, {'PEXPIREAT', unused, '1'})
@@ -94,7 +94,9 @@ local function save_member(request, account)
   local added = write(request, {'ZADD', key, digits(account.new_until), member}, old and {'ZADD', key, old, member})
   if added == 1 then
     request.undo[#request.undo + 1] = {'ZREM', key, member}
-  elseif not old then  -- only now can we see that an earlier call has subtracted the money, and that its record was evicted
+  elseif not old then
+    -- The member exists without a record: Redis has evicted it (`maxmemory`), and the request was repeated. The money is
+    -- reserved already, so do not subtract it again. If the amount differs, both reservations count until they expire.
     account.balance = account.balance + account.reserved
     request.new_record.balances = list_balances(request)
   end

@@ -6,8 +6,8 @@
 local function log_write(request, log, command, key, ...)
   local expiry = expiry_of(request, key)
   if command == 'DEL' or not expiry then
-    -- '0' says that the key was missing already. But a missing history can still be in a snapshot, so for `delete`, it
-    -- gets '', which means never.
+    -- For a key that was missing already, '0' keeps the expiry that the relay knows. But it knows no histories. If a restore
+    -- has lost a history, and the account is then deleted, an older snapshot must not bring the history back: '' is for ever.
     local if_missing = request.action == 'delete' and '' or '0'
     log[#log + 1] = {'delete', key, expiry or if_missing}
   elseif command == 'SET' or command == 'INCRBY' then
