@@ -2,8 +2,9 @@
 -- expired, the balances pay the rest. An order, which takes from a stock, is paid completely or cancelled for good.
 --
 -- The amount of a budget is its charge, or '-' for what `reserve` has asked for. With the option `same`, the caller has
--- given one charge for all budgets, as in `confirm(900)`. If they have reserved different amounts, they probably count
+-- given a number instead of a dict, as in `confirm(900)`. If the budgets have reserved different amounts, they probably count
 -- different things, such as tokens and cents, so this is refused.
+-- The floors of the request are ignored: those in the record apply.
 -- include ledger/run
 -- include ledger/reservations
 

@@ -75,7 +75,8 @@ local function prolong(request, time)
   request.new_record = request.record
 end
 
--- Removes the reservation from all accounts, and returns its money. `account.reserved` still says how much that was.
+-- Removes the reservation from all accounts, gives them the floors of `reserve`, and returns its money. This does not count as
+-- `added`. `account.reserved` still says how much it was.
 -- Returns whether anything was reserved. ZREM is sent even if the member is gone, so that the script works on a full server.
 local function end_reservation(request)
   local floors, was_reserved = split(request.record.floors), false
