@@ -233,13 +233,15 @@ std::optional<std::string> key_scheme::account_of(std::string_view key) const {
 
 std::optional<std::string> key_scheme::owner_of(std::string_view key) const {
     // With a template, the other keys contain that of the balance, see `key_template::apply`.
-    const std::string inner =
-        find_delimited(key, key.starts_with("redislock:[") ? "redislock:" : "").value_or(std::string(key));
+    const std::string_view in_braces = key.starts_with('{') ? key.substr(1, key.find('}') - 1) : "";
+    const std::string in_brackets = find_delimited(key, "redislock:").value_or("");
     for (const key_template* each : {&balance_, &stock_}) {
-        const auto name = each->empty() ? std::nullopt : each->find_name(inner);
-        const auto found = each->apply(name.value_or(""));
-        if (name && found && (key == found->key || key.starts_with(found->stem + ":")))
-            return std::string(*name);
+        for (const std::string_view inner : {key, in_braces, std::string_view(in_brackets)}) {
+            const auto name = each->empty() ? std::nullopt : each->find_name(inner);
+            const auto found = each->apply(name.value_or(""));
+            if (name && found && (key == found->key || key.starts_with(found->stem + ":")))
+                return std::string(*name);
+        }
     }
     return find_delimited(key, prefix_.empty() ? "" : prefix_ + ":");
 }
@@ -281,7 +283,8 @@ result<std::string> key_scheme::layout(std::string_view stream) const {
             return {errc::configuration,
                     std::string(each->option()) +
                         " also matches keys of other kinds or prefixes, so recovery cannot tell them apart; "
-                        "give it a beginning and an end of its own, as in 'shop:{user}:balance'"};
+                        "give it a beginning and an end of its own, as in " +
+                        (each == &stock_ ? "'shop:{sku}:stock'" : "'shop:{user}:balance'")};
         }
     }
     add(default_stems, {":quota:*"});

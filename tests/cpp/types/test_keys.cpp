@@ -17,8 +17,9 @@ namespace {
 
 using namespace std::string_literals;
 
-key_scheme make_scheme(std::string_view prefix, std::string_view balance_template = {}) {
-    auto scheme = key_scheme::make(prefix, balance_template);
+key_scheme make_scheme(std::string_view prefix, std::string_view balance_template = {},
+                       std::string_view stock_template = {}) {
+    auto scheme = key_scheme::make(prefix, balance_template, stock_template);
     EXPECT_TRUE(scheme.has_value());
     return *scheme;
 }
@@ -33,16 +34,32 @@ std::string hashed_part(const std::string& key) {
 }
 
 std::vector<std::string> all_keys(const account_keys& keys) {
-    return {keys.balance,        keys.history(),         keys.lock(),           keys.record("a"),
-            keys.record("a}b{"), keys.record("balance"), keys.record(":once:"), keys.record("{user}"),
-            keys.reservations(), keys.reservation("a"),  keys.reservation("s"), keys.reservation("{user}")};
+    return {keys.balance,          keys.history(),           keys.lock(),         keys.reservations(),
+            keys.record("a"),      keys.delivery("a"),       keys.record("a}b{"), keys.record("balance"),
+            keys.record(":once:"), keys.record("stock:lock")};
 }
 
-// All texts of up to three of these characters, which have a special meaning in key names or their encoding.
-std::vector<std::string> special_users() {
+// The keys of the account, the stock, and quotas and limits with this name.
+std::vector<std::string> keys_of_all_kinds(const key_scheme& scheme, std::string_view name) {
+    std::vector<std::string> found;
+    const auto add = [&](std::string_view kind, std::string_view period) {
+        for (auto& key : all_keys(*scheme.keys_of(name, kind, period))) found.push_back(std::move(key));
+    };
+    add("", "");
+    add(stock_kind, "");
+    for (const auto* kind :
+         {"quota:day", "quota:month", "limit:ever:ann", "limit:day:ann", "limit:day:ann:1-2",
+          "limit:day:ann%3A1-2", "limit:day:ann:once:a", "limit:day:1-2", "limit:day:{x}"}) {
+        for (const auto* period : {"", "1-2", "1-3"}) add(kind, period);
+    }
+    return found;
+}
+
+// All short texts of these characters, which have a special meaning in key names or their encoding.
+std::vector<std::string> special_users(std::size_t longest) {
     const std::string alphabet = "{}[]%25B7D:a\r\n\0"s;
     std::vector<std::string> users{""};
-    for (std::size_t begin = 0, length = 0; length < 3; ++length) {
+    for (std::size_t begin = 0, length = 0; length < longest; ++length) {
         const std::size_t end = users.size();
         for (; begin < end; ++begin) {
             for (char c : alphabet) users.push_back(users[begin] + c);
@@ -52,52 +69,6 @@ std::vector<std::string> special_users() {
     return users;
 }
 
-TEST(keys, stock_keys_share_a_slot_and_differ_from_account_keys) {
-    for (const auto& name : special_users()) {
-        const auto stock = *make_scheme("shop").stock_of(name);
-        const auto account = all_keys(*make_scheme("shop").keys_of(name));
-        std::set<std::string> names(account.begin(), account.end());
-        for (const auto& key : {stock.level, stock.reservations, stock.buyers, stock.outbox, stock.lock,
-                                stock.order(":lock"), stock.delivery(":lock")}) {
-            EXPECT_TRUE(names.insert(key).second) << key;
-            EXPECT_EQ(hashed_part(key), hashed_part(account.front()));
-        }
-    }
-    EXPECT_EQ(make_scheme("shop").stock_of("tee")->outbox, "shop:{tee}:outbox");
-    EXPECT_EQ(make_scheme("shop", "acct:{user}").stock_of("tee")->level, "shop:{tee}:stock");
-    EXPECT_FALSE(make_scheme("shop").stock_of("").has_value());
-}
-
-TEST(keys, stock_keys_follow_the_template) {
-    for (const auto* text : {"{name}", "shop:{name}", "shop:{{name}}", "{shop}:{name}", "{name}:{shop}"}) {
-        const std::string pattern = text;
-        const auto of = [&](const std::string& variable) {
-            return std::string(pattern).replace(pattern.find("{name}"), 6, variable);
-        };
-        const auto scheme = *key_scheme::make("", of("{user}"), of("{sku}"));
-        std::set<std::string> names;
-        std::size_t key_count = 0;
-        for (const auto* name : {"tee", "tee:stock", "stock", "tee:stock:lock", ":"}) {
-            const auto stock = *scheme.stock_of(name);
-            EXPECT_EQ(stock.level, of(name));
-            auto keys = all_keys(*scheme.keys_of(name));
-            keys.front() = stock.level;  // the balance of an account with the same pattern
-            for (const auto& key : {stock.reservations, stock.buyers, stock.outbox, stock.lock,
-                                    stock.order("a"), stock.delivery("a")})
-                keys.push_back(key);
-            for (const auto& key : keys) {
-                names.insert(key);
-                ++key_count;
-                EXPECT_EQ(hashed_part(key), hashed_part(stock.level)) << pattern << " " << key;
-            }
-        }
-        EXPECT_EQ(names.size(), key_count) << pattern;
-    }
-    const auto rejected = key_scheme::make("", "", "stock:{user}");
-    ASSERT_FALSE(rejected.has_value());
-    EXPECT_NE(rejected.error().message.find("stock_key must contain {sku}"), std::string::npos);
-}
-
 TEST(keys, keys_contain_prefix_and_user) {
     const auto keys = *make_scheme("shop").keys_of("alice");
     EXPECT_EQ(keys.balance, "shop:{alice}:balance");
@@ -105,6 +76,20 @@ TEST(keys, keys_contain_prefix_and_user) {
     EXPECT_EQ(keys.lock(), "shop:{alice}:lock");
     EXPECT_EQ(keys.record("order-7"), "shop:{alice}:once:order-7");
     EXPECT_EQ(make_scheme("").keys_of("alice")->balance, "{alice}:balance");
+}
+
+TEST(keys, stocks_quotas_and_limits_have_keys_of_their_own) {
+    const auto scheme = make_scheme("p", "acct:{user}");
+    const auto stock = *scheme.keys_of("tee", stock_kind);
+    EXPECT_EQ(stock.balance, "p:{tee}:stock");
+    EXPECT_EQ(stock.record("a"), "p:{tee}:stock:once:a");
+    EXPECT_EQ(stock.delivery("a"), "p:{tee}:stock:delivery:a");
+    EXPECT_EQ(scheme.keys_of("tee", "limit:ever:a:b")->balance, "p:{tee}:stock:limit:ever:a%3Ab");
+    const auto with_stock_key = make_scheme("p", "", "stock:{sku}");
+    EXPECT_EQ(with_stock_key.keys_of("tee", stock_kind)->balance, "stock:tee");
+    EXPECT_EQ(with_stock_key.keys_of("tee", "limit:day:ann", "1-2")->balance,
+              "{stock:tee}:stock:limit:day:ann:1-2");
+    EXPECT_EQ(with_stock_key.keys_of("calls", "quota:day", "1-2")->balance, "p:{calls}:quota:day:1-2");
 }
 
 TEST(keys, all_accounts_share_the_stream_of_changes) {
@@ -127,30 +112,34 @@ TEST(keys, a_hash_tag_in_a_name_puts_accounts_into_one_slot) {
     EXPECT_EQ(gold.balance, "p:[{ann}:gold]:balance");
     EXPECT_EQ(hashed_part(gold.balance), "ann");
     EXPECT_EQ(hashed_part(scheme.keys_of("{ann}:gems")->balance), "ann");
-    EXPECT_EQ(hashed_part(scheme.stock_of("{ann}:tee")->level), "ann");
+    EXPECT_EQ(hashed_part(scheme.keys_of("{ann}:tee", stock_kind)->balance), "ann");
     EXPECT_EQ(scheme.keys_of("{ann}[1]")->balance, "p:[{ann}[1%5D]:balance");
     EXPECT_NE(scheme.keys_of("{ann}")->balance, scheme.keys_of("ann")->balance);
 }
 
-TEST(keys, two_accounts_never_share_a_key) {
-    const auto scheme = make_scheme("p");
-    std::set<std::string> seen;
-    std::size_t key_count = 0;
-    for (const auto& user : special_users()) {
-        for (const auto& key : all_keys(*scheme.keys_of(user))) {
-            seen.insert(key);
-            ++key_count;
-        }
+// Expects that the keys are in the slot of the first, and adds them to `seen`, which must not contain them.
+void expect_new_keys_of_one_slot(const std::vector<std::string>& keys, std::set<std::string>& seen) {
+    const auto slot = hashed_part(keys.front());
+    for (const auto& key : keys) {
+        EXPECT_TRUE(seen.insert(key).second) << key;
+        EXPECT_EQ(hashed_part(key), slot) << key;
     }
-    EXPECT_EQ(seen.size(), key_count);
 }
 
-TEST(keys, keys_of_an_account_are_in_one_slot) {
+TEST(keys, keys_of_an_account_are_in_one_slot_and_never_shared) {
     const auto scheme = make_scheme("p");
-    for (const auto& user : special_users()) {
-        const auto keys = *scheme.keys_of(user);
-        for (const auto& key : all_keys(keys)) EXPECT_EQ(hashed_part(key), hashed_part(keys.balance)) << key;
-    }
+    std::set<std::string> seen;
+    for (const auto& user : special_users(3))
+        expect_new_keys_of_one_slot(all_keys(*scheme.keys_of(user)), seen);
+}
+
+TEST(keys, kinds_buyers_and_periods_are_in_one_slot_and_never_share_a_key) {
+    const auto scheme = make_scheme("p");
+    std::set<std::string> seen;
+    for (const auto* name : {"a", "{a}", "a}:stock", "{a}]:stock", "a:stock", "{a}:stock"})
+        expect_new_keys_of_one_slot(keys_of_all_kinds(scheme, name), seen);
+    for (const auto& buyer : special_users(2))
+        expect_new_keys_of_one_slot(all_keys(*scheme.keys_of("a", "limit:ever:" + buyer)), seen);
 }
 
 TEST(keys, balance_keys_follow_the_template) {
@@ -162,22 +151,27 @@ TEST(keys, balance_keys_follow_the_template) {
     EXPECT_EQ(make_scheme("", "100%:{user}").keys_of("%41")->balance, "100%:%41") << "inserted unchanged";
 }
 
+// Replaces NAME in a template.
+std::string with_variable(std::string text, std::string_view variable) {
+    return text.empty() ? text : text.replace(text.find("NAME"), 4, variable);
+}
+
 TEST(keys, template_keys_are_in_one_slot_and_never_shared) {
-    for (const auto* text : {"acct:{user}:bal", "acct:{{user}}:bal", "{user}", "{shop}:{user}",
-                             "{user}:{shop}", "{shop}:{user}:bal", "{{user}}"}) {
-        const auto scheme = make_scheme("", text);
+    for (const auto* text :
+         {"a:NAME:bal", "a:{NAME}:bal", "NAME", "{shop}:NAME", "NAME:{shop}", "{shop}:NAME:bal", "{NAME}"}) {
+        const auto scheme = make_scheme("", with_variable(text, "{user}"), with_variable(text, "{sku}"));
         std::set<std::string> seen;
-        std::size_t key_count = 0;
-        for (const auto* user : {"alice", "alice:history", "alice:lock", "alice:once:a", "bal", ":",
-                                 "alice:bal", "alice:bal:history", "redislock:alice", "%"}) {
-            const auto keys = *scheme.keys_of(user);
-            for (const auto& key : all_keys(keys)) {
-                seen.insert(key);
-                ++key_count;
-                EXPECT_EQ(hashed_part(key), hashed_part(keys.balance)) << text << " " << key;
-            }
+        for (const auto* name :
+             {"ann", "ann:history", "ann:lock", "ann:once:a", "bal", ":", "ann:bal", "ann:bal:history",
+              "redislock:ann", "%", "ann:stock", "ann:stock:lock", "ann:stock:limit:ever:bob"}) {
+            auto keys = all_keys(*scheme.keys_of(name));
+            const auto stock = all_keys(*scheme.keys_of(name, stock_kind));
+            const auto limit = all_keys(*scheme.keys_of(name, "limit:ever:bob"));
+            EXPECT_EQ(stock.front(), keys.front()) << "only because the templates are the same";
+            keys.insert(keys.end(), stock.begin() + 1, stock.end());
+            keys.insert(keys.end(), limit.begin(), limit.end());
+            expect_new_keys_of_one_slot(keys, seen);
         }
-        EXPECT_EQ(seen.size(), key_count) << text;
     }
 }
 
@@ -198,6 +192,13 @@ TEST(keys, invalid_templates_and_users_are_rejected) {
     }
 }
 
+TEST(keys, errors_of_stock_key_name_it) {
+    EXPECT_TRUE(
+        key_scheme::make("", "", "stock:{user}").error().message.starts_with("stock_key must contain {sku}"));
+    const auto rejected = make_scheme("", "", "stock:{sku}").keys_of("{a}", "limit:ever:ann");
+    EXPECT_NE(rejected.error().message.find("stock_key"), std::string::npos);
+}
+
 TEST(keys, empty_user_and_prefix_with_braces_are_rejected) {
     EXPECT_EQ(make_scheme("p").keys_of("").error().code, errc::invalid_argument);
     EXPECT_EQ(make_scheme("", "a:{user}").keys_of("").error().code, errc::invalid_argument);
@@ -209,38 +210,37 @@ TEST(keys, empty_user_and_prefix_with_braces_are_rejected) {
     }
 }
 
-TEST(keys, accounts_are_found_by_their_keys) {
-    const std::vector<std::string> suffixes{"balance",
-                                            "history",
-                                            "lock",
-                                            "reservations",
-                                            "once:k:once:",
-                                            "once:{k}:balance",
-                                            "reservation:a]:history"};
-    for (const auto& [prefix, pattern] :
-         {std::pair{"p", ""}, std::pair{"", ""}, std::pair{"p:q", ""}, std::pair{"p", "acct:{user}"},
-          std::pair{"p", "{user}"}, std::pair{"p", "acct:{user}:balance"}, std::pair{"p", "{shop}:{user}:c"},
-          std::pair{"p", "shop:{{user}}"}, std::pair{"p", "shop:{{user}}:credit"},
-          std::pair{"p", "{user}:{shop}"}}) {
-        const auto scheme = make_scheme(prefix, pattern);
-        for (const std::string name :
-             {"ann", "a:once:b", "a:balance", "100%", "a%25", "]", "{ann}:gold", "x]y{t}"}) {
-            const auto keys = scheme.keys_of(name);
-            if (!keys) continue;  // names with braces do not fit into a pattern
-            for (const auto& suffix : suffixes) {
-                const auto key = suffix == "balance" ? keys->balance : keys->stem + ":" + suffix;
-                const auto found = scheme.identify(key);
-                ASSERT_TRUE(found.has_value()) << pattern << " " << key;
-                EXPECT_EQ(found->user, name);
-                EXPECT_EQ(found->suffix, suffix);
+TEST(keys, names_are_found_by_their_keys) {
+    for (const auto& [prefix, pattern] : {std::pair{"p", ""},
+                                          {"", ""},
+                                          {"p:q", ""},
+                                          {"p", "a:NAME"},
+                                          {"p", "NAME"},
+                                          {"p", "a:NAME:balance"},
+                                          {"p", "{shop}:NAME:c"},
+                                          {"p", "a:{NAME}"},
+                                          {"p", "a:{NAME}:credit"},
+                                          {"p", "{NAME}:c"},
+                                          {"p", "NAME:{shop}"}}) {
+        const auto of_accounts = make_scheme(prefix, with_variable(pattern, "{user}"));
+        const auto of_stocks = make_scheme(prefix, "", with_variable(pattern, "{sku}"));
+        for (const auto* name :
+             {"ann", "a:once:b", "a:balance", "100%", "a%25", "]", "[a]", "{ann}:gold", "x]y{t}"}) {
+            if (!of_accounts.keys_of(name)) continue;  // names with braces do not fit into a template
+            for (const auto* scheme : {&of_accounts, &of_stocks}) {
+                for (const auto* kind : {"", "stock", "quota:day", "limit:ever:{bob}"}) {
+                    for (const auto& key : all_keys(*scheme->keys_of(name, kind)))
+                        EXPECT_EQ(scheme->owner_of(key), name) << pattern << " " << key;
+                }
             }
-        }
-        for (const auto* other :
-             {"", "p", "p:", "p:{", "p:{a", "p:{a}", "p:{a}:", "p:changes", "p:{%4}:balance"}) {
-            const auto found = scheme.identify(other);
-            EXPECT_TRUE(!found || scheme.keys_of(found->user)->balance == other) << pattern << " " << other;
+            const auto balance = of_accounts.keys_of(name)->balance;
+            for (const auto& key : keys_of_all_kinds(of_accounts, name))
+                EXPECT_EQ(of_accounts.account_of(key).value_or(""), key == balance ? name : "")
+                    << pattern << " " << key;
         }
     }
+    for (const auto* other : {"", "p", "p:", "p:{", "p:{a", "p:changes", "p:{%4}:balance", "q:{a}:balance"})
+        EXPECT_FALSE(make_scheme("p").owner_of(other) || make_scheme("p").account_of(other)) << other;
 }
 
 // Whether a pattern of the layout matches the key. SCAN and fnmatch have the same syntax.
@@ -251,49 +251,61 @@ bool is_in_layout(std::string_view layout, const std::string& key) {
     return false;
 }
 
+void expect_layout_of(const key_scheme& scheme, const char* tag, const char* name) {
+    const auto stream = scheme.changes(tag);
+    const auto layout = scheme.layout(stream);
+    ASSERT_TRUE(layout.has_value()) << layout.error().message;
+    EXPECT_EQ(layout->find(' '), std::string::npos) << "it is the value of a field";
+    const auto account = *scheme.keys_of(name);
+    const auto stock = *scheme.keys_of(name, stock_kind);
+    for (const auto* kind : {"", "stock", "quota:day", "limit:ever:ann", "limit:day:{a}:*"}) {
+        for (const auto* period : {"", "1-2"}) {
+            const auto keys = *scheme.keys_of(name, kind, period);
+            for (const auto& key : {keys.balance, keys.record("a"), keys.reservations(), stock.delivery("a")})
+                EXPECT_TRUE(is_in_layout(*layout, key)) << *layout << " " << key;
+        }
+    }
+    for (const auto& key : {account.lock(), account.history(), stock.lock(), stock.history(), stream,
+                            recovery_key_of(stream), "other:{ann}:balance"s, "other:{ann}:stock"s})
+        EXPECT_FALSE(is_in_layout(*layout, key)) << *layout << " " << key;
+}
+
 TEST(keys, layout_matches_only_what_a_relay_restores) {
-    struct example {
-        const char* prefix;
-        const char* balance_key;
-        const char* tag;
-        const char* name;
-    };
-    for (const auto& [prefix, balance_key, tag, name] :
-         {example{"p", "", "", "ann"}, example{"", "", "", "a}b"}, example{"a*, [b]", "", "", "ann"},
-          example{"p", "", "", "{t}:ann"}, example{"p", "", "{t}", "{t}:ann"},
-          example{"p", "acct:{user}", "", "ann"}, example{"p", "acct:{{user}}:bal", "", "ann"},
-          example{"p", "acct:{user}:{t}", "", "ann"}, example{"p", "{t}:[x]:{user}", "", "ann"}}) {
-        const auto scheme = make_scheme(prefix, balance_key);
-        const auto stream = scheme.changes(tag);
-        const auto layout = scheme.layout(stream);
-        ASSERT_TRUE(layout.has_value()) << balance_key;
-        EXPECT_EQ(layout->find(' '), std::string::npos) << "it is the value of a field";
-        const auto keys = *scheme.keys_of(name);
-        for (const auto& key :
-             {keys.balance, keys.record("a"), keys.reservations(), keys.reservation("a"),
-              scheme.quota_of(name, "day", "1-2")->balance, scheme.quota_of(name, "day")->record("a")})
-            EXPECT_TRUE(is_in_layout(*layout, key)) << *layout << " " << key;
-        const auto stock = *scheme.stock_of(name);
-        for (const auto& key : {keys.lock(), keys.history(), stream, recovery_key_of(stream), stock.level,
-                                stock.reservations, stock.outbox, stock.order("a"), "other:{ann}:balance"s})
-            EXPECT_FALSE(is_in_layout(*layout, key)) << *layout << " " << key;
+    for (const auto* prefix : {"p", "", "a*, [b]"}) {
+        for (const auto* name : {"ann", "a}:once:", "a}:stock:limit:", "{t}:ann", "{t}]:quota:"})
+            expect_layout_of(make_scheme(prefix), "", name);
+        expect_layout_of(make_scheme(prefix), "{t}", "{t}:ann");
+    }
+    for (const auto* balance_key :
+         {"", "acct:{user}", "acct:{{user}}:bal", "acct:{user}:{t}", "{t}:[x]:{user}"}) {
+        for (const auto* stock_key : {"", "s:{sku}", "s:{{sku}}", "s:{sku}:{t}", "{t}:[y]:{sku}"}) {
+            for (const auto* name : {"ann", "a:once:", "a:stock:limit:", "a]:stock:once:"})
+                expect_layout_of(make_scheme("p", balance_key, stock_key), "", name);
+        }
     }
 }
 
 TEST(keys, layout_of_a_stream_with_a_hash_tag_matches_only_this_tag) {
     const auto scheme = make_scheme("p");
     const auto layout = *scheme.layout(scheme.changes("{t}"));
-    for (const auto* name : {"ann", "{u}:ann"})
-        EXPECT_FALSE(is_in_layout(layout, scheme.keys_of(name)->balance)) << name;
+    for (const auto* name : {"ann", "{u}:ann"}) {
+        for (const auto& key : keys_of_all_kinds(scheme, name))
+            EXPECT_FALSE(is_in_layout(layout, key)) << key;
+    }
 }
 
-TEST(keys, layout_refuses_a_balance_key_that_matches_other_keys) {
-    for (const auto* balance_key : {"{user}", "p:{user}", "{user}:lock", "{user}:recovery"}) {
-        const auto rejected = make_scheme("p", balance_key).layout("p:changes");
-        ASSERT_FALSE(rejected.has_value()) << balance_key;
-        EXPECT_EQ(rejected.error().code, errc::configuration);
-        EXPECT_NE(rejected.error().message.find("balance_key"), std::string::npos);
+TEST(keys, layout_refuses_a_template_that_matches_other_keys) {
+    for (const auto* text : {"NAME", "p:NAME", "NAME:lock", "NAME:recovery"}) {
+        const auto of_accounts = make_scheme("p", with_variable(text, "{user}")).layout("p:changes");
+        const auto of_stocks = make_scheme("p", "", with_variable(text, "{sku}")).layout("p:changes");
+        ASSERT_FALSE(of_accounts.has_value() || of_stocks.has_value()) << text;
+        EXPECT_EQ(of_accounts.error().code, errc::configuration);
+        EXPECT_TRUE(of_accounts.error().message.starts_with("balance_key"));
+        EXPECT_TRUE(of_stocks.error().message.starts_with("stock_key"));
+        EXPECT_NE(of_stocks.error().message.find("{sku}"), std::string::npos) << "the advice must be valid";
     }
+    EXPECT_FALSE(make_scheme("p", "shop:{user}", "shop:{{sku}}").layout("p:changes").has_value())
+        << "a stock's lock";
 }
 
 TEST(keys, side_key_is_in_the_slot_of_its_key) {

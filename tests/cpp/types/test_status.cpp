@@ -20,8 +20,9 @@ TEST(status, names_can_be_parsed) {
         EXPECT_EQ(parse_status(to_string(each)), each);
         names.insert(to_string(each));
     }
-    EXPECT_EQ(names, (std::set<std::string_view>{"ok", "insufficient", "missing", "lock_busy", "conflict",
-                                                 "lock_lost", "overflow", "partial", "retry_later"}));
+    EXPECT_EQ(names,
+              (std::set<std::string_view>{"ok", "insufficient", "missing", "lock_busy", "conflict",
+                                          "lock_lost", "overflow", "partial", "retry_later", "refunded"}));
     for (auto each : all_strategies) EXPECT_EQ(parse_strategy(to_string(each)), each);
 }
 
