@@ -80,12 +80,6 @@ amount to_money(const py::object& object, const char* name, amount min, amount m
     return to_amount(object, name, min, amount_of_money, max);
 }
 
-amount to_exact_amount(const py::object& object, const char* name, amount min, const char* expected) {
-    const amount value = to_amount(object, name, min, expected);
-    if (value > max_exact_amount) throw py::value_error(std::string(name) + " must be at most 10^15-1");
-    return value;
-}
-
 nanos to_nanos(const py::object& object, const char* name, bool zero_allowed) {
     const bool is_number = PyFloat_Check(object.ptr()) != 0 || is_integer(object);
     if (!is_number) {

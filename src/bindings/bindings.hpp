@@ -166,9 +166,6 @@ std::string to_name(const py::object& object, const char* name);
 inline constexpr const char* amount_of_money = "an int in the smallest unit, like cents";
 amount to_amount(const py::object& object, const char* name, amount min,
                  const char* expected = amount_of_money, amount max = max_amount);
-/// Like `to_amount`, but at most `max_exact_amount`.
-amount to_exact_amount(const py::object& object, const char* name, amount min,
-                       const char* expected = "an int");
 /// An amount or, with `max_balance`, a balance. Raises OverflowError above `max`.
 amount to_money(const py::object& object, const char* name, amount min, amount max = max_exact_amount);
 /// A number of seconds or a `datetime.timedelta`, as in `redislock._base.durations`.

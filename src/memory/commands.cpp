@@ -12,7 +12,7 @@ namespace {
 
 // The commands that redislock sends, and a few with which tests look at the server. Sorted by name, for the
 // binary search.
-constexpr std::array<command, 51> command_table{{
+constexpr std::array<command, 49> command_table{{
     {"CLIENT", -2, run_client, restriction::not_in_scripts},
     {"CONFIG", -2, run_config, restriction::not_in_scripts},
     {"DBSIZE", 1, run_dbsize},
@@ -26,7 +26,6 @@ constexpr std::array<command, 51> command_table{{
     {"GET", 2, run_get},
     {"HDEL", -3, with_value<hash_table, remove_elements>},
     {"HGET", 3, with_value<hash_table, run_hget>},
-    {"HINCRBY", 4, run_hincrby},
     {"HMGET", -3, with_value<hash_table, run_hmget>},
     {"HSET", -4, run_hset},
     {"INCRBY", 3, run_incrby},
@@ -52,7 +51,6 @@ constexpr std::array<command, 51> command_table{{
     {"UNWATCH", 1, run_unwatch, restriction::not_in_scripts},
     {"WATCH", -2, run_watch, restriction::never_queued},
     {"XADD", -5, run_xadd},
-    {"XDEL", -3, with_value<stream, run_xdel>},
     {"XLEN", 2, with_value<stream, count_elements>},
     {"XRANGE", -4, run_xrange},
     {"ZADD", -4, run_zadd},

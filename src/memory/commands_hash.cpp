@@ -1,7 +1,6 @@
 // Commands on hashes.
 #include "memory/handlers.hpp"
 #include "memory/replies.hpp"
-#include "types/amount.hpp"
 
 namespace redislock::memory {
 namespace {
@@ -12,17 +11,13 @@ wire::reply field_reply(const hash_table* table, std::string_view field) {
     return found != table->end() ? make_text(found->second) : make_nil();
 }
 
-hash_table& existing_or_new(call& call, hash_table* hash) {
-    return hash != nullptr ? *hash : call.server.keys.make<hash_table>(call.argument(1));
-}
-
 }  // namespace
 
 wire::reply run_hset(call& call) {
     if (call.arguments.size() % 2 != 0) return arity_error("HSET");
     const auto hash = find_value<hash_table>(call);
     if (!hash) return make_error(wrong_type);
-    hash_table& table = existing_or_new(call, *hash);
+    hash_table& table = *hash != nullptr ? **hash : call.server.keys.make<hash_table>(call.argument(1));
     std::int64_t added = 0;
     for (std::size_t i = 2; i < call.arguments.size(); i += 2) {
         const auto found = table.find(call.argument(i));
@@ -45,28 +40,6 @@ wire::reply run_hmget(call& call, hash_table* hash) {
         reply.items.push_back(field_reply(hash, call.argument(i)));
     }
     return reply;
-}
-
-wire::reply run_hincrby(call& call) {
-    const auto increment = parse_number(call.argument(3));
-    if (!increment) return make_error(not_an_integer);
-    const auto hash = find_value<hash_table>(call);
-    if (!hash) return make_error(wrong_type);
-    std::int64_t value = 0;
-    if (*hash != nullptr) {
-        if (const auto found = (*hash)->find(call.argument(2)); found != (*hash)->end()) {
-            const auto stored = parse_number(found->second);
-            if (!stored) return make_error("ERR hash value is not an integer");
-            value = *stored;
-        }
-    }
-    if (__builtin_add_overflow(value, *increment, &value)) {
-        return make_error("ERR increment or decrement would overflow");
-    }
-    existing_or_new(call, *hash)
-        .insert_or_assign(std::string(call.argument(2)), std::string(digits(value).view()));
-    call.server.keys.touch(call.argument(1));
-    return make_integer(value);
 }
 
 }  // namespace redislock::memory

@@ -96,19 +96,4 @@ wire::reply run_xrange(call& call) {
     return reply;
 }
 
-// Unlike other types, an empty stream is not deleted.
-wire::reply run_xdel(call& call, stream* value) {
-    if (value == nullptr) return make_integer(0);
-    std::vector<stream_id> ids;
-    for (std::size_t i = 2; i < call.arguments.size(); ++i) {
-        const auto id = parse_stream_id(call.argument(i));
-        if (!id) return make_error(invalid_id);
-        ids.push_back(*id);
-    }
-    std::int64_t removed = 0;
-    for (const auto& id : ids) removed += static_cast<std::int64_t>(value->entries.erase(id));
-    if (removed > 0) call.server.keys.touch(call.argument(1));
-    return make_integer(removed);
-}
-
 }  // namespace redislock::memory

@@ -75,7 +75,7 @@ handler run_ltrim, run_lrange;
 value_handler<string_ring> run_lpush;
 
 // commands_hash.cpp
-handler run_hset, run_hincrby;
+handler run_hset;
 value_handler<hash_table> run_hget, run_hmget;
 
 // commands_sorted_set.cpp
@@ -87,7 +87,6 @@ handler run_zrange, run_zrangebyscore, run_zcount, run_zremrangebyscore;
 
 // commands_stream.cpp
 handler run_xadd, run_xrange;
-value_handler<stream> run_xdel;
 
 // commands_key.cpp
 handler run_del, run_exists, run_type, run_pttl, run_pexpire, run_pexpireat, run_pexpiretime, run_persist,

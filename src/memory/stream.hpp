@@ -24,7 +24,7 @@ std::optional<stream_id> parse_stream_id(std::string_view text, std::uint64_t de
 
 struct stream {
     std::map<stream_id, std::vector<std::string>> entries;  ///< each with alternating fields and values
-    stream_id last_id;  ///< never used again, even if its entry was deleted
+    stream_id last_id;
 
     std::size_t size() const noexcept { return entries.size(); }
     /// The id for an entry that is added now.

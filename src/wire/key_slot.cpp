@@ -34,10 +34,6 @@ void visit_keys(const commands& commands, Visitor visit) {
             read();  // the script or its SHA-1
             if (!read()) return;
             std::from_chars(argument.data(), argument.data() + argument.size(), keys);
-        } else if (argument == "XREADGROUP") {
-            while (argument != "STREAMS" && read()) {
-            }
-            keys = 1;
         } else if (arguments_left > 0) {
             keys = std::find(without_key.begin(), without_key.end(), argument) == without_key.end() ? 1 : 0;
         }

@@ -19,8 +19,6 @@ TEST_F(memory_types, hash_commands_reply_like_redis) {
     EXPECT_EQ(c("HSET", "h", "a"), "-ERR wrong number of arguments for 'hset' command");
     EXPECT_EQ(c("HMGET", "h", "a", "x", "c"), "['3', nil, '4']");
     EXPECT_EQ(c("HGET", "h", "b"), "'2'");
-    EXPECT_EQ(c("HINCRBY", "h", "a", -5), "-2");
-    EXPECT_EQ(c("HINCRBY", "other", "n", 1), "1");
     EXPECT_EQ(c("TYPE", "h"), "hash");
     EXPECT_EQ(c("GET", "h"), wrong_type_reply);
     EXPECT_EQ(c("LPUSH", "h", "x"), wrong_type_reply);

@@ -20,8 +20,6 @@ TEST(key_slot, first_key_of_each_command_is_found) {
     EXPECT_EQ(first_key(commands().add("EVAL", "return 1", 0).add("GET", "k")), "k");
     EXPECT_EQ(first_key(commands().add("UNWATCH").add("WATCH", "k").add("GET", "other")), "k");
     EXPECT_EQ(first_key(commands().add("MULTI").add("INCRBY", "k", 1).add("EXEC")), "k");
-    EXPECT_EQ(first_key(commands().add("XREADGROUP", "GROUP", "g", "c", "COUNT", 5, "STREAMS", "s", ">")),
-              "s");
     for (const auto* name : {"PING", "INFO", "TIME", "EXEC"}) EXPECT_EQ(first_key(commands().add(name)), "");
     EXPECT_EQ(first_key(commands()), "");
     EXPECT_EQ(first_key(commands().add("SCAN", "0", "MATCH", "*")), "");

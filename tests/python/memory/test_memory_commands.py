@@ -143,7 +143,6 @@ some_members = st.lists(members, min_size=1, max_size=3)
 ids = st.sampled_from(
     ["1-1", "1-2", "2-0", "2", "3-7", "99999999999999-1", "0-0", "1-x", "", "-1", "18446744073709551615-5"]
 )
-some_ids = st.lists(ids, min_size=1, max_size=3)
 id_bounds = ids | st.sampled_from(["-", "+"])
 fields = st.lists(st.tuples(members, values), min_size=1, max_size=2).map(flatten)
 
@@ -164,7 +163,6 @@ COMMANDS = st.one_of(
     command("HGET", keys, members),
     command(st.sampled_from(["ZCARD", "LLEN"]), keys),
     command(st.sampled_from(["HMGET", "HDEL", "ZREM"]), keys, some_members),
-    command("HINCRBY", keys, members, some_invalid_integers),
     command("ZADD", keys, options("NX", "XX"), pairs),
     command("ZADD", keys, pairs),
     command("ZADD", keys, pairs, members),
@@ -174,7 +172,6 @@ COMMANDS = st.one_of(
     command("ZRANGEBYSCORE", keys, bounds, bounds, options("WITHSCORES"), limits),
     command("XADD", keys, ids, fields),
     command("XADD", keys, ids, members),
-    command("XDEL", keys, some_ids),
     command("XLEN", keys),
     command(
         "XRANGE",
