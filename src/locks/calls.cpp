@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "locks/scripts.hpp"
-#include "protocols/optimistic.hpp"
 #include "types/amount.hpp"
 #include "types/hash_slot.hpp"
 #include "wire/server_error.hpp"
@@ -65,11 +64,10 @@ engine::task<result<release_reply>> send_release(engine::context& ctx, const tar
         repeated = repeated || request->delivery.in_doubt;
         if (reply && reply->type != wire::reply::kind::integer) co_return wire::unexpected_reply(reply->text);
         if (reply) co_return release_reply{reply->integer == 1, repeated};
-        if (reply.error().code != errc::server_busy)
-            co_return protocols::with_cause(std::move(reply.error()), refusal);
+        if (reply.error().code != errc::server_busy) co_return with_cause(std::move(reply.error()), refusal);
         refusal = reply.error().message;
         auto slept = co_await ctx.sleep(busy_pause);
-        if (!slept) co_return protocols::with_cause(std::move(slept.error()), refusal);
+        if (!slept) co_return with_cause(std::move(slept.error()), refusal);
     }
 }
 

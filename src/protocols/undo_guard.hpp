@@ -32,7 +32,6 @@ public:
     void arm(engine::request_ptr request) noexcept { request_ = std::move(request); }
     /// There is nothing to undo any more.
     void disarm() noexcept { request_ = {}; }
-    bool armed() const noexcept { return static_cast<bool>(request_); }
 
 private:
     engine::context& ctx_;

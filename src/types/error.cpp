@@ -8,6 +8,12 @@ error outcome_unknown_error(std::string_view moment) {
                                        "makes retrying safe"};
 }
 
+error with_cause(error failure, const std::string& last_loss) {
+    const bool late = failure.code == errc::timed_out || is_unknown_outcome(failure.code);
+    if (late && !last_loss.empty()) failure.message += " (" + last_loss + ")";
+    return failure;
+}
+
 std::string_view to_string(errc code) noexcept {
     switch (code) {
         case errc::invalid_argument: return "invalid_argument";

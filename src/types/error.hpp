@@ -46,6 +46,9 @@ struct error {  // NOLINT(clang-analyzer-core.uninitialized.Assign)
 /// errc::outcome_unknown: the connection was lost at this moment, e.g. "after EXEC was written".
 error outcome_unknown_error(std::string_view moment);
 
+/// Adds the reason for the last lost connection to a timeout error.
+error with_cause(error failure, const std::string& last_loss);
+
 /// The name of the code for logs and tests, e.g. "outcome_unknown".
 std::string_view to_string(errc code) noexcept;
 

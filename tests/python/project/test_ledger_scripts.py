@@ -125,4 +125,5 @@ def test_only_the_first_phase_reads_keys_and_arguments():
     assert {name for name, lines in found.items() if lines} == {
         "accounts/check.lua",
         "accounts/ledger/load.lua",
+        "accounts/unlock.lua",
     }

@@ -1,4 +1,4 @@
--- Releases a lock if the caller still holds it.
+-- Releases the lock of the lock strategy if the caller still holds it.
 --
 -- KEYS  1 lock
 -- ARGV  1 token
