@@ -131,9 +131,10 @@ public:
         return driver_.run<std::vector<accounts::history_entry>>(
             [&](auto& ctx) { return accounts::history(ctx, limited, keys_); });
     }
-    std::string recorded(const std::string& id) {
-        return run(
-            [&, request = change(0, id)](auto& ctx) { return accounts::recorded(ctx, rules, request); });
+    std::string find(const std::string& id) {
+        const auto request = accounts::request_of(keys_, 0, id);
+        return show(driver_.run<accounts::budget_receipt>(
+            [&](auto& ctx) { return accounts::find(ctx, rules, request); }));
     }
 
 private:

@@ -8,13 +8,12 @@
 
 namespace redislock::accounts {
 
-/// "ok 97", "=ok 97" for a replayed result, "ok 97 created" or "ok 97 changed by -3".
+/// "ok 97", "=ok 97" for a replayed result, or "ok 97 created".
 inline std::string to_text(const receipt& receipt) {
     std::string text = receipt.replayed ? "=" : "";
     text += to_string(receipt.status);
     if (receipt.balance) text += " " + std::to_string(*receipt.balance);
     if (receipt.created) text += " created";
-    if (receipt.amount) text += " changed by " + std::to_string(*receipt.amount);
     return text;
 }
 
@@ -23,8 +22,8 @@ inline std::string to_text(const receipt& receipt) {
 inline std::string to_text(const budget_receipt& receipt) {
     std::string text = to_text(static_cast<const accounts::receipt&>(receipt));
     for (const auto& balance : receipt.balances) text += " " + (balance ? std::to_string(*balance) : "-");
-    if (receipt.state != reservation_state::none)
-        text.append(" ").append(reservation_state_names[static_cast<std::size_t>(receipt.state)]);
+    if (receipt.state != request_state::none)
+        text.append(" ").append(request_state_names[static_cast<std::size_t>(receipt.state)]);
     else if (!receipt.amounts.empty()) text += " moved";
     for (const auto each : receipt.amounts) text += " " + std::to_string(each);
     for (const auto each : receipt.shortfalls) text += " lacks " + std::to_string(each);

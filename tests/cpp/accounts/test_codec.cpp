@@ -45,7 +45,10 @@ TEST(codec, reads_every_error) {
     EXPECT_EQ(code_of("status=corrupt"), errc::corrupt_balance);
     EXPECT_EQ(code_of("status=mismatch"), errc::idempotency_mismatch);
     EXPECT_EQ(code_of("status=wrong_type"), errc::wrong_type);
-    EXPECT_EQ(code_of("status=different_amounts"), errc::invalid_argument);
+    EXPECT_EQ(code_of("status=no_charge"), errc::idempotency_mismatch);
+    for (const auto* reply :
+         {"status=different_amounts", "status=more_than_reserved", "status=too_many_refunds"})
+        EXPECT_EQ(code_of(reply), errc::invalid_argument) << reply;
     for (const auto* reply : {"status=needs_recovery", "status=no_info", "status=other_layout"})
         EXPECT_EQ(code_of(reply), errc::configuration) << reply;
     for (const auto& [reply, key] :
@@ -79,20 +82,21 @@ TEST(codec, unexpected_replies_are_protocol_errors) {
 
 TEST(codec, records_can_be_encoded_and_decoded) {
     for (const amount balance : {amount{97}, amount{0}, max_balance, -max_balance}) {
-        const auto text = encode_record(alice(), -3, balance);
+        const auto text = encode_record(alice(), -3, balance, "");
         const auto decoded =
             decode_budgets(wire::bulk(text + " replayed=yes"), {}, request_of(alice(), -3, "id"));
         ASSERT_TRUE(decoded.has_value()) << text;
         EXPECT_EQ(to_text(*decoded), "=ok " + std::to_string(balance) + " moved -3");
     }
-    EXPECT_EQ(encode_record(alice(), -3, 97),
-              "status=ok operation=change budgets=alice requested=-3 balances=97 amounts=-3");
+    EXPECT_EQ(encode_record(alice(), -3, 97, "5% off"),
+              "status=ok operation=change budgets=alice requested=-3 balances=97 amounts=-3 memo=5%25%20off");
 }
 
 TEST(codec, history_entries_can_be_encoded_and_decoded) {
-    for (const auto& entry : {history_entry{-3, 97, 1'732'222'222'222, "lua", ""},
-                              history_entry{max_amount, max_amount, 0, "deposit", "order 7 of 9"},
-                              history_entry{-max_amount, -1, -5, "watch", "{a}\r\n\xff"}}) {
+    for (const auto& entry :
+         {history_entry{-3, 97, 1'732'222'222'222, "lua", "", ""},
+          history_entry{max_amount, max_amount, 0, "deposit", "order 7 of 9", "for: a b\n%"},
+          history_entry{-max_amount, -1, -5, "watch", "{a}\r\n\xff", ""}}) {
         const auto text = encode_entry(entry);
         const auto decoded = decode_entry(text);
         ASSERT_TRUE(decoded.has_value()) << text;
@@ -101,9 +105,10 @@ TEST(codec, history_entries_can_be_encoded_and_decoded) {
         EXPECT_EQ(decoded->time_ms, entry.time_ms);
         EXPECT_EQ(decoded->strategy, entry.strategy);
         EXPECT_EQ(decoded->idempotency_key, entry.idempotency_key);
+        EXPECT_EQ(decoded->memo, entry.memo);
     }
-    EXPECT_EQ(encode_entry({-3, 97, 5, "lua", "k"}), "-3 97 5 lua k");
-    for (const auto* text : {"", "3", "3 97", "x 97 5 lua", "3 x 5 lua", "3 97 x lua"})
+    EXPECT_EQ(encode_entry({-3, 97, 5, "lua", "k", "a b"}), "-3 97 5 lua:a%20b k");
+    for (const auto* text : {"", "3", "3 97", "x 97 5 lua", "3 x 5 lua", "3 97 x lua", "3 97 5 lua:%"})
         EXPECT_FALSE(decode_entry(text)) << text;
 }
 

@@ -56,7 +56,7 @@ TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
     auto call = run(&init_always);
     EXPECT_TRUE(
         reactor.shared().oldest().ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:unused "
-                                            "init a 3 0 1000  60000  replaces=yes"))
+                                            "init a 3 0 1000  60000   replaces=yes trials=yes"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
     answer({bulk("status=ok balances=3")});
@@ -65,7 +65,7 @@ TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
     const auto words = reactor.shared().oldest();
     EXPECT_NE(words.find(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
         << words;
-    EXPECT_TRUE(words.ends_with(" 60000  if_missing=yes replaces=yes")) << words;
+    EXPECT_TRUE(words.ends_with(" 60000   replaces=yes if_missing=yes trials=yes")) << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=ok balances=50")});
     EXPECT_EQ(if_missing->text(), "ok 50");
@@ -130,23 +130,50 @@ TEST_F(ledger_test, history_decodes_its_entries) {
     EXPECT_TRUE(none->finished()) << "without a request";
 }
 
-TEST_F(ledger_test, recorded_reads_the_record_of_any_operation) {
-    auto call = run(&recorded, make_change("id"));
+outcome find_request(engine::context& ctx, const settings& settings, const change& change) {
+    const request account = request_of(change.keys, 0, change.idempotency_key);
+    const auto found = co_await find(ctx, settings, account);
+    if (!found) co_return found.error();
+    co_return receipt{
+        .status = found->status, .balance = found->balances.back(), .replayed = found->replayed};
+}
+
+TEST_F(ledger_test, find_asks_again_with_all_budgets_of_the_request) {
+    auto call = run(&find_request, make_change("id"));
     EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id outcome a 0 0 1000 id 0"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::read);
-    answer({bulk("status=ok operation=change budgets=a requested=7 balances=97 amounts=7 replayed=yes")});
-    EXPECT_EQ(call->text(), "=ok 97 changed by 7");
-    auto moved = run(&recorded, make_change("id"));
-    answer({bulk(
-        "status=ok operation=move budgets=A;a requested=-7,7 balances=3,97 amounts=-7,7 replayed=yes")});
-    EXPECT_EQ(moved->text(), "=ok 97 changed by 7") << "the part of this account";
-    auto missing = run(&recorded, make_change("id"));
-    answer({bulk("status=missing")});
-    EXPECT_EQ(missing->text(), "missing");
-    auto invalid = run(&recorded, make_change("id"));
-    answer({bulk("status=wrong_type key=p:{a}:once:id")});
-    EXPECT_EQ(invalid->code(), "wrong_type");
+    answer({bulk("status=other_budgets budgets=a;a~stock")});
+    EXPECT_TRUE(reactor.shared().oldest().ends_with("{a}:stock:once:id outcome a;a~stock -,- 0,0 1000 id 0"))
+        << reactor.shared().oldest();
+    answer({bulk("status=ok balances=3,97 replayed=yes")});
+    EXPECT_EQ(call->text(), "=ok 97");
+}
+
+outcome reserve_amount(engine::context& ctx, const settings& settings, const change& change) {
+    request account = request_of(change.keys, change.amount, change.idempotency_key);
+    account.token = "t1";
+    account.hold = 30 * second;
+    const auto reserved = co_await reserve(ctx, settings, account);
+    if (!reserved) co_return reserved.error();
+    co_return receipt{reserved->status, {}};
+}
+
+TEST_F(ledger_test, interrupted_reservation_is_cancelled_only_if_it_was_sent) {
+    auto unsent = run(&reserve_amount, make_change("id"));
+    reactor.core->cancel(*unsent);
+    reactor.settle();
+    EXPECT_EQ(unsent->code(), "cancelled");
+    EXPECT_TRUE(reactor.shared().sent.empty()) << reactor.shared().oldest();
+    auto sent = run(&reserve_amount, make_change("id"));
+    reactor.shared().write();
+    reactor.core->cancel(*sent);
+    reactor.settle();
+    EXPECT_EQ(sent->code(), "outcome_unknown");
+    answer({bulk("status=ok state=reserved")});
+    const auto words = reactor.shared().oldest();
+    EXPECT_TRUE(words.starts_with("EVAL ")) << "it cannot fail with NOSCRIPT";
+    EXPECT_TRUE(words.ends_with(" cancel a 3 0 1000 id 86400000   hold=30000 token=t1")) << words;
 }
 
 TEST_F(ledger_test, default_recovery_hash_is_omitted_if_it_is_in_another_slot) {
@@ -196,7 +223,7 @@ TEST(settle, without_a_lost_reply_changes_nothing) {
 
 TEST(settle, after_a_lost_reply_keeps_only_certain_results) {
     for (auto each : {status::ok, status::insufficient, status::missing, status::overflow, status::partial,
-                      status::retry_later}) {
+                      status::retry_later, status::refunded}) {
         EXPECT_EQ(settled(true, receipt{each, {}, 1, 0, false}), to_string(each));
     }
     for (auto each : {status::lock_busy, status::conflict, status::lock_lost}) {

@@ -89,10 +89,33 @@ TEST(move, unexpected_replies_are_protocol_errors) {
 
 TEST(set_charges, refuses_unknown_budgets) {
     auto budgets = two_accounts().budgets;
-    EXPECT_TRUE(set_charges(budgets, {5, {}}).has_value());
-    EXPECT_TRUE(set_charges(budgets, {{}, {{"a", 5}}}).has_value());
-    EXPECT_TRUE(
-        set_charges(budgets, {{}, {{"c", 5}}}).error().message.starts_with("amount names the budget 'c'"));
+    EXPECT_TRUE(set_charges(budgets, {5, false, {}}).has_value());
+    EXPECT_TRUE(set_charges(budgets, {{}, false, {{"a", 5}}}).has_value());
+    EXPECT_TRUE(set_charges(budgets, {{}, false, {{"c", 5}}})
+                    .error()
+                    .message.starts_with("amount names the budget 'c'"));
+}
+
+TEST(set_charges, amount_of_a_stock_applies_to_its_limits_unless_they_are_named) {
+    const auto* names = "cap~limit:ever:ann;tee;tee~limit:day:ann;tee~limit:ever:ann;tee~quota:day;tee~stock";
+    auto budgets = parse_budgets(*key_scheme::make("p"), names).value_or(std::vector<budget>{});
+    ASSERT_TRUE(set_charges(budgets, {0, false, {{"tee~stock", 2}, {"tee~limit:day:ann", 1}}}).has_value());
+    std::string amounts;
+    for (const auto& each : budgets) amounts += std::to_string(each.amount.value_or(9));
+    EXPECT_EQ(amounts, "001202");
+}
+
+TEST(names_of, is_reversed_by_parse_budgets) {
+    const auto scheme = *key_scheme::make("p");
+    const std::string odd = "a~b,c;d e:%";
+    std::vector<budget> budgets;
+    for (const auto& kind : std::vector<std::string>{"", "stock", "limit:ever:" + odd})
+        budgets.push_back({{*make_source(scheme, odd, kind, {}, 0)}});
+    budgets.push_back({{*make_source(scheme, odd, "limit:day:" + odd, quota_period{1, 2}, 0)}});
+    const auto parsed = parse_budgets(scheme, names_of(budgets)).value_or(std::vector<budget>{});
+    ASSERT_EQ(parsed.size(), budgets.size());
+    for (std::size_t i = 0; i < budgets.size(); ++i)
+        EXPECT_EQ(parsed[i].sources.back().keys.balance, budgets[i].sources.back().keys.balance);
 }
 
 // The commit then returns the stored result, or reports that it belongs to another request.

@@ -105,7 +105,7 @@ TEST_F(lock_strategy, acquires_and_reads_in_one_request_and_commits_with_its_tok
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(
         words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:lock "
-                        "lock a -3 0 1000  86400000 " +
+                        "lock a -3 0 1000  86400000  " +
                         token))
         << words;
     EXPECT_EQ(policy(), engine::resend::never);
@@ -214,6 +214,17 @@ TEST_F(lock_strategy, cancelled_acquire_in_flight_is_followed_by_a_release) {
     reactor.shared().answer({simple(), bulk(token), bulk("100")});
     EXPECT_TRUE(releases()) << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::idempotent);
+}
+
+TEST_F(lock_strategy, cancelled_commit_in_flight_is_followed_by_a_release) {
+    auto call = start();
+    grant();
+    reactor.shared().write();
+    reactor.core->cancel(*call);
+    reactor.settle();
+    EXPECT_EQ(call->code(), "outcome_unknown");
+    answer({bulk("status=ok balances=97")});
+    EXPECT_TRUE(releases()) << reactor.shared().oldest();
 }
 
 TEST_F(lock_strategy, cancelled_acquire_that_was_not_sent_needs_no_release) {

@@ -42,7 +42,7 @@ public:
     std::string reserve(const std::string& id, amount value) { return call(&accounts::reserve, id, value); }
     std::string confirm(const std::string& id, std::optional<amount> value = {}) {
         const auto request = accounts::request_of(ann.keys(), 0, id);
-        const accounts::charges charges{value, {}};
+        const accounts::charges charges{value, false, {}};
         return run([&](auto& ctx) { return accounts::confirm(ctx, ann.rules, request, charges); });
     }
     std::string cancel(const std::string& id) {
@@ -58,8 +58,10 @@ public:
     }
     std::string commit(amount value, const accounts::rule_commit& commit, const std::string& id = {}) {
         const auto request = ann.change(value, id);
-        return show(runner.run<accounts::receipt>(
-            [&](auto& ctx) { return accounts::commit_rule(ctx, ann.rules, request, commit); }));
+        const auto receipt = runner.run<accounts::receipt>(
+            [&](auto& ctx) { return accounts::commit_rule(ctx, ann.rules, request, commit); });
+        const amount change = receipt ? receipt->amount.value_or(0) : 0;
+        return show(receipt) + (change != 0 ? " changed by " + std::to_string(change) : "");
     }
 
     std::string token = "1";  // of the next request

@@ -36,7 +36,8 @@ TEST_P(memory_strategies, withdraws) {
     EXPECT_EQ(ann.init(10), "ok 10 created");
     EXPECT_EQ(withdraw(3), "ok 7");
     EXPECT_EQ(withdraw(8), "insufficient 7");
-    EXPECT_EQ(withdraw(7), "ok 0");
+    EXPECT_EQ(ann.withdrawal(GetParam(), 2)->amount, -2);
+    EXPECT_EQ(withdraw(5), "ok 0");
     EXPECT_EQ(withdraw(1), "insufficient 0");
     EXPECT_EQ(c("GET", ann.keys().balance), "'0'");
     EXPECT_EQ(c("EXISTS", ann.keys().lock()), "0");
@@ -121,8 +122,8 @@ TEST_P(memory_safe_strategies, idempotency_key_is_charged_once) {
     EXPECT_EQ(c("GET", ann.keys().record("c")),
               "'status=ok operation=change budgets=ann requested=-2 balances=10 amounts=-2'");
     EXPECT_EQ((*ann.history())[0].idempotency_key, "c");
-    EXPECT_EQ(ann.recorded("b"), "=insufficient 7");
-    EXPECT_EQ(ann.recorded("unknown"), "missing");
+    EXPECT_EQ(ann.find("b"), "=insufficient 7 by 0");
+    EXPECT_EQ(ann.find("unknown"), "missing");
     EXPECT_NEAR(std::stod(c("PTTL", ann.keys().record("c"))), 86'400'000, 60'000);  // 24 hours
     EXPECT_EQ(c("EXISTS", ann.keys().lock()), "0");
 }
@@ -141,11 +142,15 @@ TEST_P(memory_safe_strategies, record_of_another_request_is_a_mismatch) {
                              "status=ok operation=change budgets=ann requested=-03",
                              "status=ok operation=change budgets=bob requested=-3",
                              "status=ok operation=rule budgets=ann requested=-3",
-                             "status=ok operation=move budgets=ann requested=-3", "", "garbage"}) {
+                             "status=ok operation=move budgets=ann requested=-3"}) {
         c("SET", ann.keys().record("a"), text);
         EXPECT_EQ(withdraw(3, "a"), "-idempotency_mismatch") << text;
     }
-    EXPECT_EQ(ann.recorded("a"), "-wrong_type");
+    for (const char* text : {"", "garbage"}) {
+        c("SET", ann.keys().record("a"), text);
+        EXPECT_EQ(withdraw(3, "a"), "-wrong_type") << text;
+        EXPECT_EQ(ann.find("a"), "-wrong_type") << text;
+    }
     EXPECT_EQ(c("GET", ann.keys().balance), "'10'");
 }
 
