@@ -66,7 +66,8 @@ amount to_amount(const py::object& object, const char* name, amount min, const c
     int overflow = 0;
     const long long value = PyLong_AsLongLongAndOverflow(integer.ptr(), &overflow);
     if (overflow > 0 || (overflow == 0 && value > max)) {
-        const char* limit = max == max_exact_amount ? "10^15-1" : max == max_balance ? "2^53-1" : "2^63-1";
+        const char* limit = max == max_balance ? "2^53-1" : "2^63-1";
+        if (max == max_exact_amount) limit = "10^15-1";
         PyErr_SetString(PyExc_OverflowError, (std::string(name) + " must be at most " + limit).c_str());
         throw py::error_already_set();
     }
