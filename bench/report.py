@@ -37,6 +37,8 @@ FIGURES: Final = {
     "lost": ("money lost", 100, "%"),
     "wait": ("calls wait", 1, " s"),
     "limit": ("at most per second", 1, ""),
+    "memory": ("memory", 1, " bytes"),
+    "keys": ("keys", 1, ""),
 }
 """Title, factor and unit of each figure. Attempts, times and the like are per successful call.
 

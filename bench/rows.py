@@ -10,6 +10,7 @@ from typing import Any, Final
 _MODULES: Final = {
     "redis_py": ("redis", "hiredis"),
     "locust_run": ("redis", "locust"),
+    "memory": ("redis",),
     "recovery": ("redis", "sqlalchemy"),
     "server_cost": ("redis", "hiredis"),
 }
@@ -48,6 +49,8 @@ class Row:
     accounts: int = 1
     check_balance: bool = True
     """The clients withdraw money, and the balances must match their successful calls."""
+    length: str = ""
+    """The length of a run, if it does not depend on `--duration`."""
 
     def with_builds(self, old_python: str) -> Row:
         """Return the same benchmark for its first client in another environment, and in this one."""
@@ -179,6 +182,20 @@ def _budgets(*, move: bool = False, **accounts: int) -> Row:
     return Row("budgets", tuple(clients), users=1, check_balance=False)
 
 
+def _memory() -> Row:
+    requests = {
+        "withdrawal with an idempotency key": "withdrawal",
+        "transfer": "transfer",
+        "confirmed reservation": "reservation",
+        "order of one item": "order",
+        "... with the limit of a new buyer": "order_with_limit",
+        "order of two items, with this limit and credits": "mixed_order",
+        "each further refund of a withdrawal": "refund",
+    }
+    clients = (Client(name, "memory", "memory", {"request": each}) for name, each in requests.items())
+    return Row("one request", tuple(clients), users=1, check_balance=False, length="10,000 requests")
+
+
 ROWS: Final = {
     "sync": Row("1 thread", _clients("sync"), users=1),
     "threads": Row("16 threads", _clients("threads"), users=16),
@@ -219,6 +236,7 @@ ROWS: Final = {
     "budgets": _budgets(one_account=1, four_accounts=4),
     "quota": _budgets(one_quota=0),
     "move": _budgets(move=True, two_accounts=2),
+    "memory": _memory(),
     "lock-sync": Row(
         "1 thread", _locks("sync", "python-redis-lock", "pottery"), users=1, check_balance=False
     ),

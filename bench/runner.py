@@ -56,7 +56,7 @@ def run_row(row: Row, options: argparse.Namespace) -> tuple[str, dict[str, list[
         programs = ", ".join(dict.fromkeys(_describe(each) for each in servers.values()))
     conditions = (
         f"{dt.datetime.now(dt.UTC).date()}: {programs}; {machine.describe()}, {machine.versions()}. "
-        f"Medians of {options.rounds} runs of {options.duration:g} s."
+        f"Medians of {options.rounds} runs of {row.length or f'{options.duration:g} s'}."
     )
     return conditions, samples
 

@@ -38,6 +38,9 @@ from redislock.asyncio import Client
 MAX_AMOUNT: Final = 10**15 - 1
 MAX_BALANCE: Final = 2**53 - 1
 
+# What a response shows of a result.
+FIELDS: Final = ("status", "balance", "amount", "attempts", "elapsed", "replayed", "created")
+
 # All other statuses, such as `insufficient`, are refusals: 409.
 HTTP_CODES: Final = {
     "ok": 200,
@@ -153,10 +156,10 @@ async def withdraw_lock(client: AppClient, user: User, amount: Amount, key: Key 
     return to_response(await client.withdraw_lock(user, amount, idempotency_key=key))
 
 
-def to_response(result: redislock.Result | redislock.StockResult) -> JSONResponse:
+def to_response(result: redislock.Result) -> JSONResponse:
     """Return the result as JSON, with the HTTP status code for its status."""
     code = HTTP_CODES.get(result.status, 409)
-    return JSONResponse(result.as_dict(), code, _headers(code))
+    return JSONResponse({name: getattr(result, name) for name in FIELDS}, code, _headers(code))
 
 
 def _headers(code: int) -> dict[str, str]:

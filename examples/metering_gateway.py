@@ -86,12 +86,12 @@ async def reserve(
     reservation = await state.client.reserve(dict.fromkeys(budgets, MAX_TOKENS), request_id, hold=MAX_SECONDS)
     if reservation.status == "missing":
         raise HTTPException(404, "there is no such API key")
+    if reservation.replayed:  # "reserved": the first request is still running; otherwise it was charged
+        raise HTTPException(409, f"this Idempotency-Key was used before: {reservation.result.state}")
     if not reservation:
         refused_by = reservation.result.refused_by
         balance = reservation.result.balances[refused_by]
         raise HTTPException(402, {"limit": budgets[refused_by], "balance": balance, "needed": MAX_TOKENS})
-    if reservation.replayed:  # "reserved": the first request is still running; "confirmed": it was charged
-        raise HTTPException(409, f"this Idempotency-Key was used before: {reservation.result.state}")
     answer = Answer()
     state.charges.create_task(charge(reservation, answer))
     try:

@@ -39,6 +39,17 @@ def test_benchmarks_run(rows, title):
     assert output.count("per second") >= len(rows)
 
 
+def test_memory_of_each_request_is_measured(monkeypatch, start_server):
+    monkeypatch.syspath_prepend(str(TOP))
+    job, memory, rows = (importlib.import_module(f"bench.{name}") for name in ("job", "memory", "rows"))
+    monkeypatch.setattr(memory, "COUNT", 10)
+    url, keys = start_server(port=0).url, []
+    for each in rows.ROWS["memory"].clients:
+        task = job.Job("", "", url, [], None, 0, 0, users=1, accounts=1, cluster=False, options=each.options)
+        keys.append(memory.run_memory(task)["keys"])
+    assert keys == [1, 2, 1, 1, 3, 5, 0]
+
+
 def test_two_builds_are_compared():
     output = run_benchmarks("--only", "asyncio", "--old-build", sys.executable)  # this build with itself
     assert "  old build\n" in output

@@ -150,7 +150,10 @@ def test_gateway_answers_and_charges_a_repeated_request_once(gateway, bank, user
     with serve(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
         assert Counter(callers.map(call, range(CALLERS))) == {200: 1, 409: 63}
         assert call(None) == 409  # the first request has ended
-    assert bank.balance(user) == 10_000 - 2
+        wait_until(lambda: bank.balance(user) == 10_000 - 2)
+        assert bank.refund(user, f"{user}:the same key")
+        assert call(None) == 409
+    assert bank.balance(user) == 10_000
     assert not bank.reservations(user)
 
 
@@ -217,7 +220,7 @@ def test_carts_are_never_oversold_and_repeated_webhooks_change_nothing(load_exam
         # Each webhook arrives twice, at about the same time.
         assert Counter(callers.map(on_payment, [*orders, *orders])) == {"ordered": 60, "cancelled": 20}
     assert (bank.stock(tee).level(), bank.stock(cap).level()) == (50 - 30, 40 - 30)
-    assert (bank.stock(tee).backlog(), bank.stock(cap).backlog()) == (30, 30)
+    assert not bank.reservations(bank.stock(tee))
 
 
 # --- The monthly quota ----------------------------------------------------------------------------

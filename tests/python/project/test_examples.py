@@ -245,10 +245,10 @@ def test_stock_and_orders(web, bank):
     headers = {"Idempotency-Key": "order-1"}
     orders = [web.post("/order", json={"sku": "lamp"}, headers=headers).json() for _ in range(2)]
     assert [each["replayed"] for each in orders] == [False, True]
-    assert bank.stock("lamp").outcome("order-1")
+    assert bank.outcome(bank.stock("lamp"), "order-1")
     assert web.get("/stock?sku=lamp").json() == {"level": 0}
     refused = web.post("/order?sku=lamp")
-    assert (refused.status_code, refused.json()["status"]) == (409, "sold_out")
+    assert (refused.status_code, refused.json()["status"]) == (409, "insufficient")
     assert web.post("/order?sku=lamp&strategy=sql").status_code == 422
     bank.stock("lamp").delete()
 

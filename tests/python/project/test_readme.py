@@ -8,9 +8,9 @@ import re
 import shlex
 import subprocess
 import sysconfig
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -25,8 +25,6 @@ import redislock
 from redislock import Client, load
 from redislock._servers.redis import TemporaryServer
 from redislock.race import redis as redis_race
-from redislock.scenarios.relay import OutboxRelay
-from redislock.scenarios.relay_tables import OrderTable
 
 TOP = Path(__file__).parents[3]
 README = (TOP / "README.md").read_text(encoding="utf-8")
@@ -260,10 +258,10 @@ def test_documented_acl_suffices_for_accounts(server):
         quota = client.quota("mails", 5)
         assert client.reserve({quota: 1, ("alice", "bob"): 1}, "r").confirm()
         assert client.move({quota: -1}, idempotency_key="m")
-        assert quota.adjust("r", -1)
+        assert client.refund(quota, "r")
         assert quota.acquire(4)
         quota.reset()
-        assert client.balance("alice") == 81
+        assert client.balance("alice") == 82
         health = client.health()
         assert health.reachable
         assert not any("not allowed" in each for each in health.warnings)
@@ -290,46 +288,23 @@ def test_documented_acl_suffices_for_load_and_race(server, monkeypatch):
         assert redis_client.keys("redislock:load-*") + redis_client.keys("redislock:race-*") == []
 
 
-def test_documented_acl_suffices_for_stock(server):
-    (stock_commands,) = re.findall(r"`([+a-z ]+\+xadd[+a-z ]+)`", GUARANTEES)
-    add_documented_user(server, "shop", stock_commands)
+def test_documented_acl_suffices_for_stock_and_expiry(server):
+    (more,) = re.findall(r"`Stock.delete` also\s+need\s+`(.+?)`", GUARANTEES)
+    add_documented_user(server, "shop", more)
     with Client(server.url, username="shop", password="secret") as client:
-        stock = client.stock("tee", backlog=100)
+        stock = client.stock("tee")
         assert stock.set(100)
         for strategy in ("lua", "lock", "watch", "naive"):
-            for state in ("confirmed", "cancelled"):
-                assert stock.reserve(1, f"{strategy} {state}", strategy=strategy, user="bob", limit=50)
-            assert stock.confirm(f"{strategy} confirmed")
-            assert stock.cancel(f"{strategy} cancelled")
-            assert stock.order(1, strategy, strategy=strategy, user="bob", limit=50)
-            assert stock.reserve(1, f"{strategy} expired", hold=0.001, user="eve")
-            time.sleep(0.003)
-            assert stock.level() == 100 - stock.backlog()
-        assert stock.backlog() == 8
-        assert stock.outcome("lua").state == "confirmed"
-        assert stock.take_back("lua")
+            assert stock.order(1, strategy, strategy=strategy, user="bob")
+        assert stock.reserve(1, "confirmed", user="bob", limit=50).confirm()
+        assert client.refund(stock, "confirmed")
         assert stock.add(5, "delivery")
-        with client.cart({"tee": 2}, "cart", user="bob", limit=50).reserve() as reservation:
-            assert reservation.extend(60)
-            assert reservation.confirm()
+        assert stock.reserve(1, "open")
+        for at in (datetime.now(UTC) + timedelta(days=1), None):
+            assert client.expire(stock, at)
+            assert (client.expires_at(stock) is None) == (at is None)
         assert stock.delete()
-
-
-def test_documented_acl_suffices_for_a_relay(server, tmp_path):
-    stock_commands, relay_commands = re.findall(r"`([+a-z ]+\+(?:xadd|xgroup)[+a-z ]+)`", GUARANTEES)
-    add_documented_user(server, "shop", stock_commands, relay_commands)
-    with redis.Redis.from_url(server.url) as redis_client:
-        redis_client.xadd("redislock:{tee}:outbox", {"not": "an order"})
-    with (
-        Client(server.url, username="shop", password="secret") as client,
-        OrderTable(f"sqlite:///{tmp_path}/orders.db") as table,
-    ):
-        table.prepare()
-        client.stock("tee").set(1)
-        assert client.stock("tee").order(1, "order")
-        relay = OutboxRelay(client, "tee", table, idle=0)  # 0: each step takes over orders of other relays
-        assert relay.drain(threading.Event(), 10)
-        assert (relay.moved, relay.rejected) == (1, 1)
+        assert list(client.accounts()) == []
 
 
 @pytest.mark.ci
@@ -352,7 +327,7 @@ def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
             assert result.exit_code == 0, result.output
             return result.output
 
-        relay = ("relay", "--accounts", "--once", "--database", database)
+        relay = ("relay", "--once", "--database", database)
         invoke_as("monitor", "health")
         invoke_as("relay", "reconcile", "--trust", "redis", "--database", database)
         monkeypatch.setenv("REDISLOCK_URL", server.url.replace("://", "://shop:secret@"))

@@ -1,0 +1,66 @@
+"""How much memory of the server a request takes until its `idempotency_ttl` has passed."""
+
+from __future__ import annotations
+
+import uuid
+from typing import TYPE_CHECKING, Any, Final
+
+import redis
+
+from bench.work import AMOUNT, BALANCE
+from redislock import Client
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from bench.job import Job, Sample
+
+COUNT: Final = 10_000
+
+
+def _requests(client: Client) -> dict[str, Callable[[str], Any]]:
+    """Create the budgets. Return a function for each kind of request, which takes the request's id."""
+    tees, caps = client.stock("tee"), client.stock("cap")
+    for budget in ("alice", "bob", tees, caps):
+        client.init(budget, BALANCE)
+
+    def buyer(order: str) -> str:
+        return f"user-{order[-8:]}"
+
+    def mixed_order(order: str) -> Any:
+        amounts = {tees: 2, tees.limit(buyer(order), 4): 2, caps: 1, "alice": AMOUNT}
+        return client.reserve(amounts, order).confirm()
+
+    return {
+        "withdrawal": lambda key: client.withdraw("alice", AMOUNT, idempotency_key=key),
+        "transfer": lambda key: client.transfer("alice", "bob", AMOUNT, idempotency_key=key),
+        "reservation": lambda key: client.reserve("alice", AMOUNT, key).confirm(),
+        "order": lambda key: tees.order(1, key, user=buyer(key)),
+        "order_with_limit": lambda key: tees.order(1, key, user=buyer(key), limit=4),
+        "mixed_order": mixed_order,
+        "refund": lambda key: client.refund("alice", key, 1, idempotency_key=str(uuid.uuid4())),
+    }
+
+
+def run_memory(job: Job) -> Sample:
+    """Empty the server, and return by how much `used_memory` and the number of keys grow per request."""
+    ids, kind = [str(uuid.uuid4()) for _ in range(COUNT)], job.options["request"]
+    with Client(job.url, history_limit=0, timeout=60) as client, redis.Redis.from_url(job.url) as raw:
+        raw.flushall()
+        requests = _requests(client)
+
+        def send(request: str, keys: list[str]) -> None:
+            if not all(map(requests[request], keys)):
+                raise RuntimeError(f"a request was refused: {request}")
+
+        def measure() -> Sample:
+            return {"memory": raw.info("memory")["used_memory"], "keys": raw.dbsize()}
+
+        if kind == "refund":
+            send("withdrawal", ids)
+            send("refund", ids)
+        else:
+            send(kind, [str(uuid.uuid4())])  # loads the scripts
+        before = measure()
+        send(kind, ids)
+        return {name: (value - before[name]) / COUNT for name, value in measure().items()}
