@@ -91,7 +91,7 @@ services:
 
   relay:
     <<: *redislock
-    command: [redislock, relay, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
+    command: [redislock, relay, --stream, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
     environment:
       REDIS_CONN: redis://valkey:6379/0
       PGPASSWORD: ${POSTGRES_PASSWORD:-for-trying-out}

@@ -7,14 +7,14 @@ The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or REDIS_U
     --strategy        STRATEGY        lua (the default), lock, watch or naive
     --stock           STOCK           units for sale, default 10
     --orders          ORDERS          total number of orders, default 40
-    --per-user-limit  PER_USER_LIMIT  maximum units per customer, default no limit
+    --per-user-limit  PER_USER_LIMIT  lua: maximum units per customer, default no limit
     --sku             SKU             name of the item, default flash-sale
     --key-prefix      KEY_PREFIX      prefix of all keys; default: REDISLOCK_PREFIX, else redislock
     --max-retries     MAX_RETRIES     watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES, else 10
 
-The orders remain in the outbox of the item. This command moves them into a database:
+The orders remain in the change stream with the name of the item. This command moves them into a database:
 
-    redislock relay flash-sale --once --database sqlite:///orders.db
+    redislock relay --stream flash-sale --once --database sqlite:///orders.db
 """
 
 from locust import events

@@ -1,5 +1,5 @@
 ---
-# Moves orders from the Redis Stream to PostgreSQL. One relay is enough: Kubernetes restarts it if it dies.
+# Moves orders from the change stream to PostgreSQL. One relay is enough: Kubernetes restarts it if it dies.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -19,7 +19,7 @@ spec:
       containers:
         - name: relay
           image: redislock
-          args: [redislock, relay, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
+          args: [redislock, relay, --stream, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
           env:
             - {name: REDIS_CONN, value: "redis://valkey:6379/0"}
             - name: PGPASSWORD

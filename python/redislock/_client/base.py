@@ -42,6 +42,7 @@ class BaseClient(OnlyCopyable):
             url, connection_options, None if self._credentials is None else self._credentials.native
         )
         account_options = add_account_defaults(account_options)
+        self._prefix: str = account_options["prefix"]
         self._accounts = _core.Accounts(self._options, **account_options)
         self._locks = _core.Locks(self._options, warn_after)
         self._client_name = self._options.client_name

@@ -32,7 +32,6 @@ from redislock.cli.locks import command as locks
 from redislock.cli.locks import unlock
 from redislock.cli.race import command as race
 from redislock.cli.sale import command as flash_sale
-from redislock.cli.sale import relay
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -53,8 +52,9 @@ app = typer.Typer(
 )
 _PANELS: Final = {
     "Compare and demonstrate": (compare, race, bank, flash_sale),
-    "Accounts": (accounts, reservations, quotas, recovery),
-    "Stock": (stock, relay),
+    "Accounts": (accounts, reservations, quotas),
+    "Stock": (stock,),
+    "Database": (recovery,),
     "Locks": (locks, unlock),
     "Servers": (server,),
 }

@@ -1,10 +1,13 @@
-"""The command `reconcile`: switches recovery on, and compares Redis with the database of the relay."""
+"""The commands `relay` and `reconcile`: copy changes to a database, and compare it with Redis."""
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import sys
-from typing import TYPE_CHECKING, Annotated, Any
+import threading
+import time
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -17,26 +20,160 @@ from redislock.cli._common import (
     Moved,
     Output,
     Prefix,
+    StockKey,
     Stream,
     Timeout,
     Url,
     choice,
+    duration,
     fail,
     flag,
     invalid,
+    number,
     open_client,
     option,
     print_table,
 )
-from redislock.cli._group import REFUSED, UsageError, print_warnings
+from redislock.cli._group import (
+    FAULT,
+    REFUSED,
+    UsageError,
+    end_on_signals,
+    print_error,
+    print_text,
+    print_warnings,
+)
 from redislock.scenarios.backends import require_sql
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from redislock.recovery.entries import Image
     from redislock.recovery.reconcile import Difference
     from redislock.recovery.relay import Relay
 
+_INTERVAL: Final = 1.0  # seconds between two lines with the number of moved entries
+_POLL: Final = 0.05  # seconds between two looks at the relays
+
 app = typer.Typer()
+
+
+@app.command()
+def relay(
+    *,
+    database: Database = None,
+    stream: Annotated[
+        list[str] | None,
+        option(
+            "NAME",
+            "The name that the clients pass as change_stream, e.g. '{eu}', if any. "
+            "Repeat the option for several streams.",
+        ),
+    ] = None,
+    moved: Moved = False,
+    url: Url = None,
+    prefix: Prefix = None,
+    batch: Annotated[int, number("Maximum number of entries per transaction.", 1, 100_000)] = 5000,
+    once: Annotated[bool, flag("Move the entries that exist, and stop.", "--once")] = False,
+    timeout: Annotated[
+        float, duration("Timeout of each request in seconds; with --once, of the whole run.")
+    ] = DEFAULT_TIMEOUT,
+) -> None:
+    """Move orders and other changes from the change stream into a database, until Ctrl-C.
+
+    Changes are recorded by clients with the option change_stream or recovery. If Redis loses data, the relay
+    restores the accounts, quotas and stock of clients with recovery.
+
+    Each entry arrives exactly once. Several relay processes can run at the same time, and each can be killed
+    at any time: another one continues. While the database or Redis is down, the command waits. If
+    they contradict each other, it says what to do, and waits, too. No stream waits for another one.
+
+    Exit codes: 0 for success, even after Ctrl-C; 3 if the command ends with a database or Redis error, or if
+    --once leaves entries behind.
+
+    Examples:
+        redislock relay --database postgresql://shop@localhost/shop
+        redislock relay --database sqlite:///shop.db --once
+        redislock relay --stream '{eu}' --stream '{us}' --database postgresql:///shop
+    """
+    with contextlib.ExitStack() as stack:
+        workers = []
+        for name in dict.fromkeys(stream or [""]):
+            client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
+            opened = open_relay(client, database, stream=name, batch=batch, moved=moved, timeout=timeout)
+            workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
+        print_text(f"moving changes from {client.url} to {opened.tables.url}")
+        sys.stdout.flush()
+        with print_warnings(logging.getLogger("redislock.relay")):
+            _work(workers, timeout, once=once)
+    typer.echo(f"total: {sum(each.relay.moved for each in workers):,} moved")
+    if errors := dict.fromkeys(each.relay.error for each in workers if each.relay.error):
+        fail("; ".join(errors), FAULT)
+    if once and not all(each.is_drained for each in workers):
+        fail("--timeout ended before the relay had finished; run the command again", FAULT)
+
+
+class _Worker(threading.Thread):
+    """Runs the relay of one stream. With `drain_timeout`, it ends when the stream is empty."""
+
+    def __init__(self, relay: Relay, drain_timeout: float | None) -> None:
+        super().__init__(daemon=True)
+        self.relay = relay
+        self.stop = threading.Event()
+        self.is_drained = False
+        self.failure: Exception | None = None
+        self._drain_timeout = drain_timeout
+
+    def run(self) -> None:
+        """Work until `stop` is set, or the stream is drained."""
+        try:
+            if self._drain_timeout is None:
+                self.relay.run(self.stop)
+            else:
+                self.is_drained = self.relay.drain(self._drain_timeout)
+        except Exception as error:  # noqa: BLE001 - raised in the main thread
+            self.failure = error
+
+
+def _work(workers: Sequence[_Worker], timeout: float, *, once: bool) -> None:
+    """Run the workers until all have ended, one has failed, or a signal arrives."""
+    printer = _Printer([each.relay for each in workers])
+    with contextlib.nullcontext() if once else end_on_signals():
+        for each in workers:
+            each.start()
+        while any(each.is_alive() for each in workers) and not any(each.failure for each in workers):
+            time.sleep(_POLL)
+            if not once:
+                printer.print()
+    for each in workers:
+        each.stop.set()
+    for each in workers:
+        if each.is_alive():
+            each.join(timeout)
+        if each.failure:
+            raise each.failure
+
+
+class _Printer:
+    """Prints a line per second while entries are moved, and a line for each new error."""
+
+    def __init__(self, relays: Sequence[Relay]) -> None:
+        self._relays = relays
+        self._errors: set[str] = set()
+        self._moved = 0
+        self._due = 0.0
+
+    def print(self) -> None:
+        """Print what has changed."""
+        errors, moved = {each.error for each in self._relays} - {""}, sum(each.moved for each in self._relays)
+        for each in errors - self._errors:
+            print_error(each)
+        has_recovered = self._errors and not errors
+        if has_recovered or (moved != self._moved and time.monotonic() >= self._due):
+            typer.echo(f"{moved:,} moved")
+            sys.stdout.flush()
+            self._moved, self._due = moved, time.monotonic() + _INTERVAL
+        self._errors = errors
 
 
 @app.command()
@@ -47,8 +184,8 @@ def reconcile(
         str | None,
         option(
             "SIDE",
-            "redis: switch recovery on, and copy all accounts to the database. database: replace all "
-            "accounts on Redis.",
+            "redis: switch recovery on, and copy all accounts and stock to the database. database: replace "
+            "them on Redis.",
             choice("redis", "database"),
         ),
     ] = None,
@@ -56,12 +193,13 @@ def reconcile(
     moved: Moved = False,
     stream: Stream = None,
     balance_key: BalanceKey = None,
+    stock_key: StockKey = None,
     url: Url = None,
     prefix: Prefix = None,
     timeout: Timeout = DEFAULT_TIMEOUT,
     as_json: Json = False,
 ) -> None:
-    """Compare Redis with the database that `redislock relay --accounts` fills, or replace one of them.
+    """Compare Redis with the database that `redislock relay` fills, or replace one of them.
 
     Without --trust, the command prints the keys that differ, and their accounts. Clients can continue
     meanwhile. With --trust database, they wait.
@@ -82,9 +220,9 @@ def reconcile(
 
     if trust is None and (yes or moved):
         invalid("--yes" if yes else "--moved", "needs --trust")
-    options = {"balance_key": balance_key, "change_stream": stream or True, "recovery": True}
+    options = {"balance_key": balance_key, "stock_key": stock_key, "change_stream": stream or True}
     with (
-        open_client(url, prefix, timeout, **options) as client,
+        open_client(url, prefix, timeout, recovery=True, **options) as client,
         open_relay(client, database, stream=stream, moved=moved, timeout=timeout) as relay,
         print_warnings(logging.getLogger("redislock.relay")),
     ):

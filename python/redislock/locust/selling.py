@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import secrets
-from typing import TYPE_CHECKING, Final, cast
+import weakref
+from typing import TYPE_CHECKING, ClassVar, Final, cast
 
 from locust import task
 
 import redislock
-from redislock.locust.measured import CONTENTION
+from redislock.locust.measured import MeasuredClient
+from redislock.locust.run import run_of
 from redislock.locust.shared_workload import STRATEGY, UNKNOWN, SharedWorkload
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Argument
 from redislock.scenarios.sale.backends import Counts
-from redislock.scenarios.sale.model import Sale
+from redislock.scenarios.sale.model import OrderResult, Sale
 from redislock.scenarios.sale.report import ProcessReport, SaleReport
 
 if TYPE_CHECKING:
@@ -30,7 +32,10 @@ _MAX: Final = 10**15 - 1  # the largest stock
 _STOCK: Final = Argument("stock", "10", "Units for sale", largest=_MAX)
 _ORDERS: Final = Argument("orders", "40", "Total number of orders", smallest=1, largest=_MAX)
 _LIMIT: Final = Argument(
-    "per_user_limit", "0", "Maximum units per customer, each of whom orders twice; 0: no limit", largest=_MAX
+    "per_user_limit",
+    "0",
+    "lua: maximum units per customer, each of whom orders twice; 0: no limit",
+    largest=_MAX,
 )
 _SKU: Final = Argument("sku", "flash-sale", "Name of the item")
 _RETRIED: Final = "undecided"
@@ -58,12 +63,14 @@ class FlashSale(SharedWorkload):
             orders=self.count,
             per_user_limit=_LIMIT.integer(environment) or None,
         )
+        if self.sale.per_user_limit and self.strategy != "lua":
+            raise redislock.ConfigurationError(f"{_LIMIT.shown} requires the strategy lua")
         self.run_id = secrets.token_hex(4)
 
     def prepare(self, client: redislock.Client) -> None:
         """Set the stock."""
         stock = client.stock(self.sale.sku)
-        stock.delete()  # also reservations, and the counts of units per customer
+        stock.delete()  # also reservations, and the limits of customers
         stock.set(self.sale.stock)
 
     def report(self, client: redislock.Client) -> tuple[bool, Iterable[str]]:
@@ -88,6 +95,23 @@ class SaleUser(RedisLockUser):
 
     abstract = True
 
+    # For each shared client, one with the change stream. It sends only orders, so the stream has only these.
+    _sellers: ClassVar[weakref.WeakKeyDictionary[object, redislock.Client]] = weakref.WeakKeyDictionary()
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment)
+        if self._shared not in self._sellers:
+            sale = FlashSale.of(environment).sale
+            seller = self.make_client(environment, change_stream=sale.stream, backlog=sale.max_backlog)
+            self._sellers[self._shared] = seller
+        self.client = MeasuredClient(self, self._sellers[self._shared], run_of(environment).recorder)
+
+    def on_stop(self) -> None:
+        """Release the clients."""
+        super().on_stop()
+        if not self._shared.users and self._shared in self._sellers:
+            self._sellers.pop(self._shared).close()
+
     @classmethod
     def check_settings(cls, environment: Environment) -> None:
         """Raise ConfigurationError if the strategy or a number is invalid."""
@@ -111,6 +135,4 @@ class SaleUser(RedisLockUser):
             user=customer,
             limit=sale.per_user_limit,
         )
-        if result is None:
-            return UNKNOWN
-        return _RETRIED if result.reason in CONTENTION else str(result.status)
+        return UNKNOWN if result is None else OrderResult.of(result).status

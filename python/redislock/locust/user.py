@@ -75,14 +75,15 @@ class RedisLockUser(locust.User):
             return super().stop(force)
 
     @classmethod
-    def make_client(cls, environment: Environment | None = None) -> redislock.Client:
+    def make_client(cls, environment: Environment | None = None, **more: Any) -> redislock.Client:
         """Return a client with the settings of this class. Its calls are not measured.
 
-        The ``--host`` of Locust's environment takes precedence over the class's `host`.
+        The ``--host`` of Locust's environment takes precedence over the class's `host`. `more` are further
+        options of the client.
         """
         host = environment.host if environment is not None and environment.host else cls.host
         check_host(host)
-        options = {"max_connections": 1000, **client_options(environment), **cls.client_options}
+        options = {"max_connections": 1000, **client_options(environment), **cls.client_options, **more}
         return redislock.Client(host, **options)
 
     @classmethod

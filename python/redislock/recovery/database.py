@@ -16,8 +16,8 @@ from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy.dialects import postgresql, sqlite
 
 import redislock
+from redislock.recovery import schema
 from redislock.recovery.errors import BusyError
-from redislock.recovery.schema import metadata
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -46,9 +46,11 @@ class Database:
     Args:
         url: ``postgresql://...`` or ``sqlite:///file``.
         timeout: seconds to wait for a connection, or for SQLite's lock.
+        tables: the tables to create. Default: those of the relay.
     """
 
-    def __init__(self, url: str, timeout: float) -> None:
+    def __init__(self, url: str, timeout: float, tables: sa.MetaData = schema.metadata) -> None:
+        self._metadata = tables
         self._is_sqlite = url.startswith("sqlite:")
         self._engine, self.url = (_open_sqlite if self._is_sqlite else _open_postgres)(url, timeout)
         self._has_tables = False
@@ -102,10 +104,10 @@ class Database:
             raise self._explain(getattr(error, "orig", error)) from None
 
     def _create_tables(self, connection: sa.Connection) -> None:
-        if not all(map(sa.inspect(connection).has_table, metadata.tables)):
+        if not all(map(sa.inspect(connection).has_table, self._metadata.tables)):
             lock = "BEGIN; SELECT pg_advisory_xact_lock(hashtext('redislock relay'))"
             connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else lock)
-            metadata.create_all(connection)
+            self._metadata.create_all(connection)
             connection.commit()
         self._has_tables = True
 

@@ -94,7 +94,7 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View, la
     if state is not None and (state.complete or state.digest) and not refusals.follows(state, view):
         found.append("Redis may have lost changes that only this copy contains.")
     if state is not None and state.layout != layout:
-        found.append("--balance-key is not the same as last time.")
+        found.append("--balance-key or --stock-key is not the same as last time.")
     if view.restoring:
         found.append("Redis is only half restored, so its accounts do not fit together.")
     return " ".join(found)
@@ -149,7 +149,7 @@ def compare(relay: Relay) -> list[Difference]:
     state, view = _retry(_read_complete, relay)
     refusals.check(relay.stream, relay.tables, state, view)
     if not refusals.is_in_use(state, view):
-        raise RefusedError("Redis must be restored first; start a relay: redislock relay --accounts")
+        raise RefusedError("Redis must be restored first; start a relay: redislock relay --database URL")
     pages = itertools.chain(relay.stream.scan(view, state.layout), relay.tables.names())
     found = {each.key: each for keys in pages for each in _compare_keys(relay, view, keys)}
     return sorted(found.values())

@@ -2,9 +2,20 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from sqlalchemy import BigInteger, Column, Index, LargeBinary, MetaData, PrimaryKeyConstraint, Table, Text
+from sqlalchemy import (
+    DDL,
+    BigInteger,
+    Column,
+    Index,
+    LargeBinary,
+    MetaData,
+    PrimaryKeyConstraint,
+    Table,
+    Text,
+    event,
+)
 
 metadata = MetaData()
 _Ascii = Text().with_variant(Text(collation="C"), "postgresql")  # is compared byte by byte
@@ -102,3 +113,29 @@ account_changes = _table_of_changes("redislock_account_changes")
 
 late_changes = _table_of_changes("redislock_late_changes")
 """The same for entries that do not count, because their server had been replaced."""
+
+# An id can be used again when its record has expired. So the orders with one id are numbered, and a refund
+# gets the number of the latest one. Naive orders have no record, so no refund belongs to them.
+_ORDERS: Final = """
+SELECT order_id, sku, -amount AS qty, user_id, created_at, returned_qty
+FROM (
+  SELECT *,
+    CAST(sum(refund) OVER (PARTITION BY stream, sku, order_id, is_naive, nth) AS bigint) AS returned_qty
+  FROM (
+    SELECT stream, request AS order_id, account AS sku, memo AS user_id, at AS created_at, amount,
+      action = 'naive' AS is_naive,
+      CASE WHEN action = 'refund' THEN amount ELSE 0 END AS refund,
+      count(nullif(action, 'refund'))
+        OVER (PARTITION BY stream, account, request, action = 'naive' ORDER BY at, entry_id) AS nth
+    FROM redislock_account_changes
+    WHERE kind = 'stock'
+      AND (action = 'refund' OR amount < 0 AND action IN ('lua', 'lock', 'watch', 'naive', 'move', 'confirm'))
+  ) AS numbered
+) AS summed
+WHERE amount < 0
+"""
+"""The view `redislock_orders`: one row for each item of each order. It is created with its table."""
+
+for _dialect, _create in (("postgresql", "CREATE OR REPLACE VIEW"), ("sqlite", "CREATE VIEW IF NOT EXISTS")):
+    _statement = DDL(f"{_create} redislock_orders AS {_ORDERS}")  # type: ignore[no-untyped-call]
+    event.listen(account_changes, "after_create", _statement.execute_if(dialect=_dialect))

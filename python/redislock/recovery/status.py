@@ -34,7 +34,7 @@ class RelayStatus(NamedTuple):
         """Return one line for people."""
         state = f"{self.running} running" if self.running else "not running"
         behind = f"{self.behind:,} changes behind, for {self.delay:.1f} s" if self.behind else "up to date"
-        return f"relay for accounts: {state}, {behind}, recovery is {'on' if self.recovery else 'off'}"
+        return f"relay: {state}, {behind}, recovery is {'on' if self.recovery else 'off'}"
 
     def warnings(self) -> list[str]:
         """Return what somebody should look at."""
@@ -42,7 +42,7 @@ class RelayStatus(NamedTuple):
         if self.waiting:
             found.append("all calls wait until a relay has restored the accounts")
         if not self.running:
-            found.append("no relay runs: start one with redislock relay --accounts")
+            found.append("no relay runs: start one with redislock relay --database URL")
         elif self.recovery and not self.restorable and not self.problems:
             found.append(
                 "the first copy is not complete; wait for it, or repeat: redislock reconcile --trust redis"

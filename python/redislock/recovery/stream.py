@@ -70,7 +70,7 @@ class Stream:
 
     def __init__(self, client: redislock.Client, name: str | None = None) -> None:
         self.client = client
-        self.prefix: str = client._stock_options["prefix"]  # noqa: SLF001
+        self.prefix = client._prefix  # noqa: SLF001
         options = client._options  # noqa: SLF001
         names = _core.Accounts(options, prefix=self.prefix, change_stream=name or True)
         self.key, self.hash = names.changes, names.recovery_key

@@ -40,7 +40,6 @@ ORDER BY l.pid
 _NAME_COLUMNS: Final = {
     "redislock_accounts": "user_id",
     "redislock_history": "user_id",
-    "redislock_orders": "order_id",
     "redislock_requests": "idempotency_key",
 }
 """The column that is shown as the name of a row."""

@@ -1,4 +1,4 @@
-"""The tables: accounts, their history, request records and orders.
+"""The tables: accounts, their history, and request records.
 
 They are defined with SQLAlchemy Core, for PostgreSQL and SQLite, and users can query them with it. For speed,
 the strategies do not use SQLAlchemy: their statements are plain text in `_statements`.
@@ -37,11 +37,10 @@ __all__ = [
     "history",
     "make_statements",
     "metadata",
-    "orders",
     "requests",
 ]
 
-VERSION: Final = 5
+VERSION: Final = 6
 """The version of the tables below. Increase it with each change."""
 
 metadata = MetaData()
@@ -85,26 +84,6 @@ requests = Table(
     Index("redislock_requests_expires_ms", "expires_ms"),
 )
 """The outcomes of requests with an idempotency key."""
-
-orders = Table(
-    "redislock_orders",
-    metadata,
-    Column("order_id", Text, nullable=False),
-    Column("sku", Text, nullable=False),
-    Column("qty", BigInteger, nullable=False),
-    Column("user_id", Text),
-    Column("created_at", BigInteger),
-    Column("returned_at", BigInteger),
-    Column("stream_id", Text),
-    PrimaryKeyConstraint("order_id", "sku"),
-    CheckConstraint("qty > 0", name="redislock_orders_qty_positive"),
-    Index("redislock_orders_sku", "sku"),
-)
-"""One row per order and item. `stream_id` is the id of the order's entry in the outbox.
-
-The times are milliseconds since 1970. `returned_at` is NULL unless the order was returned. `created_at` is
-NULL as long as only the return has arrived.
-"""
 
 schema = Table(
     "redislock_schema",

@@ -116,9 +116,7 @@ def test_change_is_not_acknowledged_if_the_relay_may_not_update_a_table(
 def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
     with TemporaryPostgres() as server, redislock.Client(own_server.url, change_stream=True) as client:
         server.kill()
-        relay = start(
-            redislock_command("relay", "--accounts", "--url", own_server.url, "--database", server.url)
-        )
+        relay = start(redislock_command("relay", "--url", own_server.url, "--database", server.url))
         assert "not available" in relay.stderr.readline()
         for _ in range(2):
             server.kill()

@@ -83,7 +83,7 @@ def test_differences_are_printed(reconcile, bank, raw):
 
 def test_comparison_needs_a_restored_server(reconcile, bank, raw):
     raw.flushall()
-    assert "relay --accounts" in reconcile(code=FAULT)
+    assert "relay --database" in reconcile(code=FAULT)
     assert raw.keys() == []
 
 
@@ -196,7 +196,7 @@ def test_2000_accounts_during_transfers(reconcile, bank, raw, relay, running, ow
 def test_relay_needs_no_balance_key(own_server, reconcile, cli, database, raw):
     raw.set("credit:ann", 100)
     reconcile("--trust", "redis", "--balance-key", "credit:{user}")
-    relay = ("relay", "--accounts", "--once", "--database", database)
+    relay = ("relay", "--once", "--database", database)
     with redislock.Client(own_server.url, recovery=True, balance_key="credit:{user}", timeout=30) as client:
         raw.save()
         assert client.withdraw("ann", 100)
@@ -250,7 +250,7 @@ def test_commands_wait_after_a_loss_if_a_relay_runs(cli, bank, relay, database, 
     with contextlib.closing(sqlite3.connect(database.removeprefix("sqlite:///"))) as file:
         raw.flushall()
         relay._report()
-        assert "relay --accounts" in cli("init", "ann", "5", "--timeout", "0.6", code=FAULT)
+        assert "relay --database" in cli("init", "ann", "5", "--timeout", "0.6", code=FAULT)
         file.execute("BEGIN EXCLUSIVE")
         with running(relay):
             wait_until(lambda: raw.exists(HASH))

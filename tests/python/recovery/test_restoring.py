@@ -169,7 +169,7 @@ def test_calls_wait_for_the_relay_until_their_timeout(own_server):
             "delete": lambda: client.delete("ann"),
         }
         for name, call in calls.items():
-            with pytest.raises(redislock.TimeoutError, match=r"relay --accounts.*reconcile --trust redis"):
+            with pytest.raises(redislock.TimeoutError, match=r"relay --database.*reconcile --trust redis"):
                 pytest.fail(f"{name} returned {call()}")
         with client.lock("ann"):  # locks and stock do not wait
             client.stock("shoes").set(1)

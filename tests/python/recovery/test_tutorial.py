@@ -29,5 +29,5 @@ def test_sum_is_right_after_redis_was_killed(tmp_path):
     ).stdout
     assert "ann has 0, bob has 1000" in output, output
     assert "all accounts agree with sqlite:///bank.db" in output, output
-    assert "relay for accounts: 1 running, up to date, recovery is on" in output, output
+    assert "relay: 1 running, up to date, recovery is on" in output, output
     assert re.search(r"restored \d{3,} keys", output), output  # two balances, and the stored results

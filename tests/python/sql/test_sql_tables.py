@@ -8,7 +8,6 @@ import pytest
 from sql_query import query
 
 from redislock import sql
-from redislock.scenarios.relay_tables import OrderTable
 
 APPLICATION_TABLES = ("accounts", "history", "orders")
 # The name and the table of each table, index, sequence, view and constraint.
@@ -59,17 +58,11 @@ def test_redislock_uses_only_names_with_its_prefix(application_url):
         assert client.transfer("ann", "bob", 5, idempotency_key="gift").status == "ok"
         assert [entry.amount for entry in client.history("bob")] == [5]
         assert client.delete("ann").status == "ok"
-    with OrderTable(application_url, timeout=30) as orders:
-        orders.prepare()
-        kept, returned = ("1-0", "a", "lamp", "ann", 2, 1000), ("2-0", "b", "lamp", "bob", 1, 1000)
-        assert orders.add([kept, returned, ("3-0", "b", "lamp", "bob", -1, 2000)]) == 3
-        assert orders.find_conflicts([kept]) == set()
-        assert orders.count("lamp") == (1, 2)
 
     after = set(query(application_url, list_objects))
     assert {(name, table) for name, table in after if table in APPLICATION_TABLES} == before
     for table in APPLICATION_TABLES:
         assert query(application_url, f"SELECT * FROM {table}") == [(1, "chair")]
     created = {name for name, _ in after - before}
-    assert {"redislock_accounts", "redislock_history", "redislock_orders"} <= created
+    assert {"redislock_accounts", "redislock_history"} <= created
     assert {name for name in created if not name.startswith("redislock_")} == set()

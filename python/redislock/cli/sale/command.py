@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from redislock._base.limits import MAX_AMOUNT
 from redislock.cli._common import (
     Json,
     Prefix,
@@ -31,7 +32,6 @@ from redislock.cli._group import FAULT, INTERRUPTED, REFUSED, print_text
 from redislock.cli._target import Keep  # noqa: TC001 - typer reads it at run time
 from redislock.cli.sale.progress import print_order, show_progress
 from redislock.cli.sale.servers import POSTGRES, open_servers
-from redislock.cli.stock import MAX_STOCK
 from redislock.scenarios.sale.model import DELIVERIES, Delivery, Sale
 
 if TYPE_CHECKING:
@@ -46,20 +46,24 @@ app = typer.Typer()
 def flash_sale(
     *,
     strategy: StrategyOfScenario = None,
-    stock: Annotated[int, number("Units for sale.", 0, MAX_STOCK)] = 10,
+    stock: Annotated[int, number("Units for sale.", 0, MAX_AMOUNT)] = 10,
     processes: Annotated[int, number("Number of processes that send orders.", 1, 64)] = 3,
     orders: Annotated[int, number("Total number of orders.", 1, 100_000_000)] = 40,
     delivery: Annotated[
         Delivery,
         option(
             "|".join(DELIVERIES),
-            "How orders reach the database: through an outbox, written directly while the lock is held (only "
-            "with --strategy lock), or not at all.",
+            "How orders reach the database: through the change stream (the outbox pattern), written directly "
+            "while the lock is held (only with --strategy lock), or not at all.",
         ),
     ] = "outbox",
     per_user_limit: Annotated[
         int | None,
-        number("Maximum units per customer. There are then half as many customers as orders.", 1, MAX_STOCK),
+        number(
+            "Maximum units per customer; needs lua. There are then half as many customers as orders.",
+            1,
+            MAX_AMOUNT,
+        ),
     ] = None,
     sku: Annotated[str, option("SKU", "Name of the item.")] = "flash-sale",
     url: UrlOfScenario = None,
@@ -89,9 +93,9 @@ def flash_sale(
     backlog: Annotated[
         int | None,
         number(
-            "Maximum number of orders in the outbox. While it is reached, new orders are refused.",
+            "Maximum number of orders in the change stream. While it is reached, new orders are refused.",
             1,
-            MAX_STOCK,
+            MAX_AMOUNT,
         ),
     ] = None,
     crash: Annotated[
@@ -105,9 +109,9 @@ def flash_sale(
 ) -> None:
     """Sell a few units to many customers from several processes, and check that stock and orders agree.
 
-    Small sales print one line per order; larger ones show a progress bar. On Redis, each order is stored in
-    an outbox together with the change of the stock. Then a relay moves it to --database, exactly once. The
-    strategy naive is a counter-example: it oversells.
+    Small sales print one line per order; larger ones show a progress bar. On Redis, each order is appended
+    to the change stream with the name of the item, together with the change of the stock. Then a relay moves
+    it to --database, exactly once. The strategy naive is a counter-example: it oversells.
 
     Exit codes: 0 if nothing was oversold or lost; 1 if something was, also by --strategy naive; 2 for wrong
     options; 3 if a server cannot be used; 130 after Ctrl-C.
@@ -128,8 +132,8 @@ def flash_sale(
     if join is not None and keep:
         invalid("--keep", "--join uses no temporary server")
     if join is not None and database is not None and delivery != "inside-lock":
-        invalid("--database", f"to move the orders of a single process, run: redislock relay {sku}")
-    strategies = chosen_strategies(strategy, join or url)
+        invalid("--database", f"for a single process, run: redislock relay --stream {shlex.quote(sku)}")
+    strategies = chosen_strategies(strategy or ("lua" if per_user_limit else None), join or url)
     sale = Sale(
         strategies[0],
         url=join or url,

@@ -78,7 +78,7 @@ def _describe(progress: Progress, count: int, unit: str, room: int = 500) -> str
     text = f"{progress.done:,} of {count:,} {unit}, {rate:,.0f} per second"
     error = f"; {progress.error}" if progress.error else ""
     level = "" if progress.level is None else f", {progress.level:,} left"
-    backlog = "" if progress.backlog is None else f", {progress.backlog:,} in the outbox"
+    backlog = "" if progress.backlog is None else f", {progress.backlog:,} in the stream"
     for part in (level, backlog):
         if len(text) + len(part) + len(error) <= room:
             text += part

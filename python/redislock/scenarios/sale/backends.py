@@ -7,22 +7,22 @@ import dataclasses
 import functools
 import os
 import threading
-import time
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from redislock import Client, ConfigurationError, Error
 from redislock._base.strategies import UNSAFE
+from redislock.recovery.status import read_status
 from redislock.scenarios.backends import InvalidOptionError, require_sql
-from redislock.scenarios.relay import OutboxRelay
-from redislock.scenarios.relay_tables import OrderTable
 from redislock.scenarios.sale.model import OrderResult
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from typing import Self
 
-    from redislock import StockResult
+    from redislock import Result
     from redislock._base.strategies import Strategy
+    from redislock.recovery.relay import Relay
+    from redislock.scenarios.sale.database import OrderTable
     from redislock.scenarios.sale.model import Sale
 
 __all__ = ["Backend", "Counts", "RedisBackend", "RelayThread", "SqlBackend", "open_backend"]
@@ -31,10 +31,6 @@ _DATABASE_TIMEOUT: Final = 2.0  # seconds after which the relay reports that the
 _LEASE: Final = 2.0  # seconds until the lock of a crashed process expires
 _MAX_RETRIES: Final = 1_000_000
 _SQL_CONNECTIONS: Final = 128  # of the whole sale; PostgreSQL starts a process for each
-_STATUSES: Final = {
-    "insufficient": "sold_out",
-    **dict.fromkeys(("conflict", "lock_busy", "lock_lost"), "undecided"),
-}
 
 
 @dataclasses.dataclass
@@ -48,7 +44,7 @@ class Counts:
     database: str = ""
     """The database, without a password."""
     backlog: int = 0
-    """Orders that are still in the outbox."""
+    """Orders that are still in the change stream."""
     error: str = ""
     """Why the database cannot be read, or does not receive orders; empty if there is no error."""
 
@@ -56,10 +52,10 @@ class Counts:
 class RelayThread:
     """Runs the relay in a thread during the `with` block. Without a relay, all methods do nothing."""
 
-    def __init__(self, relay: OutboxRelay | None = None) -> None:
+    def __init__(self, relay: Relay | None = None) -> None:
         self.relay = relay
         self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._run, args=(OutboxRelay.run, self._stop), daemon=True)
+        self._thread = threading.Thread(target=self._run, args=[lambda it: it.run(self._stop)], daemon=True)
 
     @property
     def error(self) -> str:
@@ -72,84 +68,93 @@ class RelayThread:
 
     def __exit__(self, *_: object) -> None:
         self.finish(0)
-        self._run(OutboxRelay.close)
+        self._run(lambda it: it.tables.database.close())
 
     def finish(self, timeout: float) -> None:
         """Stop the thread, and move the remaining orders for at most `timeout` seconds."""
         self._stop.set()
         self._thread.join()
-        self._run(OutboxRelay.drain, threading.Event(), timeout)
+        self._run(lambda it: it.drain(timeout))
 
-    def _run(self, method: Callable[..., object], *arguments: object) -> None:
+    def _run(self, action: Callable[[Relay], object]) -> None:
         if self.relay is not None:
             try:
-                method(self.relay, *arguments)
+                action(self.relay)
             except Error as error:
                 self.relay.error = str(error)
 
 
 class RedisBackend:
-    """A stock on Redis, with its outbox."""
+    """A stock on Redis.
 
-    def __init__(self, sale: Sale, client: Client, table: OrderTable | None) -> None:
+    Orders are sent by `seller`, which can have a change stream. All else is sent by `client`, so that the
+    stream contains only orders.
+    """
+
+    def __init__(self, sale: Sale, client: Client, seller: Client, table: OrderTable | None) -> None:
         self.client = client
         self.is_idempotent = sale.strategy not in UNSAFE
         self._sale = sale
         self._table = table
-        has_outbox = sale.delivery == "outbox"
-        self._stock = client.stock(sale.sku, outbox=has_outbox, backlog=sale.backlog if has_outbox else None)
+        self._relay: Relay | None = None
+        self._stock = seller.stock(sale.sku)
         self._sold = 0
-        self.level = self._stock.level
+        self.level = client.stock(sale.sku).level
 
     def prepare(self, *, new: bool) -> None:
-        """Create the tables of the database and the stock. `new`: replace an existing stock."""
+        """Create the table of the database and the stock. `new`: replace an existing stock."""
         if self._table is not None:
-            self._table.prepare()
+            self._table.count(self._sale.sku)
+        stock = self.client.stock(self._sale.sku)
         if new:
-            self._stock.delete()  # also reservations, and the counts of units per customer
-        self._stock.set(self._sale.stock, if_missing=not new)
+            stock.delete()  # also reservations, and the limits of customers
+        stock.set(self._sale.stock, if_missing=not new)
 
     def order(self, order_id: str, user: str | None) -> OrderResult:
         """Order one unit."""
         sale = self._sale
         if sale.delivery == "inside-lock":
-            result = self._order_inside_lock(order_id, user)
-        else:
-            strategy = cast("Strategy", sale.strategy)
-            result = self._stock.order(1, order_id, strategy=strategy, user=user, limit=sale.per_user_limit)
-        status = result.status.value
-        if status == "retry_later" and result.reason != "backlog":
-            status = "undecided"
-        return OrderResult(status, result.level, result.reason or "", not result.replayed)
+            return OrderResult.of(self._order_inside_lock(order_id))
+        strategy = cast("Strategy", sale.strategy)
+        result = self._stock.order(1, order_id, strategy=strategy, user=user, limit=sale.per_user_limit)
+        return OrderResult.of(result)
 
-    def _order_inside_lock(self, order_id: str, user: str | None) -> StockResult:
+    def _order_inside_lock(self, order_id: str) -> Result:
         """Order one unit, and write the order into the database, while a lock is held.
 
         If the process crashes between the two steps, the unit is gone from the stock, but there is no order.
         """
         sale, table = self._sale, self._table
         with self.client.lock(f"{sale.sku}:orders", lease=_LEASE):
-            result = self._stock.order(1, order_id, user=user, limit=sale.per_user_limit)
+            result = self._stock.order(1, order_id)
             if result and table is not None:
                 self._sold += 1
                 if self._sold == sale.crash_at and not result.replayed:
                     os._exit(1)
-                table.add([("", order_id, sale.sku, user or "", 1, time.time_ns() // 1_000_000)])
+                table.add(sale.sku, order_id)
         return result
 
     def relay(self) -> RelayThread:
-        """Return the relay that moves the orders from the outbox to the database."""
-        if self._table is None or self._sale.delivery != "outbox":
-            return RelayThread()
-        return RelayThread(OutboxRelay(self.client, self._sale.sku, self._table))
+        """Return the relay that moves the orders from the change stream to the database."""
+        sale = self._sale
+        if sale.delivery == "outbox" and sale.database is not None:
+            from redislock.recovery.relay import Relay
+
+            self._relay = Relay(self.client, sale.database, stream=sale.stream, timeout=_DATABASE_TIMEOUT)
+            self._relay.read_state()  # creates the tables, or fails before the sale begins
+        return RelayThread(self._relay)
 
     def count_orders(self, counts: Counts, sale_id: str) -> None:
-        """Count the orders in the outbox, and those of the sale in the database."""
-        if self._sale.delivery == "outbox":
-            counts.backlog = self._stock.backlog()
+        """Count the orders in the change stream, and those of the sale in the database."""
         if self._table is not None:
             counts.database = self._table.url
-            counts.in_database, _ = self._table.count(self._sale.sku, f"{sale_id}-")
+            counts.in_database = self._table.count(self._sale.sku, f"{sale_id}-")
+        elif self._relay is not None:
+            from redislock.scenarios.sale.database import count_relayed
+
+            status = read_status(self.client, self._sale.stream)
+            counts.backlog, counts.database = status.behind if status else 0, self._relay.tables.url
+            counts.in_database = count_relayed(self._relay.tables.database, self._sale.sku, f"{sale_id}-")
 
 
 class SqlBackend:
@@ -164,15 +169,13 @@ class SqlBackend:
 
     def prepare(self, *, new: bool) -> None:
         """Create the tables and the account. `new`: replace an existing balance."""
-        self._table.prepare()
+        self.client.migrate()
         self.client.init(self._sale.sku, self._sale.stock, if_missing=not new)
 
     def order(self, order_id: str, user: str | None) -> OrderResult:  # noqa: ARG002 - there is no limit per user
         """Order one unit."""
         sale, key = self._sale, order_id if self.is_idempotent else None
-        result = self.client.withdraw(sale.sku, 1, strategy=sale.strategy, idempotency_key=key)
-        status = _STATUSES.get(result.status.value, result.status.value)
-        return OrderResult(status, result.balance, "", not result.replayed)
+        return OrderResult.of(self.client.withdraw(sale.sku, 1, strategy=sale.strategy, idempotency_key=key))
 
     def relay(self) -> RelayThread:
         """Return a relay that does nothing: the orders are in the database already."""
@@ -182,8 +185,8 @@ class SqlBackend:
         """Count the orders of the sale."""
         counts.database = self._table.url
         if self.is_idempotent:  # naive leaves no record of its orders
-            self._table.copy(self._sale.sku, f"{sale_id}-")
-            counts.in_database, _ = self._table.count(self._sale.sku, f"{sale_id}-")
+            self._table.add_withdrawals(self._sale.sku, f"{sale_id}-")
+            counts.in_database = self._table.count(self._sale.sku, f"{sale_id}-")
 
 
 Backend: TypeAlias = RedisBackend | SqlBackend
@@ -215,11 +218,19 @@ def open_backend(sale: Sale) -> Iterator[Backend]:
             database = stack.enter_context(
                 sql.Client(sale.url, connect_timeout=sale.timeout, max_connections=connections, **limits)
             )
-            yield SqlBackend(sale, database, stack.enter_context(OrderTable(sale.url)))
+            yield SqlBackend(sale, database, _open_table(stack, sale.url, sale.timeout))
             return
-        client = stack.enter_context(Client(sale.url, prefix=sale.prefix, max_connections=1000, **limits))
-        orders = None
-        if sale.database is not None:
-            timeout = sale.timeout if sale.delivery == "inside-lock" else _DATABASE_TIMEOUT
-            orders = stack.enter_context(OrderTable(sale.database, timeout=timeout))
-        yield RedisBackend(sale, client, orders)
+        connect = functools.partial(Client, sale.url, prefix=sale.prefix, max_connections=1000, **limits)
+        client = seller = stack.enter_context(connect())
+        table = None
+        if sale.delivery == "outbox":
+            seller = stack.enter_context(connect(change_stream=sale.stream, backlog=sale.max_backlog))
+        elif sale.database is not None:
+            table = _open_table(stack, sale.database, sale.timeout)
+        yield RedisBackend(sale, client, seller, table)
+
+
+def _open_table(stack: contextlib.ExitStack, url: str, timeout: float) -> OrderTable:
+    from redislock.scenarios.sale.database import OrderTable
+
+    return stack.enter_context(contextlib.closing(OrderTable(url, timeout)))

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Final, Literal, NamedTuple, TypeAlias, get_args
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias, get_args
 
+from redislock import BudgetName
+from redislock._base.limits import MAX_AMOUNT
 from redislock.scenarios.backends import InvalidOptionError, check_strategy, is_sql, require_sql
+
+if TYPE_CHECKING:
+    from redislock import Result
 
 __all__ = ["DELIVERIES", "Delivery", "OrderResult", "Progress", "Sale"]
 
@@ -26,6 +31,18 @@ class OrderResult(NamedTuple):
     reason: str = ""
     is_new: bool = True
     """Whether no earlier request with the same id was executed."""
+
+    @classmethod
+    def of(cls, result: Result) -> OrderResult:
+        """Translate the result of an order on Redis, or of a withdrawal in a SQL database."""
+        status, refused_by = result.status.value, result.refused_by
+        if status == "insufficient":
+            status = (
+                "limit" if isinstance(refused_by, BudgetName) and refused_by.kind != "stock" else "sold_out"
+            )
+        elif status in ("conflict", "lock_busy", "lock_lost"):
+            status = "undecided"
+        return cls(status, result.balance, "backlog" if status == "retry_later" else "", not result.replayed)
 
 
 class Progress(NamedTuple):
@@ -63,9 +80,9 @@ class Sale:
     delivery: Delivery = "outbox"
     """How orders reach the database."""
     database: str | None = None
-    """The database that receives the orders; None: they stay in the outbox."""
+    """The database that receives the orders; None: they stay in the change stream."""
     backlog: int | None = None
-    """Maximum number of orders in the outbox. While it is reached, new orders are refused."""
+    """Maximum number of orders in the change stream. While it is reached, new orders are refused."""
     crash_at: int = 0
     """Number of successful orders after which the first process crashes; 0: it does not crash."""
     timeout: float = 30.0
@@ -79,6 +96,19 @@ class Sale:
     def on_sql(self) -> bool:
         """Whether the sale runs on a SQL database."""
         return is_sql(self.strategy, self.url)
+
+    @property
+    def stream(self) -> str:
+        """The name of the change stream: that of the item, so that both are in the same slot of a cluster.
+
+        With the default stream, the sale's relay would move the changes of other programs to its database.
+        """
+        return self.sku
+
+    @property
+    def max_backlog(self) -> int:
+        """The client's option `backlog`."""
+        return self.backlog or MAX_AMOUNT
 
     @property
     def customers(self) -> int:
@@ -105,8 +135,8 @@ class Sale:
         check_strategy(self.strategy, self.url)
         if self.delivery not in DELIVERIES:
             raise InvalidOptionError("delivery", f"must be {', '.join(DELIVERIES)}, not {self.delivery!r}")
-        if self.on_sql and self.per_user_limit is not None:
-            raise InvalidOptionError("per_user_limit", "requires the strategy lua, lock or watch on Redis")
+        if self.strategy != "lua" and self.per_user_limit is not None:
+            raise InvalidOptionError("per_user_limit", "requires the strategy lua")
         if self.on_sql and self.database is not None:
             raise InvalidOptionError("database", "SQL strategies store orders in the database of the stock")
         if self.delivery == "inside-lock" and self.strategy != "lock":

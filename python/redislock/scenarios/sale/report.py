@@ -161,7 +161,7 @@ class SaleReport:
         if counts.in_database is not None:
             text += f", {counts.in_database:,} orders in the database"
         if counts.backlog:
-            text += f", {counts.backlog:,} in the outbox"
+            text += f", {counts.backlog:,} in the change stream"
         return text
 
     def _problem(self) -> str:

@@ -105,8 +105,8 @@ def join(
 ) -> SaleReport:
     """Take part in a sale as one process, and wait until all others have finished.
 
-    The stock is created only if it does not exist. Orders stay in the outbox; a separate relay has to move
-    them. The other arguments and exceptions are those of `run`.
+    The stock is created only if it does not exist. Orders stay in the change stream, for a separate
+    relay. The other arguments and exceptions are those of `run`.
 
     Args:
         sale: the settings. All processes need the same.
