@@ -10,7 +10,7 @@ import json
 import os
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn, Protocol
 
 import typer
 from rich.console import Console
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from rich.table import Table
-
-    AnyResult: TypeAlias = redislock.Result | redislock.StockResult | redislock.BudgetResult
 
 _MAX_INTEGER: Final = 2**63 - 1  # for counts and seeds
 MAX_RETRIES: Final = 1_000_000
@@ -200,23 +198,28 @@ def open_client(url: str | None, prefix: str | None, timeout: float, **options: 
 
 
 def open_account_client(
-    url: str | None, prefix: str | None, timeout: float, *, stream: str | None
+    url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
 ) -> redislock.Client:
     """Return a client that behaves like those of the accounts: if they use `recovery`, it does, too."""
     from redislock.recovery.status import read_status
 
-    with open_client(url, prefix, timeout) as client:
+    with open_client(url, prefix, timeout, **options) as client:
         try:
             status = read_status(client, stream)
             recorded, recovery = status is not None, status is not None and status.recovery
         except redislock.Error:  # the command checks its arguments, and then fails for the same reason
             recorded = recovery = True
-    return open_client(url, prefix, timeout, change_stream=stream or recorded, recovery=recovery)
+    return open_client(url, prefix, timeout, change_stream=stream or recorded, recovery=recovery, **options)
 
 
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
     """Do the same as `with_client` for a command that uses accounts."""
     return with_client(command, stream=Stream)
+
+
+def with_stock(command: Callable[..., Output]) -> Callable[..., None]:
+    """Do the same as `with_client` for a command that can use a stock."""
+    return with_client(command, stream=Stream, stock_key=StockKey)
 
 
 def with_client(command: Callable[..., Output], **client_options: Any) -> Callable[..., None]:
@@ -395,21 +398,34 @@ class Output:
             raise typer.Exit(self.code)
 
 
-def budget_name(budget: Any) -> str:
-    """Return the name of an account or a quota in the result of a request."""
-    return f"{budget.name} per {budget.per}" if isinstance(budget, redislock.QuotaName) else str(budget)
+def budget_name(budget: object) -> str:
+    """Return the name of an account, a stock, a quota or a buyer's limit, for texts and JSON."""
+    if not isinstance(budget, redislock.BudgetName):
+        return str(budget)
+    if budget.kind == "stock":
+        return f"stock of {budget.name}"
+    _, per, *buyer = budget.kind.split(":", 2)
+    name = " for ".join([*(f"limit of {each}" for each in buyer), budget.name])
+    return name if per == "ever" else f"{name} per {per}"
 
 
-def show_result(result: AnyResult, text: str, **more: object) -> Output:
+def list_amounts(amounts: Mapping[Any, int], template: str) -> str:
+    """Return a text with the `name` and the `amount` of each budget."""
+    return ", ".join(template.format(name=budget_name(each), amount=amounts[each]) for each in amounts)
+
+
+def show_result(result: redislock.Result, text: str, **more: object) -> Output:
     """Return the output for a result; `more` is added to the JSON. Exit code 1 if the request was refused."""
     data = {**more, **result.as_dict()}
     for name, value in data.items():
         if isinstance(value, dict):  # with a value for each budget
             data[name] = {budget_name(budget): each for budget, each in value.items()}
+        elif isinstance(value, redislock.BudgetName):
+            data[name] = budget_name(value)
     return Output(data, f"{result.status}: {text}", code=OK if result else REFUSED)
 
 
-def show_outcome(result: AnyResult, texts: Mapping[str, str], **more: object) -> Output:
+def show_outcome(result: redislock.Result, texts: Mapping[str, str], **more: object) -> Output:
     """Return the output with the text for the result's status, and what the request cost."""
     cost = f"{result.attempts} attempt{'s' * (result.attempts != 1)}, {show_duration(result.elapsed)}"
     if result.replayed:

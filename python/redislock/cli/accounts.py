@@ -10,6 +10,7 @@ import typer
 
 import redislock
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
+from redislock._base.text import brief_duration
 from redislock.cli._common import (
     IfMissing,
     LockWait,
@@ -17,16 +18,21 @@ from redislock.cli._common import (
     Output,
     StrategyName,
     argument,
+    budget_name,
     duration,
+    flag,
     integer,
     invalid,
+    list_amounts,
     number,
     option,
     print_table,
     show_number,
     show_outcome,
     show_result,
+    why_missing,
     with_accounts,
+    with_stock,
 )
 from redislock.cli._group import AmountCommand
 
@@ -46,6 +52,12 @@ Floor = Annotated[
     int | None,
     number("Lowest balance that may remain, e.g. -500 for a credit of 500. Default: 0.", -MAX_AMOUNT, 0),
 ]
+Memo = Annotated[str | None, option("TEXT", "A note for the history, at most 256 bytes.")]
+Name = Annotated[str, argument("NAME", "Owner of the account, or with --stock, name of the item.")]
+RequestId = Annotated[
+    str, argument("ID", "Idempotency key of the request, or id of the reservation or order.")
+]
+IsStock = Annotated[bool, flag("NAME is a stock, not an account.", "--stock")]
 
 app = typer.Typer()
 
@@ -92,7 +104,11 @@ def balance(client: redislock.Client, user: User) -> Output:
 @app.command(cls=AmountCommand)
 @with_accounts
 def deposit(
-    client: redislock.Client, user: User, amount: Amount, idempotency_key: IdempotencyKey = None
+    client: redislock.Client,
+    user: User,
+    amount: Amount,
+    idempotency_key: IdempotencyKey = None,
+    memo: Memo = None,
 ) -> Output:
     """Add to a balance.
 
@@ -100,7 +116,7 @@ def deposit(
         redislock deposit alice 50
         redislock deposit alice 50 --idempotency-key invoice-17
     """
-    result = client.deposit(user, amount, idempotency_key=idempotency_key)
+    result = client.deposit(user, amount, idempotency_key=idempotency_key, memo=memo)
     return show_change(result, user, f"deposited {amount:,} to {user}")
 
 
@@ -113,6 +129,7 @@ def withdraw(
     *,
     strategy: StrategyName = "lua",
     idempotency_key: IdempotencyKey = None,
+    memo: Memo = None,
     floor: Floor = None,
     max_retries: MaxRetries = None,
     lock_wait: LockWait = 1.0,
@@ -133,6 +150,7 @@ def withdraw(
         amount,
         strategy=cast("Strategy", strategy),
         idempotency_key=idempotency_key,
+        memo=memo,
         floor=floor,
         max_retries=max_retries,
         wait=lock_wait,
@@ -202,37 +220,90 @@ def history(
     missing = not entries and client.balance(user) is None
 
     def print_entries() -> None:
-        headings = ("change", "balance"), ("time", "strategy", "idempotency key")
+        headings = ("change", "balance"), ("time", "strategy", "idempotency key", "memo")
         print_table(*headings, map(_history_row, entries))
 
     text = print_entries if entries else f"{user} has no deposits or withdrawals yet"
     return Output([each.as_dict() for each in entries], text, no_account(user) if missing else "")
 
 
-@app.command()
-@with_accounts
-def outcome(
+@app.command(cls=AmountCommand)
+@with_stock
+def refund(
     client: redislock.Client,
-    user: User,
-    key: Annotated[str, argument("KEY", "The idempotency key of the request.")],
+    name: Name,
+    request_id: RequestId,
+    amount: Annotated[
+        int | None,
+        argument(
+            "AMOUNT",
+            "What NAME gets back; needs --idempotency-key. Default: each budget gets all that is left.",
+            integer(1, MAX_AMOUNT),
+        ),
+    ] = None,
+    *,
+    stock: IsStock = False,
+    idempotency_key: IdempotencyKey = None,
+    memo: Memo = None,
 ) -> Output:
-    """Print the stored result of a request with an idempotency key.
+    """Give back what a withdrawal, a move, an order or a confirmation has charged.
 
-    Exit code 1 if the request was refused, or if no result is stored.
+    No budget gets more than it has paid. Exit code 1 if less than AMOUNT is left, if no such charge is
+    stored, or if an account or a stock no longer exists.
+
+    Examples:
+        redislock refund alice order-1042
+        redislock refund alice order-1042 2 --idempotency-key return-1
+        redislock refund tee web-1043 --stock
+    """
+    if amount is not None and idempotency_key is None:
+        invalid("AMOUNT", "needs --idempotency-key, so that a repetition refunds nothing")
+    budget = client.stock(name) if stock else name
+    amounts = None if amount is None else {budget: amount}
+    result = client.refund(budget, request_id, amounts, idempotency_key=idempotency_key, memo=memo)
+    refunded = list_amounts(result.amounts, "{name} got {amount:,} back")
+    lost = list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
+    texts = {
+        **refusals_of(result),
+        "ok": refunded,
+        "partial": f"{refunded}; {lost}",
+        "insufficient": f"less is left of what {budget_name(result.refused_by)} has paid",
+        "missing": why_missing(budget_name(budget), request_id, result.state),
+    }
+    return show_outcome(result, texts)
+
+
+@app.command()
+@with_stock
+def outcome(client: redislock.Client, name: Name, request_id: RequestId, stock: IsStock = False) -> Output:
+    """Print the present state of a withdrawal, a deposit, a move, a reservation or an order.
+
+    Exit code 1 if the request was refused, cancelled or completely refunded, if it has expired, or if no
+    result is stored.
 
     Examples:
         redislock outcome alice order-1042
-        redislock outcome alice order-1042 --json
+        redislock outcome tee web-1043 --stock --json
     """
-    found = client.outcome(user, key)
+    budget = client.stock(name) if stock else name
+    found = client.outcome(budget, request_id)
     if found is None:
-        return Output({"status": None}, "", f"no result is stored for the request {key} of {user}")
-    balance = f"{found.balance or 0:,}"
-    if found:
-        return show_result(
-            found, f"{key} changed the balance of {user} by {found.amount or 0:+,} to {balance}"
-        )
-    return show_result(found, f"{key} changed nothing; the balance of {user} was {balance}")
+        error = f"no result is stored for the request {request_id} of {budget_name(budget)}"
+        return Output({"status": None}, "", error)
+    return show_result(found, f"{request_id} {_describe_outcome(found, budget)}")
+
+
+def _describe_outcome(found: redislock.Result, budget: object) -> str:
+    name, balance = budget_name(budget), f"{found.balance or 0:,}"
+    if found.state is None:
+        return f"changed nothing; the balance of {name} was {balance}"
+    if found.state == "reserved":
+        return f"has reserved {found.amount:,} of {name} for another {brief_duration(found.expires_in)}"
+    if found.state in ("cancelled", "expired"):
+        return f"is {found.state}"
+    paid, refunded = found.paid.get(budget), found.refunded.get(budget)
+    change = f"changed the balance of {name} by {-paid if paid else found.amount or 0:+,} to {balance}"
+    return f"{change}; {refunded:,} refunded" if refunded else change
 
 
 @app.command()
@@ -250,15 +321,10 @@ def delete(client: redislock.Client, user: User) -> Output:
     return show_result(result, text)
 
 
-def show_change(
-    result: redislock.Result | redislock.BudgetResult, user: str, change: str, **texts: str
-) -> Output:
+def show_change(result: redislock.Result, user: str, change: str, **texts: str) -> Output:
     """Return the output for a change of one account. `texts` replaces the texts of some statuses."""
-    balance, more = result.balance, {}
-    if isinstance(result, redislock.BudgetResult):  # a reservation can have further budgets
-        balance = more["balance"] = result.balances.get(user)
-    ok = change if balance is None else f"{change}, balance {balance:,}"
-    return show_outcome(result, {**_refusals(user, balance), "ok": ok, **texts}, **more)
+    ok = change if result.balance is None else f"{change}, balance {result.balance:,}"
+    return show_outcome(result, {**refusals_of(result, user), "ok": ok, **texts})
 
 
 def no_account(user: str) -> str:
@@ -266,10 +332,13 @@ def no_account(user: str) -> str:
     return f"{user} has no account; create one with: redislock init {shlex.quote(user)} BALANCE"
 
 
-def _refusals(user: str, balance: int | None) -> dict[str, str]:
-    """Return why the account refused a change, by status."""
+def refusals_of(result: redislock.Result, named: object = "") -> dict[str, str]:
+    """Return why a change was refused, by status. `named` is the budget that the command names."""
+    budget = named if result.refused_by is None else result.refused_by
+    user, balance = budget_name(budget), result.balances.get(budget)
     return {
-        "insufficient": f"{user} has only {balance or 0:,}",
+        "insufficient": "the order is cancelled" if balance is None else f"{user} has only {balance:,}",
+        "refunded": "the request was charged earlier, and then refunded",
         "missing": no_account(user),
         "overflow": f"the balance of {user} would exceed {MAX_BALANCE:,}",
         "lock_busy": f"the account of {user} is locked by another caller; wait longer with --lock-wait",
@@ -279,30 +348,24 @@ def _refusals(user: str, balance: int | None) -> dict[str, str]:
     }
 
 
-def _show_move(result: redislock.BudgetResult) -> Output:
-    user = result.refused_by or ""
-    ok = ", ".join(f"{name} has {balance:,}" for name, balance in result.balances.items())
-    return show_outcome(result, {**_refusals(user, result.balances.get(user)), "ok": ok})
-
-
-def read_change(argument_name: str, text: str, example: str) -> tuple[str, int]:
-    """Return the name and the number in a text like alice=-30."""
-    found = re.fullmatch(r"(.+)=([+-][0-9]{1,19})", text, re.DOTALL)
-    if found is None:
-        invalid(argument_name, f"must be like {example}, not {text!r}")
-    return found[1], int(found[2])
+def _show_move(result: redislock.Result) -> Output:
+    ok = list_amounts(result.balances, "{name} has {amount:,}")
+    return show_outcome(result, {**refusals_of(result), "ok": ok})
 
 
 def _read_changes(texts: Iterable[str]) -> dict[str, int]:
     changes: dict[str, int] = {}
     for each in texts:
-        user, change = read_change("USER=CHANGE", each, "alice=-30 or bob=+30")
-        if user in changes:
-            invalid("USER=CHANGE", f"{user} is named twice")
-        changes[user] = change
+        found = re.fullmatch(r"(?P<user>.+)=(?P<change>[+-][0-9]{1,19})", each, re.DOTALL)
+        if found is None:
+            invalid("USER=CHANGE", f"must be like alice=-30 or bob=+30, not {each!r}")
+        if found["user"] in changes:
+            invalid("USER=CHANGE", f"{found['user']} is named twice")
+        changes[found["user"]] = int(found["change"])
     return changes
 
 
 def _history_row(entry: redislock.HistoryEntry) -> tuple[str, ...]:
     time = entry.time.astimezone().isoformat(sep=" ", timespec="milliseconds")
-    return f"{entry.amount:+,}", f"{entry.balance:,}", time, entry.strategy, entry.idempotency_key or ""
+    texts = time, entry.strategy, entry.idempotency_key or "", entry.memo or ""
+    return f"{entry.amount:+,}", f"{entry.balance:,}", *texts

@@ -13,8 +13,8 @@ from redislock.cli._common import (
     Hold,
     Output,
     argument,
-    budget_name,
     integer,
+    list_amounts,
     print_table,
     why_missing,
     with_accounts,
@@ -128,18 +128,16 @@ def reservations(client: redislock.Client, user: User) -> Output:
     return Output(data, text, no_account(user) if missing else "")
 
 
-def _describe(result: redislock.BudgetResult, reservation_id: str) -> str:
+def _describe(result: redislock.Result, reservation_id: str) -> str:
     return f"reservation {reservation_id} is {result.state}"
 
 
 def _show_reservation(
-    client: redislock.Client, result: redislock.BudgetResult, user: str, reservation_id: str
+    client: redislock.Client, result: redislock.Result, user: str, reservation_id: str
 ) -> Output:
     """Return the output for a change of a reservation."""
     change = _describe(result, reservation_id)
-    too_low = " and ".join(
-        f"{budget_name(budget)} had {missing:,} too little" for budget, missing in result.shortfalls.items()
-    )
+    too_low = list_amounts(result.shortfalls, "{name} had {amount:,} too little")
     has_account = result or client.balance(user) is not None
     return show_change(
         result,

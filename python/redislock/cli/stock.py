@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import shlex
 import uuid
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
@@ -20,21 +19,23 @@ from redislock.cli._common import (
     Prefix,
     StockKey,
     StrategyName,
+    Stream,
     Timeout,
     Url,
     argument,
     integer,
     invalid,
     number,
-    open_client,
+    open_account_client,
     option,
     show_number,
     show_outcome,
     show_result,
     why_missing,
-    with_client,
+    with_stock,
 )
 from redislock.cli._group import AmountCommand, Group, show_help
+from redislock.cli.accounts import refusals_of
 from redislock.scenarios.backends import require_sql
 
 if TYPE_CHECKING:
@@ -58,13 +59,12 @@ OrderId = Annotated[str, argument("ID", "Id of the reservation or order.", _name
 Customer = Annotated[str | None, option("USER", "Customer.", _name)]
 Limit = Annotated[int | None, number("Maximum units per customer; needs --user.", 1, MAX_STOCK)]
 
-_with_client = functools.partial(with_client, stock_key=StockKey)
 app = typer.Typer()
 group = typer.Typer(
     cls=Group,
     invoke_without_command=True,
     callback=show_help,
-    help="Set, show, add, reserve or take back stock.",
+    help="Set, show, add, reserve or delete stock.",
 )
 
 
@@ -74,13 +74,14 @@ def set_level(
     units: Annotated[int, argument("N", "Units in stock, at least 0.", integer(0, MAX_STOCK))],
     *,
     if_missing: IfMissing = False,
+    stream: Stream = None,
     stock_key: StockKey = None,
     url: Url = None,
     prefix: Prefix = None,
     timeout: Timeout = DEFAULT_TIMEOUT,
     as_json: Json = False,
 ) -> None:
-    """Set the number of available units. Reservations and the counts of units per customer are kept.
+    """Set the number of units, including reserved ones. Open reservations end; the limits of customers stay.
 
     In a SQL database (--url postgresql://... or sqlite:///...), the stock is the account with the name of the
     item.
@@ -94,15 +95,16 @@ def set_level(
             database.init(sku, units, if_missing=if_missing)
             _show_level(sku, database.balance(sku)).print(as_json=as_json)
         return
-    with open_client(url, prefix, timeout, stock_key=stock_key) as client:
+    with open_account_client(url, prefix, timeout, stream=stream, stock_key=stock_key) as client:
         result = client.stock(sku).set(units, if_missing=if_missing)
-    show_result(result, f"{sku}: {result.level:,} in stock").print(as_json=as_json)
+    show_result(result, f"{sku}: {result.balance:,} in stock").print(as_json=as_json)
 
 
 @group.command()
 def level(
     sku: Sku,
     *,
+    stream: Stream = None,
     stock_key: StockKey = None,
     url: Url = None,
     prefix: Prefix = None,
@@ -122,17 +124,19 @@ def level(
         with _open_database(url, timeout) as client:
             found = client.balance(sku)
     else:
-        with open_client(url, prefix, timeout, stock_key=stock_key) as client:
+        with open_account_client(url, prefix, timeout, stream=stream, stock_key=stock_key) as client:
             found = client.stock(sku).level()
     _show_level(sku, found).print(as_json=as_json)
 
 
 @group.command(cls=AmountCommand)
-@_with_client
+@with_stock
 def add(
     client: redislock.Client,
     sku: Sku,
-    units: Units,
+    units: Annotated[
+        int, argument("N", "Number of units; negative for lost ones.", integer(-MAX_STOCK, MAX_STOCK))
+    ],
     delivery_id: Annotated[str, argument("ID", "Id of the delivery, which is added only once.", _name)],
 ) -> Output:
     """Add delivered units to the stock.
@@ -145,7 +149,7 @@ def add(
 
 
 @group.command(cls=AmountCommand)
-@_with_client
+@with_stock
 def reserve(
     client: redislock.Client,
     sku: Sku,
@@ -155,7 +159,6 @@ def reserve(
     hold: Hold = DEFAULT_HOLD,
     user: Customer = None,
     limit: Limit = None,
-    strategy: StrategyName = "lua",
 ) -> Output:
     """Reserve units, until they are confirmed or cancelled or the reservation expires.
 
@@ -166,15 +169,12 @@ def reserve(
         redislock stock reserve tee 2 web-1043 --hold 600 --user bob --limit 3
     """
     _check_limit(user, limit)
-    stock = client.stock(sku)
-    reservation = stock.reserve(
-        units, order_id, hold=hold, strategy=cast("Strategy", strategy), user=user, limit=limit
-    )
+    reservation = client.stock(sku).reserve(units, order_id, hold=hold, user=user, limit=limit)
     return _show_order(reservation.result, sku, order_id)
 
 
 @group.command()
-@_with_client
+@with_stock
 def extend(client: redislock.Client, sku: Sku, order_id: OrderId, hold: Hold = DEFAULT_HOLD) -> Output:
     """Let a reservation last longer.
 
@@ -184,25 +184,25 @@ def extend(client: redislock.Client, sku: Sku, order_id: OrderId, hold: Hold = D
         redislock stock extend tee web-1043 --hold 600
     """
     stock = client.stock(sku)
-    return _show_existing(stock.extend(order_id, hold), stock, order_id)
+    return _show_existing(client.extend(stock, order_id, hold), stock, order_id)
 
 
 @group.command()
-@_with_client
+@with_stock
 def confirm(client: redislock.Client, sku: Sku, order_id: OrderId) -> Output:
-    """Turn a reservation into an order, and append the order to the outbox.
+    """Sell the units of a reservation. If it has expired, they are taken from the stock again.
 
-    Exit code 1 if there is no such reservation, for example because it has expired.
+    Exit code 1 if there is no such reservation, or if its units are sold out. Then the order is cancelled.
 
     Examples:
         redislock stock confirm tee web-1043
     """
     stock = client.stock(sku)
-    return _show_existing(stock.confirm(order_id), stock, order_id)
+    return _show_existing(client.confirm(stock, order_id), stock, order_id)
 
 
 @group.command()
-@_with_client
+@with_stock
 def cancel(client: redislock.Client, sku: Sku, order_id: OrderId) -> Output:
     """Return the units of a reservation to the stock.
 
@@ -212,27 +212,13 @@ def cancel(client: redislock.Client, sku: Sku, order_id: OrderId) -> Output:
         redislock stock cancel tee web-1043
     """
     stock = client.stock(sku)
-    return _show_existing(stock.cancel(order_id), stock, order_id)
+    return _show_existing(client.cancel(stock, order_id), stock, order_id)
 
 
 @group.command()
-@_with_client
-def take_back(client: redislock.Client, sku: Sku, order_id: OrderId) -> Output:
-    """Return the units of an order to the stock, and append the return to the outbox.
-
-    Exit code 1 if there is no such order.
-
-    Examples:
-        redislock stock take-back tee web-1043
-    """
-    stock = client.stock(sku)
-    return _show_existing(stock.take_back(order_id), stock, order_id)
-
-
-@group.command()
-@_with_client
+@with_stock
 def delete(client: redislock.Client, sku: Sku) -> Output:
-    """Delete an item and its open reservations.
+    """Delete an item, its open reservations and the limits of its customers.
 
     Exit code 1 if the item does not exist.
 
@@ -258,7 +244,7 @@ def _open_database(url: str | None, timeout: float) -> redislock.sql.Client:
 
 
 @app.command()
-@_with_client
+@with_stock
 def order(
     client: redislock.Client,
     sku: Sku,
@@ -274,7 +260,7 @@ def order(
     ] = None,
     strategy: StrategyName = "lua",
 ) -> Output:
-    """Order units of an item, and append the order to the outbox, which `redislock relay` reads.
+    """Order units of an item.
 
     Exit code 1 if the order was refused. If an order with this id has succeeded before, nothing is sold, and
     its result is printed again.
@@ -285,6 +271,8 @@ def order(
         redislock order tee --order-id web-1042 --strategy watch --json
     """
     _check_limit(user, limit)
+    if limit is not None and strategy != "lua":
+        invalid("--limit", "needs --strategy lua")
     order_id = order_id or uuid.uuid4().hex
     stock = client.stock(sku)
     result = stock.order(qty, order_id, strategy=cast("Strategy", strategy), user=user, limit=limit)
@@ -296,31 +284,27 @@ def _check_limit(user: str | None, limit: int | None) -> None:
         invalid("--limit", "needs --user")
 
 
-def _show_existing(result: redislock.StockResult, stock: redislock.Stock, order_id: str) -> Output:
+def _show_existing(result: redislock.Result, stock: redislock.Stock, order_id: str) -> Output:
     """Return the output for a change of an existing reservation or order."""
-    sku = stock.sku
+    sku = stock.name
     has_stock = result or stock.level() is not None
     missing = why_missing(sku, order_id, result.state) if has_stock else _no_stock(sku)
     return _show_order(result, sku, order_id, missing=missing)
 
 
-def _show_order(result: redislock.StockResult, sku: str, order_id: str, **texts: str) -> Output:
+def _show_order(result: redislock.Result, sku: str, order_id: str, **texts: str) -> Output:
     """Return the output for a change of a reservation or order."""
-    change = f"{order_id} for {result.qty or 0:,} is {result.state}"
+    units = f" for {abs(result.amount):,}" if result.amount else ""
+    change = f"{order_id}{units} is {result.state or 'confirmed'}"
     return _show_outcome(result, sku, change, order_id=order_id, **texts)
 
 
-def _show_outcome(
-    result: redislock.StockResult, sku: str, change: str, missing: str = "", **more: str
-) -> Output:
-    remaining = f"{result.level or 0:,} of {sku} left"
+def _show_outcome(result: redislock.Result, sku: str, change: str, missing: str = "", **more: str) -> Output:
     texts = {
-        "ok": f"{change}, {remaining}",
-        "sold_out": f"only {remaining}",
-        "limit": "the customer would exceed --limit",
-        "retry_later": f"nothing was changed ({result.reason}); try again",
+        **refusals_of(result),
+        "ok": change if result.balance is None else f"{change}, {result.balance:,} of {sku} left",
+        **dict.fromkeys(("lock_busy", "lock_lost", "conflict"), "nothing was changed; try again"),
         "missing": missing or _no_stock(sku),
-        "overflow": f"{sku} would have more than {MAX_STOCK:,} units",
     }
     return show_outcome(result, texts, **more)
 

@@ -89,7 +89,6 @@ class PlanUser(RedisLockUser):
         account = account_of(user)
 
         def call() -> str:
-            result: redislock.Result | redislock.BudgetResult | None
             if target is not None:
                 result = self.client.transfer(account, account_of(target), amount)
             elif not is_deposit:

@@ -3,33 +3,36 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Mapping
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Final, ParamSpec, Protocol, TypeVar
 
 from locust.exception import RescheduleTask
 
 import redislock
-from redislock import BudgetResult, Error, Result, StockResult
+from redislock import BudgetName, Error, Result
+from redislock._client.budgets import sources_of
 from redislock.locust.call_gate import CallGate
-from redislock.locust.outcomes import ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
+from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
+    from collections.abc import Callable, Collection
+    from datetime import datetime
     from typing import Self, TypeAlias
 
     from locust.env import Environment
 
     from redislock import _core
     from redislock._base.strategies import Strategy
+    from redislock._client.budgets import Budget, Holder
     from redislock.locust.outcomes import Recorder
 
-    # The changes of balances by account. None: by an unknown amount, or the balance was set.
-    Changes: TypeAlias = Mapping[str | int, int | None]
+    # The changes of balances by budget. None: by an unknown amount, or the balance was set.
+    Changes: TypeAlias = Mapping[Any, int | None]
 
 __all__ = [
     "CONTENTION",
     "REQUEST_TYPE",
-    "MeasuredCart",
     "MeasuredClient",
     "MeasuredReservation",
     "MeasuredStock",
@@ -47,15 +50,18 @@ REQUEST_TYPE: Final = "redislock"
 # Statuses after a conflict with another user. They count as failed requests, but do not fail the run.
 CONTENTION: Final = ("conflict", "lock_busy", "lock_lost")
 
+# Only the results of these requests tell how each account has changed: by their `amounts` with this sign.
+_SIGNS: Final = {"move": 1, "confirm": -1, "refund": 1}
+
 
 # Each of these functions has the arguments of a request, and returns the changes of a successful one.
 
 
-def _withdrawal(user: str | int, amount: int, **_: Any) -> Changes:
+def _withdrawal(user: Holder, amount: int, **_: Any) -> Changes:
     return {user: -amount}
 
 
-def _deposit(user: str | int, amount: int, **_: Any) -> Changes:
+def _deposit(user: Holder, amount: int, **_: Any) -> Changes:
     return {user: amount}
 
 
@@ -67,12 +73,33 @@ def _move(changes: Changes, **_: Any) -> Changes:
     return changes
 
 
-def _reset(user: str | int, *_: Any, **__: Any) -> Changes:
+def _reset(user: Holder, *_: Any, **__: Any) -> Changes:
     return {user: None}
+
+
+def _expiry(user: Holder, at: datetime | None, **_: Any) -> Changes:
+    return {} if at is None else {user: None}  # the account may be gone before the check
 
 
 def _no_change(*_: Any, **__: Any) -> Changes:
     return {}
+
+
+def _by_source(amounts: Mapping[Any, R]) -> dict[str | BudgetName, R]:
+    """Return the amount for each account, stock and quota. Each member of a tuple may pay all of it."""
+    return {
+        source if isinstance(source, BudgetName) else str(source): amount
+        for budget, amount in amounts.items()
+        for source in sources_of([budget])
+    }
+
+
+def _key_of(name: str, options: Mapping[str, Any]) -> str | None:
+    """Return what a repetition of this request has in common with it, or None if there can be none."""
+    key = options.get("idempotency_key", options.get("reservation_id"))
+    if name == "refund":  # its key belongs to the charge, and it is repeatable without one
+        return f"refund\0{options['id']}\0{'' if key is None else key}"
+    return None if key is None else str(key)
 
 
 class RefusedError(Exception):
@@ -103,10 +130,6 @@ class _Measured:
     _target: Any
     _call: Any
 
-    def _run(self, operation: _core.Operation) -> Any:
-        """Cancel a reservation at the end of its block."""
-        return self._call("cancel", _no_change, self._target._run, (operation,), {})  # noqa: SLF001
-
 
 def _measured(
     method: Callable[Concatenate[Any, P], R], changes: Callable[..., Changes] | None = None
@@ -118,18 +141,6 @@ def _measured(
         request = functools.partial(method, self._target)
         result: R | None = self._call(name, changes, request, args, kwargs)
         return result
-
-    return call
-
-
-def _reserving(
-    method: Callable[Concatenate[Any, P], Any],
-) -> Callable[Concatenate[Any, P], MeasuredReservation]:
-    measured = _measured(method, _no_change)
-
-    @functools.wraps(method)
-    def call(self: _Measured, /, *args: P.args, **kwargs: P.kwargs) -> MeasuredReservation:
-        return MeasuredReservation(self, measured(self, *args, **kwargs))
 
     return call
 
@@ -182,16 +193,17 @@ class MeasuredClient(_Measured):
     outcome = _measured(redislock.Client.outcome)
     health = _measured(redislock.Client.health)
     delete = _measured(redislock.Client.delete, _reset)
-    _reserve = _reserving(redislock.Client.reserve)
+    expire = _measured(redislock.Client.expire, _expiry)
+    expires_at = _measured(redislock.Client.expires_at)
 
     def withdraw(
-        self, user: str | int, amount: int, *, strategy: Strategy = "lua", **options: Any
+        self, user: Holder, amount: int, *, strategy: Strategy = "lua", **options: Any
     ) -> Result | None:
         """Withdraw with any strategy; the request is called ``withdraw_<strategy>``."""
         method = functools.partial(self._target.withdraw, strategy=strategy)
         return self._call(f"withdraw_{strategy}", _withdrawal, method, (user, amount), options)
 
-    def change(self, user: str | int, rule: Callable[[Any], int], **options: Any) -> Result | None:
+    def change(self, user: Holder, rule: Callable[[Any], int], **options: Any) -> Result | None:
         """Change a balance by the amount that `rule` returns, as `redislock.Client.change` does."""
         amounts: list[int] = []
 
@@ -205,35 +217,58 @@ class MeasuredClient(_Measured):
         return self._call("change", changes, self._target.change, (user, recorded_rule), options)
 
     def reserve(
-        self, user: str | int, amount: int, reservation_id: str, **options: Any
+        self,
+        budget: Budget | Mapping[Any, int],
+        amount: Any,
+        reservation_id: str | int | None = None,
+        **options: Any,
     ) -> MeasuredReservation:
-        """Reserve money, as `redislock.Client.reserve` does. The reservation is also false after an error."""
-        self._recorder.add_reservation(self._owner, str(user), reservation_id, amount)
-        return self._reserve(user, amount, reservation_id, **options)
+        """Reserve, as `redislock.Client.reserve` does. The reservation is also false after an error."""
+        if isinstance(budget, Mapping):
+            self._add_reservation(budget, amount)  # the second argument is the id
+        elif reservation_id is not None:
+            self._add_reservation({budget: amount}, reservation_id)
+        reserve: Callable[..., Any] = self._target.reserve
+        return MeasuredReservation(
+            self, self._call("reserve", _no_change, reserve, (budget, amount, reservation_id), options)
+        )
 
     def confirm(
-        self, user: str | int, reservation_id: str, amount: int | None = None, **options: Any
-    ) -> BudgetResult | None:
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        amount: int | Mapping[Any, int] | None = None,
+        **options: Any,
+    ) -> Result | None:
         """Charge a reservation, as `redislock.Client.confirm` does."""
 
         def changes(*_: Any, **__: Any) -> Changes:
-            reserved = self._recorder.reserved_amount(self._owner, str(user), reservation_id)
-            charged = reserved if amount is None else amount
-            return {user: None if charged is None else -charged}
+            return self._largest_changes(budget, reservation_id, amount, -1)
 
         arguments = {"reservation_id": reservation_id, "amount": amount, **options}
-        return self._call("confirm", changes, self._target.confirm, (user,), arguments)
+        return self._call("confirm", changes, self._target.confirm, (budget,), arguments)
 
-    def stock(self, sku: str | int, **options: Any) -> MeasuredStock:
+    def refund(
+        self,
+        budget: Budget | Mapping[Any, int],
+        id: str | int,  # noqa: A002
+        amount: int | Mapping[Any, int] | None = None,
+        **options: Any,
+    ) -> Result | None:
+        """Give back what a request has charged, as `redislock.Client.refund` does."""
+
+        def changes(*_: Any, **__: Any) -> Changes:
+            return amount if isinstance(amount, Mapping) else self._largest_changes(budget, id, amount, 1)
+
+        arguments = {"id": id, "amount": amount, **options}
+        return self._call("refund", changes, self._target.refund, (budget,), arguments)
+
+    def stock(self, sku: str | int) -> MeasuredStock:
         """Return the stock of an item, as `redislock.Client.stock` does."""
-        return MeasuredStock(self, "stock", self._target.stock(sku, **options))
+        return MeasuredStock(self, self._target.stock(sku))
 
-    def cart(self, items: Mapping[str | int, int], order_id: str | int, **options: Any) -> MeasuredCart:
-        """Return an order of several items, as `redislock.Client.cart` does."""
-        return MeasuredCart(self, "cart", self._target.cart(items, order_id, **options))
-
-    def keys(self, user: str | int) -> dict[str, str]:
-        """Return the keys of an account, without a request."""
+    def keys(self, user: Holder) -> dict[str, str]:
+        """Return the keys of an account or a stock, without a request."""
         return self._target.keys(user)
 
     def report(
@@ -255,6 +290,29 @@ class MeasuredClient(_Measured):
             exception=error,
         )
 
+    def _run(self, operation: _core.Operation) -> Any:
+        """Cancel a reservation at the end of its block."""
+        return self._call("cancel", _no_change, self._target._run, (operation,), {})  # noqa: SLF001
+
+    def _add_reservation(self, budgets: Mapping[Any, int], reservation_id: str | int) -> None:
+        amounts = _by_source(budgets)
+        self._recorder.add_payments(self._owner, reservation_id, amounts)
+        for user in amounts:
+            if isinstance(user, str):
+                self._recorder.money(self._owner, user).reservations += 1
+
+    def _largest_changes(self, budget: Any, request_id: str | int, amount: Any, sign: int) -> Changes:
+        """Return by how much `confirm` or `refund` may have changed the budgets of a request."""
+        source, *_ = _by_source(budget if isinstance(budget, Mapping) else {budget: 0})
+        amounts = self._recorder.payments(self._owner, source, request_id)
+        if amounts is None:  # another process has sent the request
+            return {ANY_ACCOUNT: None}
+        if isinstance(amount, Mapping):
+            amounts = {**amounts, **_by_source(amount)}
+        elif amount is not None:
+            amounts = dict.fromkeys(amounts, amount)
+        return {source: sign * each for source, each in amounts.items()}
+
     def _call(
         self,
         name: str,
@@ -272,60 +330,54 @@ class MeasuredClient(_Measured):
                 unknown = changes is not None and error.outcome_unknown
                 self.report(name, UNKNOWN if unknown else ERROR, perf_counter() - begin, error=error)
                 if changes is not None and unknown:
-                    self._add_money(changes(*args, **kwargs), kwargs, None)
+                    self._add_money(name, changes(*args, **kwargs), kwargs, None)
                 return None
             except Exception:  # a wrong argument
                 raise
             except BaseException:  # the greenlet is killed
                 if changes is not None:
                     self.report(name, STOPPED, 0, error=_stopped)
-                    self._add_money(changes(*args, **kwargs), kwargs, None)
+                    self._add_money(name, changes(*args, **kwargs), kwargs, None)
                 raise
-            status = getattr(result, "status", None)
-            if changes is not None and (result or status == "partial"):
-                self._add_money(changes(*args, **kwargs), kwargs, result)
-            elif changes is not None and status == "insufficient":
-                user = getattr(result, "refused_by", None) or (args[0] if args else kwargs["user"])
-                self._recorder.add_empty(str(user))
-            self._report_result(name, perf_counter() - begin, result)
+            found: Any = getattr(result, "result", result)  # of a reservation
+            if changes is not None and found.status in SUCCESSFUL:
+                self._add_money(name, changes(*args, **kwargs), kwargs, found)
+            elif changes is not None and found.status == "insufficient" and name != "refund":
+                for user in _by_source({found.refused_by: 0}):
+                    if isinstance(user, str):
+                        self._recorder.add_empty(user)
+            self._report_result(name, perf_counter() - begin, found)
             return result
 
-    def _add_money(self, changes: Changes, options: Mapping[str, Any], result: Any) -> None:
+    def _add_money(self, name: str, changes: Changes, options: Mapping[str, Any], result: Any) -> None:
         """Record changes of accounts. If `result` is None, it is unknown whether they were applied."""
-        key = options.get("idempotency_key") or options.get("reservation_id")
+        if result is not None and name in _SIGNS:
+            changes = {source: _SIGNS[name] * amount for source, amount in result.amounts.items()}
+        changes, key = _by_source(changes), _key_of(name, options)
+        if key is not None and name != "refund":
+            paid = {source: -change for source, change in changes.items() if change and change < 0}
+            self._recorder.add_payments(self._owner, key, paid)
         for user, change in changes.items():
+            if not isinstance(user, str):  # a stock or a quota
+                continue
             known = result is not None
             if key is not None:
-                is_new = self._recorder.add_key(self._owner, str(user), str(key))
+                is_new = self._recorder.add_key(self._owner, user, key)
                 if known and result.replayed:
                     if not is_new:
                         continue  # the first request was already recorded
                     # It was not recorded here: its reply was lost, or another process sent it.
                     known = False
-            money = self._recorder.money(self._owner, str(user))
+            money = self._recorder.money(self._owner, user)
             money.floor = min(money.floor, options.get("floor") or 0)
-            if change is None:
-                money.reset += 1
-                continue
-            amount = change + getattr(result, "shortfall", 0)  # what a partial confirmation did not charge
-            if amount > 0:
-                money.deposits += amount
-            if not known:
-                # An unknown deposit is in both sums, so the check accepts the balance with and without it.
-                money.unknown += abs(amount)
-                money.unknown_count += 1
-            elif amount < 0:
-                money.ok -= amount
+            money.add_change(change, known=known)
 
     def _report_result(self, name: str, seconds: float, result: object) -> None:
         status = "ok"
         error: Exception | None = None
-        result = getattr(result, "result", result)  # of a reservation
         # `outcome` returns a result, but only reads.
-        if isinstance(result, (Result, BudgetResult, StockResult)) and not name.endswith("outcome"):
+        if isinstance(result, Result) and name != "outcome":
             seconds, status = result.elapsed, result.status.value
-            if isinstance(result, StockResult) and result.reason in CONTENTION:
-                status = result.reason
         elif isinstance(result, redislock.Health) and not result.reachable:
             status, error = ERROR, redislock.ConnectionError(result.error)
         elif result is None and name in ("balance", "stock_level"):
@@ -335,40 +387,37 @@ class MeasuredClient(_Measured):
         self.report(name, status, seconds, result, error)
 
 
-class _MeasuredStock(_Measured):
-    def __init__(self, client: MeasuredClient, prefix: str, target: redislock.Stock | redislock.Cart) -> None:
+class MeasuredStock(_Measured, BudgetName):
+    """The methods of `redislock.Stock`; each call is one request, e.g. ``stock_order``.
+
+    It is also a budget for the methods of `MeasuredClient`.
+    """
+
+    def __init__(self, client: MeasuredClient, target: redislock.Stock) -> None:
+        super().__init__(target.name, target.kind)
+        self._client = client
         self._target = target
-        self._call = lambda name, *rest: client._call(f"{prefix}_{name}", *rest)  # noqa: SLF001
-
-
-class MeasuredStock(_MeasuredStock):
-    """The methods of `redislock.Stock`; each call is one request, e.g. ``stock_order``."""
+        self._call = lambda name, *rest: client._call(f"stock_{name}", *rest)  # noqa: SLF001
+        self.limit = target.limit
 
     set = _measured(redislock.Stock.set, _no_change)
     add = _measured(redislock.Stock.add, _no_change)
     delete = _measured(redislock.Stock.delete, _no_change)
     level = _measured(redislock.Stock.level)
-    order = _measured(redislock.Stock.order, _no_change)
-    reserve = _reserving(redislock.Stock.reserve)
-    confirm = _measured(redislock.Stock.confirm, _no_change)
-    cancel = _measured(redislock.Stock.cancel, _no_change)
-    extend = _measured(redislock.Stock.extend, _no_change)
-    take_back = _measured(redislock.Stock.take_back, _no_change)
-    outcome = _measured(redislock.Stock.outcome)
-    sweep = _measured(redislock.Stock.sweep)
-    backlog = _measured(redislock.Stock.backlog)
 
+    def order(self, qty: int, order_id: str | int, **options: Any) -> Result | None:
+        """Take units permanently, as `redislock.Stock.order` does."""
+        result: Result | None = self._take("order", qty, order_id, options)
+        return result
 
-class MeasuredCart(_MeasuredStock):
-    """The methods of `redislock.Cart`; each call is one request, e.g. ``cart_order``."""
+    def reserve(self, qty: int, order_id: str | int, **options: Any) -> MeasuredReservation:
+        """Reserve units, as `redislock.Stock.reserve` does."""
+        return MeasuredReservation(self._client, self._take("reserve", qty, order_id, options))
 
-    order = _measured(redislock.Cart.order, _no_change)
-    reserve = _reserving(redislock.Cart.reserve)
-    confirm = _measured(redislock.Cart.confirm, _no_change)
-    cancel = _measured(redislock.Cart.cancel, _no_change)
-    extend = _measured(redislock.Cart.extend, _no_change)
-    take_back = _measured(redislock.Cart.take_back, _no_change)
-    outcome = _measured(redislock.Cart.outcome)
+    def _take(self, name: str, qty: int, order_id: str | int, options: dict[str, Any]) -> Any:
+        # Records that a later `confirm` or `refund` changes no account.
+        self._client._add_reservation({self: qty}, order_id)  # noqa: SLF001
+        return self._call(name, _no_change, getattr(self._target, name), (qty, order_id), options)
 
 
 class MeasuredReservation:
@@ -380,7 +429,7 @@ class MeasuredReservation:
 
     _reservation: Any = None
 
-    def __init__(self, owner: _Measured, reservation: Any) -> None:
+    def __init__(self, owner: MeasuredClient, reservation: Any) -> None:
         if reservation is not None:
             reservation._owner = owner  # noqa: SLF001 - makes its requests
         self._reservation = reservation

@@ -11,13 +11,14 @@ import time
 from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from redislock import Status, StockStatus, _core
+from redislock import Status, _core
 from redislock.load.report import Latency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
 __all__ = [
+    "ANY_ACCOUNT",
     "ERROR",
     "EXPECTED",
     "STATUSES",
@@ -34,11 +35,13 @@ UNKNOWN: Final = "unknown"
 STOPPED: Final = "stopped"
 """The outcome is unknown, because the user was stopped during the request."""
 ERROR: Final = "error"
-EXPECTED: Final = tuple({each.value: None for each in (*Status, *StockStatus)})  # without duplicates
+EXPECTED: Final = tuple(each.value for each in Status)
 SUCCESSFUL: Final = ("ok", "partial")
 STATUSES: Final = (*EXPECTED, UNKNOWN, STOPPED, ERROR)
+ANY_ACCOUNT: Final = ""
+"""Stands for the account if it is not known which ones a request may have changed."""
 
-# Remembered idempotency keys and reservations. A repetition of an older one counts as unknown.
+# Remembered idempotency keys and payments. A repetition of an older one counts as unknown.
 _MAX_KEYS: Final = 100_000
 _MAX_SAMPLES: Final = 900  # for the charts, one per second
 _MIN_SPAN: Final = 0.5  # seconds; the rate of a shorter sample would be inexact
@@ -59,6 +62,19 @@ class Money:
     """How often a user has tried to reserve money."""
     floor: int = 0
     """The lowest balance that a call allowed."""
+
+    def add_change(self, amount: int | None, *, known: bool) -> None:
+        """Add a change by `amount`; None: by any amount. Unless it is `known`, it may not have happened."""
+        if amount is None:
+            self.reset += 1
+            return
+        self.deposits += max(0, amount)
+        if known:
+            self.ok += max(0, -amount)
+        else:
+            # An unknown deposit is in both sums, so the check accepts the balance with and without it.
+            self.unknown += abs(amount)
+            self.unknown_count += 1
 
     def add(self, other: Money) -> None:
         """Add the changes of others."""
@@ -87,7 +103,7 @@ class Recorder:
     def __init__(self) -> None:
         self._counts: dict[str, _Counts] = {}
         self._keys: dict[tuple[str, str, str], None] = {}  # the oldest first
-        self._reserved: dict[tuple[str, str, str], int] = {}  # amounts, the oldest first
+        self._payments: dict[tuple[str, object, str], Mapping[Any, int]] = {}  # the oldest first
         self._money: defaultdict[str, defaultdict[str, Money]] = defaultdict(lambda: defaultdict(Money))
         self._empty: dict[str, float] = {}
         self._started_at = time.monotonic()
@@ -131,16 +147,16 @@ class Recorder:
             del self._keys[next(iter(self._keys))]
         return True
 
-    def add_reservation(self, owner: str, user: str, reservation_id: str, amount: int) -> None:
-        """Record the amount of a reservation."""
-        self.money(owner, user).reservations += 1
-        self._reserved[owner, user, reservation_id] = amount
-        if len(self._reserved) > _MAX_KEYS:
-            del self._reserved[next(iter(self._reserved))]
+    def add_payments(self, owner: str, request_id: str | int, amounts: Mapping[Any, int]) -> None:
+        """Record how much each account, stock and quota reserves or pays for a request, at most."""
+        for source in amounts:
+            self._payments[owner, source, str(request_id)] = amounts
+            if len(self._payments) > _MAX_KEYS:
+                del self._payments[next(iter(self._payments))]
 
-    def reserved_amount(self, owner: str, user: str, reservation_id: str) -> int | None:
-        """Return the amount of a reservation of this process."""
-        return self._reserved.get((owner, user, reservation_id))
+    def payments(self, owner: str, source: object, request_id: str | int) -> Mapping[Any, int] | None:
+        """Return the amounts of a request of this process. `source` is one of their keys."""
+        return self._payments.get((owner, source, str(request_id)))
 
     def take(self) -> dict[str, Any]:
         """Return the counts since the last call as plain data, and reset them."""
@@ -236,7 +252,8 @@ class Totals:
         """Return the sum of the changes of an account by these classes."""
         money = Money()
         for owner in owners:
-            money.add(self._money.get((owner, user), Money()))
+            for each in (user, ANY_ACCOUNT):
+                money.add(self._money.get((owner, each), Money()))
         return money
 
     @property

@@ -97,7 +97,7 @@ class PlanRun:
     def add_result(self, operation: Operation, result: Any) -> None:
         """Record the return value of a call. False or a refused result means that nothing was applied."""
         status = "refused" if result is False else "ok"
-        if isinstance(result, (Result, Result)):
+        if isinstance(result, Result):
             status = str(result.status)
             if status in _CONFLICTS:
                 status = "retried"
