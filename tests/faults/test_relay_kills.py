@@ -21,9 +21,7 @@ pytest.importorskip("psycopg")
 
 import redislock
 import redislock.testing
-from redislock import sql
-from redislock.scenarios.relay import OutboxRelay
-from redislock.scenarios.relay_tables import OrderTable
+from redislock.recovery.relay import Relay
 from redislock.testing import TemporaryPostgres
 
 STOCK, ORDERS, RETURNED = 60, 72, 5
@@ -33,34 +31,22 @@ SEEDS = 20 if LONG else 6  # three seeds in a row kill each process once
 PROGRAM = """
 import os, signal, sys, threading
 import redislock
-import redislock.testing
-from redislock.scenarios.relay import OutboxRelay
-from redislock.scenarios.relay_tables import OrderTable
+from redislock.recovery.relay import Relay
 
 url, database, sku, batch, point, count = sys.argv[1:]
+reached = []
 
-class KillableRelay(OutboxRelay):
-    reached = 0
+def kill_at(step):
+    reached.append(step)
+    if step == point and reached.count(step) == int(count):
+        os.kill(os.getpid(), signal.SIGKILL)
 
-    def kill_at(self, step):
-        if step == point:
-            self.reached += 1
-            if self.reached == int(count):
-                os.kill(os.getpid(), signal.SIGKILL)
-
-    def log(self, entries):
-        self.kill_at("read")
-        logged = super().log(entries)
-        self.kill_at("committed")
-        return logged
-
-    def clear(self, entries):
-        super().clear(entries)
-        self.kill_at("cleared")
-
-with redislock.Client(url, timeout=5.0) as client, OrderTable(database, timeout=5.0) as orders:
+with redislock.Client(url) as client, Relay(client, database, stream=sku, batch=int(batch)) as relay:
+    append, trim = relay.tables.append, relay.stream.trim
+    relay.tables.append = lambda *given: (kill_at("read"), append(*given), kill_at("committed"))
+    relay.stream.trim = lambda *given: (trim(*given), kill_at("cleared"))
     print("ready", flush=True)
-    KillableRelay(client, sku, orders, batch=int(batch), idle=0.1).run(threading.Event())
+    relay.run(threading.Event())
 """
 
 
@@ -74,8 +60,6 @@ def redis_server():
 def database():
     # With this setting, a killed server loses no commit. Only a power failure would require fsync, too.
     with TemporaryPostgres(config={"synchronous_commit": "on"}) as running:
-        with sql.Client(running.url) as client:
-            client.migrate()
         yield running
 
 
@@ -88,7 +72,7 @@ class Customers:
         self._jobs = [in_background(lambda first=first: self._run(first)) for first in range(4)]
 
     def _run(self, first):
-        with redislock.Client(self._url, timeout=2.0) as client:
+        with redislock.Client(self._url, change_stream=self._sku, timeout=2.0) as client:
             for number in range(first, ORDERS, 4):
                 order_id = f"{self._sku}-{number}"
                 self.replies[order_id] = wait_until(
@@ -125,15 +109,14 @@ def test_stock_and_orders_add_up(seed, redis_server, database, tmp_path):
     use_sqlite = victim != "database" and rng.random() < 0.5
     database_url = f"sqlite:///{tmp_path}/orders.db" if use_sqlite else database.url
     with (
-        redislock.Client(redis_server.url, timeout=10.0) as client,
-        OrderTable(database_url, timeout=10.0) as order_table,
+        redislock.Client(redis_server.url, change_stream=sku, timeout=10.0) as client,
+        Relay(client, database_url, stream=sku) as final_relay,
     ):
-        order_table.prepare()
         stock = client.stock(sku)
         stock.set(STOCK)
         for number in range(RETURNED):
             assert stock.order(1, f"{sku}-returned-{number}")
-            assert stock.take_back(f"{sku}-returned-{number}")
+            assert client.refund(stock, f"{sku}-returned-{number}")
         point = rng.choice(["read", "committed", "cleared"]) if victim == "relay" else "never"
         batch = rng.randint(1, 8)
         relay = start_relay(redis_server.url, database_url, sku, batch, point, rng.randint(1, 5))
@@ -150,16 +133,10 @@ def test_stock_and_orders_add_up(seed, redis_server, database, tmp_path):
             server.start()
         start_relay(redis_server.url, database_url, sku, batch, "never", 0)
         replies = customers.finish()
-        final_relay = OutboxRelay(client, sku, order_table, idle=0.1)
-        assert final_relay.drain(threading.Event(), 20), final_relay.error
-        orders, items = order_table.count(sku)
-        assert stock.level() + items == STOCK
-        assert orders == items == STOCK
-        sold = {order_id for order_id, status in replies.items() if status == "ok"}
-        assert len(sold) == STOCK
-        assert set(replies.values()) == {"ok", "sold_out"}
-        complete = "created_at IS NOT NULL AND returned_at IS NOT NULL"
-        rows = query(
-            order_table.url, f"SELECT count(*) FROM redislock_orders WHERE sku = '{sku}' AND {complete}"
-        )
-        assert rows == [(RETURNED,)]
+        assert final_relay.drain(20), final_relay.error
+        assert stock.level() == 0
+    assert set(replies.values()) == {"ok", "insufficient"}
+    sold = [(order_id, 1, 0) for order_id, status in replies.items() if status == "ok"]
+    returned = [(f"{sku}-returned-{number}", 1, 1) for number in range(RETURNED)]
+    rows = query(database_url, f"SELECT order_id, qty, returned_qty FROM redislock_orders WHERE sku = '{sku}'")
+    assert (len(sold), sorted(rows)) == (STOCK, sorted(sold + returned))

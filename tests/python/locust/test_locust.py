@@ -262,6 +262,7 @@ def test_invalid_environment_variable_is_reported(name, value):
         ("locustfile.py --host redis://:s3same@localhost:port", "--host: "),
         ("bank.py --strategy sql", "--strategy .* lua, lock, watch or naive, not 'sql'"),
         ("bank.py --plan /nowhere", "--plan .*/nowhere: No such file"),
+        ("flash_sale.py --strategy lock --per-user-limit 1", "--per-user-limit .* strategy lua"),
         ("flash_sale.py --orders 0", "--orders .* integer from 1"),
         ("service.py --host redis://localhost", "--host .* like http://localhost:8000"),
         ("service.py --host http://x --refused-codes no", "--refused-codes .* status codes like"),

@@ -50,10 +50,8 @@ def test_other_commands_find_the_accounts_and_orders(start_server, tmp_path):
         locust_runs.run_locust(file=file, users=64, until=False, REDISLOCK_URL=url)
     assert invoke("balance", "{bank}:1", REDISLOCK_URL=url).stdout == "1500\n"
     database = f"sqlite:///{tmp_path}/orders.db"
-    assert (
-        "10 moved"
-        in invoke("relay", "flash-sale", "--database", database, "--once", REDISLOCK_URL=url).stdout
-    )
+    relay = ("relay", "--stream", "flash-sale", "--database", database, "--once")
+    assert "10 moved" in invoke(*relay, REDISLOCK_URL=url).stdout
 
 
 @pytest.mark.ci
@@ -96,13 +94,13 @@ def test_unfinished_plan_fails(run_locust, tmp_path):
     [["--strategy", "lua"], ["--strategy", "lock"], ["--strategy", "watch", "--processes", "2"]],
     ids=["lua", "lock", "watch, two processes"],
 )
-def test_stock_of_ten_is_sold_exactly(server, user, run_locust, arguments):
+def test_stock_of_ten_is_sold_exactly(server, raw, user, run_locust, arguments):
     log = run_locust(*arguments, file="flash_sale.py")
     assert "total         10      30" in log  # successful and failed orders
     assert "SUCCESS" in log
     with redislock.Client(server.url, prefix=user) as client:
         assert client.stock("flash-sale").level() == 0
-        assert client.stock("flash-sale").backlog() == 10
+    assert raw.xlen(f"{user}:{{flash-sale}}:changes") == 10
 
 
 def test_orders_finish_if_the_run_ends_early(server, user, run_locust):

@@ -42,9 +42,9 @@ def start(command, **variables):
 
 @pytest.fixture
 def redis_server(start_server):
-    """The URL of a temporary server, and a client."""
+    """The URL of a temporary server, and a redis-py client."""
     server = start_server(port=0)
-    with Client(server.url) as client:
+    with redis.Redis.from_url(server.url) as client:
         yield server.url, client
 
 
@@ -65,13 +65,13 @@ def test_processes_sell_the_stock_and_the_relay_moves_the_orders(platform, redis
     ]
     outputs = [programs.finish(each).stdout for each in processes]
     assert len(re.findall("order created", "".join(outputs))) == 10
-    stock = client.stock("lamp")
-    assert (stock.level(), stock.backlog()) == (0, 10)
+    stream = "redislock:{lamp}:changes"
+    assert (client.get("redislock:{lamp}:stock"), client.xlen(stream)) == (b"0", 10)
 
     relay = start(
         [postgres.url if argument == POSTGRES else argument for argument in RELAY[platform]], REDIS_CONN=url
     )
-    wait_until(lambda: not stock.backlog() or relay.poll() is not None)
+    wait_until(lambda: not client.xlen(stream) or relay.poll() is not None)
     relay.terminate()  # SIGTERM, like `docker stop` and Kubernetes
     assert "total: 10 moved" in programs.finish(relay).stdout
 

@@ -198,7 +198,7 @@ def test_diagram_of_increx_shows_the_commands(idle_server):
 
 def test_diagram_of_the_sale_shows_the_commands_of_the_script(idle_server):
     url, raw = idle_server
-    with Client(url) as client:
+    with Client(url, change_stream=True) as client:
         stock = client.stock("lamp")
         stock.set(2)
         sent = monitored_commands(raw, lambda: stock.order(1, "a"), by_scripts=True)
@@ -209,13 +209,13 @@ def test_diagram_of_the_sale_shows_the_commands_of_the_script(idle_server):
 
 def test_diagram_of_the_outbox_shows_the_commands_of_the_relay(idle_server, tmp_path):
     url, raw = idle_server
-    with Client(url) as client:
+    with Client(url, change_stream=True) as client:
         stock = client.stock("lamp")
         stock.set(1)
         stock.order(1, "a")
-    relay = ["relay", "lamp", "--once", "--url", url, "--database", f"sqlite:///{tmp_path}/orders.db"]
-    sent = monitored_commands(raw, lambda: invoke(*relay), by_scripts=False)
+    relay = ["relay", "--once", "--url", url, "--database", f"sqlite:///{tmp_path}/orders.db"]
+    sent = monitored_commands(raw, lambda: invoke(*relay), by_scripts=True)
     text = (DIAGRAMS / "outbox.puml").read_text(encoding="utf-8")
-    drawn = re.findall(r'(?:^W -> R: |\\n)""(X[A-Z]+) ', text, re.MULTILINE)
-    assert drawn == ["XREADGROUP", "XDEL", "XACK"]
+    drawn = re.findall(r'^W -> R: .*""(X[A-Z]+) ', text, re.MULTILINE)
+    assert drawn == ["XRANGE", "XTRIM"]
     assert is_subsequence(drawn, sent)

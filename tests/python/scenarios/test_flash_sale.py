@@ -6,15 +6,13 @@ import os
 import re
 import shlex
 import signal
-import threading
 
 import pytest
 from command_line import invoke
 from programs import redislock_command, run
+from sql_query import query
 
 import redislock
-from redislock.scenarios.relay import OutboxRelay
-from redislock.scenarios.relay_tables import OrderTable
 from redislock.scenarios.sale import run as flash_sale
 from redislock.scenarios.sale.backends import Counts
 from redislock.scenarios.sale.model import Sale
@@ -24,6 +22,7 @@ from redislock.testing import TemporaryPostgres
 pytestmark = pytest.mark.usefixtures("clean_environment")
 
 SAFE_STRATEGIES = ["lua", "lock", "watch"]
+COUNT = "SELECT count(*), sum(qty) FROM redislock_orders"
 
 
 @pytest.fixture
@@ -139,11 +138,19 @@ def test_sale_continues_while_the_database_is_down(server, user):
         assert not report
         assert report.counts.in_database is None
         assert 0 < report.counts.backlog <= 20_000
-        assert "PostgreSQL" in report.counts.error
+        assert "the database postgresql://" in report.counts.error
         database.start()
-        with redislock.Client(server.url) as client, OrderTable(database.url) as order_table:
-            assert OutboxRelay(client, user, order_table, idle=0.0).drain(threading.Event(), 30)
-            assert order_table.count(user) == (20_000, 20_000)
+        relay = ("relay", "--once", "--stream", user, "--url", server.url, "--database", database.url)
+        assert invoke(*relay, "--timeout", "30").exit_code == 0
+        assert query(database.url, COUNT) == [(20_000, 20_000)]
+
+
+@pytest.mark.ci
+def test_sale_leaves_the_changes_of_other_programs_in_their_stream(server, raw, database, user):
+    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
+        client.init("ann", 5)
+    assert flash_sale.run(Sale("lua", url=server.url, prefix=user, database=database, processes=1, orders=4))
+    assert raw.xlen(f"{user}:changes") == 1
 
 
 @pytest.mark.parametrize(
@@ -154,7 +161,7 @@ def test_sale_continues_while_the_database_is_down(server, user):
         (Sale("lua", delivery="inside-lock", database="sqlite:///x"), "requires the strategy lock"),
         (Sale("lock", delivery="inside-lock"), "requires a database"),
         (Sale("lua", url="memory://"), "a sale has several"),
-        (Sale("atomic", per_user_limit=1), "per_user_limit: requires the strategy lua, lock or watch"),
+        (Sale("lock", per_user_limit=1), "per_user_limit: requires the strategy lua"),
         (Sale("atomic"), "needs a SQL database"),
     ],
 )
@@ -227,8 +234,7 @@ def test_keep_prints_how_to_connect_to_both_servers():
         assert result.returncode == 0, result.stderr
         assert any("-cli -s " in line for line in instructions)
         (psql,) = (line for line in instructions if "psql" in line)
-        with OrderTable(shlex.split(psql)[1]) as order_table:
-            assert order_table.count("flash-sale") == (10, 10)
+        assert query(shlex.split(psql)[1], COUNT) == [(10, 10)]
     finally:
         for arguments in stop_commands:
             os.kill(int(arguments[-1]), signal.SIGINT if "-INT" in arguments else signal.SIGTERM)
