@@ -36,7 +36,7 @@ def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop):
 
 def test_documented_permissions_suffice_with_a_change_stream(shop):
     admin, url = shop
-    (more,) = re.findall(r"accounts also need `(.+?)`", GUARANTEES)
+    (more,) = re.findall(r"accounts\s+also\s+need\s+`(.+?)`", GUARANTEES)
     admin.execute_command("ACL", "SETUSER", "shop", *more.split())
     with Client(url, change_stream=True, backlog=100) as client:
         client.init("ann", 100)

@@ -310,7 +310,7 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 @pytest.mark.ci
 def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
     (rule,) = re.findall(r"^ACL SETUSER shop .*$", GUARANTEES, re.MULTILINE)
-    (stream_commands,) = re.findall(r"`change_stream`,\s+accounts also need `([^`]+)`", GUARANTEES)
+    (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", GUARANTEES)
     (recovery_commands,) = re.findall(r"with\s+`recovery`\s+also\s+`([^`]+)`", GUARANTEES)
     (relay_commands,) = re.findall(r"`reconcile` also\s+need\s+`([^`]+)`", RECOVERY)
     (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", RECOVERY)
