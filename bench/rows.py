@@ -170,6 +170,11 @@ def _server_cost() -> Row:
     return Row("a withdrawal", tuple(clients), users=1)
 
 
+def _orders(title: str, *, sold_out: bool = False, limit: bool = False) -> Row:
+    client = Client("redislock", "server_cost", "orders", {"sold_out": sold_out, "limit": limit})
+    return Row(title, (client,), users=1, check_balance=False)
+
+
 def _budgets(*, move: bool = False, **accounts: int) -> Row:
     clients = (
         Client(name.replace("_", " "), "budgets", "asyncio", {"accounts": count, "move": move})
@@ -216,6 +221,9 @@ ROWS: Final = {
         users=1,
     ),
     "server-cost": _server_cost(),
+    "order": _orders("an order of one item"),
+    "order-refused": _orders("a refused order", sold_out=True),
+    "order-limit": _orders("an order with `limit=`", limit=True),
     "budgets": _budgets(one_account=1, four_accounts=4),
     "quota": _budgets(one_quota=0),
     "move": _budgets(move=True, two_accounts=2),

@@ -1,4 +1,4 @@
-"""What a withdrawal costs the server: parts of redislock, beside minimal scripts and the command INCREX.
+"""What a withdrawal or an order costs the server: redislock, beside minimal scripts and the command INCREX.
 
 All of them send 64 requests together and wait for all replies, so the server needs equally many system calls.
 """
@@ -15,7 +15,7 @@ import redis
 
 import redislock.asyncio
 from bench import loops
-from bench.work import AMOUNT, HISTORY, PREFIX, keys_of, user_name
+from bench.work import AMOUNT, BALANCE, HISTORY, PREFIX, ConsistencyError, keys_of, user_name
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -55,7 +55,7 @@ def run_command(job: Job) -> Sample:
                     pipeline.execute_command(name, *arguments)
                 return pipeline.execute()
 
-        return _per_withdrawal(loops.run_sync(lambda _: send_batch, bool, job))
+        return _per_request(loops.run_sync(lambda _: send_batch, bool, job))
 
 
 def run_client(job: Job) -> Sample:
@@ -75,9 +75,34 @@ def run_client(job: Job) -> Sample:
 
             yield lambda _: send_batch
 
-    return _per_withdrawal(loops.run_asyncio(connect, bool, job))
+    return _per_request(loops.run_asyncio(connect, bool, job))
 
 
-def _per_withdrawal(batches: Sample) -> Sample:
+def run_orders(job: Job) -> Sample:
+    """Order one unit of an item in batches with redislock. `job.options` has `sold_out` and `limit`."""
+    numbers, sold_out = itertools.count(1), job.options["sold_out"]
+    buyer = {"user": USER, "limit": BALANCE} if job.options["limit"] else {}
+    with redis.Redis.from_url(job.url) as server:
+        server.flushall()
+
+    @contextlib.asynccontextmanager
+    async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
+        async with redislock.asyncio.Client(job.url, prefix=PREFIX, timeout=60) as client:
+            stock = client.stock("item")
+            await stock.set(0 if sold_out else BALANCE)
+            order: Callable[..., Any] = functools.partial(stock.order, 1)
+
+            async def send_batch() -> bool:
+                calls = (order(f"request-{each}", **buyer) for each in itertools.islice(numbers, BATCH))
+                if any(bool(each) == sold_out for each in await asyncio.gather(*calls)):
+                    raise ConsistencyError("an order has not ended as the benchmark expects")
+                return True
+
+            yield lambda _: send_batch
+
+    return _per_request(loops.run_asyncio(connect, bool, job))
+
+
+def _per_request(batches: Sample) -> Sample:
     cost = batches["server_cpu"] / BATCH
     return {"ok": batches["ok"] * BATCH, "server_cpu": cost, "limit": 1e6 / cost}

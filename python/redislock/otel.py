@@ -68,7 +68,7 @@ def instrument(
 
     Args:
         client: a `redislock.Client` or `redislock.asyncio.Client`.
-        names: add the names of accounts and locks to the spans, as ``redislock.name``. They may be personal
+        names: add the names of budgets and locks to the spans, as ``redislock.name``. They may be personal
             data, so this is off by default. Metrics never contain them.
         tracer_provider: creates the spans. Default: the global one.
         meter_provider: creates the metrics. Default: the global one, even if it is set later.
@@ -253,7 +253,9 @@ os.register_at_fork(after_in_child=_after_fork_in_child)
 
 
 def _to_text(subject: Any) -> str:
-    """Return the name of an account or lock, or several names."""
+    """Return the name of a budget or lock, or several names."""
+    if isinstance(subject, redislock.BudgetName):
+        return subject.name
     if isinstance(subject, bytes):
         return subject.decode(errors="backslashreplace")
     if isinstance(subject, (tuple, list, dict)):

@@ -11,18 +11,7 @@ from typing import Any, assert_type
 
 import redislock
 import redislock.asyncio
-from redislock import (
-    Cart,
-    Client,
-    Health,
-    HistoryEntry,
-    Result,
-    Status,
-    Stock,
-    StockReservation,
-    StockResult,
-    StockStatus,
-)
+from redislock import Client, Health, HistoryEntry, Reservation, Result, Status, Stock
 from redislock.testing import AsyncStrategyCheck, StrategyCheck, StrategyReport, check_strategy
 
 
@@ -93,10 +82,10 @@ def options(seconds: timedelta) -> None:
     redislock.asyncio.Client(waiter="thread")  # type: ignore[call-arg]
 
 
-def constructed() -> tuple[Result, StockResult]:
+def constructed() -> tuple[Result, Result]:
     Result()  # type: ignore[call-arg]
     Result("ok", "5")  # type: ignore[arg-type]
-    return Result("conflict", balance=5), StockResult("ok", 3, qty=2, state="confirmed")
+    return Result("conflict", balance=5), Result("ok", 3, amount=2, state="confirmed")
 
 
 def entries(client: Client) -> list[tuple[int, int, str | None]]:
@@ -131,48 +120,40 @@ async def tasks() -> None:
 
 
 def stock(client: Client) -> None:
-    shirts = client.stock("tee", outbox=True, backlog=10)
+    shirts = client.stock("tee")
     assert_type(shirts, Stock)
-    assert_type(shirts.set(10, if_missing=True), StockResult)
+    assert_type(shirts.set(10, if_missing=True), Result)
     assert_type(shirts.level(), int | None)
-    reservation = shirts.reserve(1, "o1", hold=1.5, strategy="watch", user=7, limit=2, wait=1, timeout=1)
-    assert_type(reservation, StockReservation)
-    assert_type(reservation.confirm(), StockResult)
-    with shirts.reserve(1, "o2") as entered:
-        assert_type(entered, StockReservation)
-    result = shirts.order(1, 5)
-    assert_type(result, StockResult)
-    assert_type(result.status, StockStatus)
-    assert_type(result.level, int | None)
-    assert_type(result.state, str | None)
-    assert_type(result.replayed, bool)
-    assert_type(result.sku, str | None)
-    assert_type(shirts.extend("o1", timedelta(minutes=1)), StockResult)
-    assert_type(shirts.take_back("o1"), StockResult)
-    assert_type(shirts.add(5, "d1"), StockResult)
-    assert_type(shirts.outcome("o1"), StockResult | None)
-    assert_type(shirts.sweep(), int)
+    reservation = shirts.reserve(1, "o1", hold=1.5, user=7, limit=2, timeout=1)
+    assert_type(reservation, Reservation)
+    assert_type(reservation.confirm(), Result)
+    with client.reserve({shirts: 1, shirts.limit("bob", 3): 1, "bob": 40}, "o2", memo="gift") as entered:
+        assert_type(entered, Reservation)
+    assert_type(shirts.order(1, 5, strategy="watch", wait=1), Result)
+    assert_type(client.extend(shirts, "o1", timedelta(minutes=1)), Result)
+    assert_type(client.refund(shirts, "o2", {shirts: 1, "bob": 40}, idempotency_key=1), Result)
+    assert_type(shirts.add(5, "d1"), Result)
+    assert_type(client.outcome(shirts, "o1"), Result | None)
+    assert_type(client.history(shirts), list[HistoryEntry])
     shirts.order("1", "o1")  # type: ignore[arg-type]
     shirts.order(1, "o1", strategy="lau")  # type: ignore[arg-type]
-    result.level = 5  # type: ignore[misc]
+    client.reserve((shirts, "bob"), 1, "o3")  # type: ignore[arg-type]
+    client.refund(shirts, "o1", 1.5)  # type: ignore[arg-type]
 
 
-def cart(client: Client, items: dict[str, int], numbered: dict[int, int]) -> StockResult:
-    made = client.cart(items, "o1", user="bob", limit=3)
-    assert_type(made, Cart)
-    assert_type(made.reserve(hold=60), StockReservation)
-    client.cart(["tee"], "o1")  # type: ignore[arg-type]
-    return client.cart(numbered, 5).order()
+def expiry(client: Client, at: datetime) -> None:
+    assert_type(client.expire("alice", at), Result)
+    assert_type(client.expires_at("alice"), datetime | None)
+    client.expire("alice", 60)  # type: ignore[arg-type]
 
 
 async def awaited_stock(client: redislock.asyncio.Client) -> None:
     shirts = client.stock("tee")
     assert_type(shirts, redislock.asyncio.Stock)
-    assert_type(await shirts.cancel("o1", timeout=1), StockResult)
-    assert_type(await shirts.reserve(1, "o1"), redislock.asyncio.StockReservation)
-    async with client.cart({"tee": 1}, "o2").reserve() as reservation:
-        assert_type(await reservation.confirm(), StockResult)
-    assert_type(await shirts.backlog(), int)
+    assert_type(await client.cancel(shirts, "o1", timeout=1), Result)
+    assert_type(await shirts.reserve(1, "o1"), redislock.asyncio.Reservation)
+    async with shirts.reserve(1, "o2") as reservation:
+        assert_type(await reservation.confirm(), Result)
 
 
 def functions() -> None:
@@ -259,10 +240,10 @@ def budgets(client: Client) -> None:
     own = ("free", "paid")
     reservation = client.reserve({monthly: 5, "team": 5, own: 5}, "r", hold=60)
     assert_type(reservation, redislock.Reservation)
-    assert_type(reservation.confirm(3), redislock.BudgetResult)
-    assert_type(client.reserve(own, 5, "s").confirm({own: 3}), redislock.BudgetResult)
+    assert_type(reservation.confirm(3), Result)
+    assert_type(client.reserve(own, 5, "s").confirm({own: 3}), Result)
     assert_type(client.confirm(monthly, "r", {"team": 3}).balances[monthly], int)
-    assert_type(client.move({monthly: -1, "team": -1, 7: 2}), redislock.BudgetResult)
+    assert_type(client.move({monthly: -1, "team": -1, 7: 2}), Result)
     client.reserve(5.0, 5, "t")  # type: ignore[call-overload]
     client.reserve({monthly: 5}, 5, "u")  # type: ignore[call-overload]
 
@@ -272,12 +253,12 @@ def quotas(client: Client) -> float:
     assert_type(quota, redislock.Quota)
     call = quota.acquire(5_000)
     assert_type(call, redislock.QuotaResult)
-    assert_type(call.reset_at, datetime)
+    assert_type(call.reset_at, datetime | None)
     assert_type(quota.peek().remaining, int)
-    quota.adjust(call, -200)
+    assert_type(call.used, int)
     quota.reset()
     quota.acquire(1.5)  # type: ignore[arg-type]
-    client.quota("tokens:acme", 5, per="hour")  # type: ignore[arg-type]
+    client.quota("tokens:acme", 5, per="minute")  # type: ignore[arg-type]
     return call.retry_after
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import assert_type
 
-from redislock import BudgetResult, Health, HistoryEntry, Result, sql
+from redislock import Health, HistoryEntry, Result, sql
 from redislock.sql import asyncio as async_sql
 from redislock.testing import TemporaryPostgres
 
@@ -40,7 +40,7 @@ def blocking() -> None:
             client.withdraw("alice", 3, strategy="atomic", wait=0, timeout=timedelta(seconds=1)), Result
         )
         assert_type(client.withdraw_atomic("alice", 3, floor=-10), Result)
-        assert_type(client.transfer("alice", 2, 3, idempotency_key="k", timeout=1), BudgetResult)
+        assert_type(client.transfer("alice", 2, 3, idempotency_key=7, timeout=1), Result)
         assert_type(client.deposit("alice", 3), Result)
         assert_type(client.history("alice", 10), list[HistoryEntry])
         assert_type(client.outcome("alice", "k"), Result | None)
@@ -65,7 +65,7 @@ async def awaited() -> None:
         await client.migrate()
         assert_type(await client.withdraw_atomic("alice", 3), Result)
         assert_type(await client.withdraw("alice", 3, strategy="version", timeout=1), Result)
-        assert_type(await client.transfer("alice", "bob", 3), BudgetResult)
+        assert_type(await client.transfer("alice", "bob", 3), Result)
         assert_type(await client.balance("alice"), int | None)
         assert_type(await client.history("alice"), list[HistoryEntry])
         await client.withdraw("alice", 1, strategy="lua")  # type: ignore[arg-type]

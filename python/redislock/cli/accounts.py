@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
-import redislock
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.text import brief_duration
 from redislock.cli._common import (
@@ -39,6 +38,7 @@ from redislock.cli._group import AmountCommand
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    import redislock
     from redislock._base.strategies import Strategy
 
 User = Annotated[str, argument("USER", "Owner of the account.")]
@@ -259,9 +259,10 @@ def refund(
     if amount is not None and idempotency_key is None:
         invalid("AMOUNT", "needs --idempotency-key, so that a repetition refunds nothing")
     budget = client.stock(name) if stock else name
-    amounts = None if amount is None else {budget: amount}
-    result = client.refund(budget, request_id, amounts, idempotency_key=idempotency_key, memo=memo)
-    refunded = list_amounts(result.amounts, "{name} got {amount:,} back")
+    part = None if amount is None else {budget: amount}
+    result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
+    amounts = {each: amount for each, amount in result.amounts.items() if amount}
+    refunded = list_amounts(amounts, "{name} got {amount:,} back") or "no budget got anything back"
     lost = list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
     texts = {
         **refusals_of(result),

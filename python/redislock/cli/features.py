@@ -137,7 +137,7 @@ class Probe:
 
     def _try_withdrawal(self, strategy: Literal["lua", "watch"]) -> None:
         # Recovery is never on for this longer prefix. So the trial needs no relay, and adds no entries.
-        prefix = f"{self._client._stock_options['prefix']}:{self._name}"  # noqa: SLF001
+        prefix = f"{self._client._prefix}:{self._name}"  # noqa: SLF001
         accounts = _core.Accounts(self._client._options, prefix=prefix)  # noqa: SLF001
         run = functools.partial(self._run, acks=0)
         tomorrow = 1000 * (int(time.time()) + 86_400)  # in case it cannot be deleted

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redislock import AuthenticationError, Error, OutcomeUnknownError, ServerError, _core
 from redislock.load.multi_process import add_errors, add_money
-from redislock.sql._base import to_result
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -219,8 +218,7 @@ class SqlGenerator:
         status = ""
         error: Error | None = None
         try:
-            outcome = client._run(operation)  # noqa: SLF001
-            status = str(to_result(operation, outcome, 0).status)
+            status = client._run(operation).status  # noqa: SLF001
         except _FATAL as fatal:
             self._fatal = fatal
             self.stop()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import ClosedError, Error
 from redislock.sql._async_drivers import Drivers
-from redislock.sql._base import BaseClient, to_entries, to_result, to_transfer_result
+from redislock.sql._base import BaseClient, to_entries, to_result, to_stored_result
 from redislock.sql._operation import migrate, perform
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Add to the balance in one statement.
@@ -138,7 +138,7 @@ class Client(BaseClient):
         amount: int,
         *,
         strategy: SqlStrategy = "atomic",
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
@@ -185,7 +185,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
@@ -206,7 +206,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         timeout: Seconds | None = None,
@@ -226,7 +226,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -243,7 +243,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         timeout: Seconds | None = None,
@@ -270,7 +270,7 @@ class Client(BaseClient):
         target: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Move money between two accounts, in one transaction and one round trip.
@@ -290,10 +290,7 @@ class Client(BaseClient):
         Raises:
             OutcomeUnknownError: the connection was lost during the commit, and there is no `idempotency_key`.
         """
-        operation = self._transfer(source, target, amount, idempotency_key, timeout)
-        started = time.monotonic_ns()
-        outcome = await self._run(operation)
-        return to_transfer_result(operation, outcome, time.monotonic_ns() - started)
+        return await self._change(self._transfer(source, target, amount, idempotency_key, timeout))
 
     async def history(
         self, user: str | int, limit: int | None = None, *, timeout: Seconds | None = None
@@ -302,13 +299,13 @@ class Client(BaseClient):
         return to_entries(await self._run(self._history(user, limit, timeout)))
 
     async def outcome(
-        self, user: str | int, idempotency_key: str, *, timeout: Seconds | None = None
+        self, user: str | int, idempotency_key: str | int, *, timeout: Seconds | None = None
     ) -> Result | None:
         """Return the stored result of the request with this idempotency key, or None. Changes nothing."""
         operation = self._outcome(user, idempotency_key, timeout)
         started = time.monotonic_ns()
         found = await self._run(operation)
-        return None if found is None else to_result(operation, found, time.monotonic_ns() - started)
+        return None if found is None else to_stored_result(operation, found, time.monotonic_ns() - started)
 
     async def delete(self, user: str | int, *, timeout: Seconds | None = None) -> Result:
         """Delete the account and its history; the status is ``ok`` or ``missing``.

@@ -18,6 +18,7 @@ from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import Result, transfer_changes
 from redislock._base.status import Status
 from redislock._base.strategies import names_on
+from redislock._base.text import to_name
 from redislock._base.waiters import find_unpatched
 from redislock.sql import _requests
 from redislock.sql._operation import Operation
@@ -25,7 +26,15 @@ from redislock.sql._pool import Database
 from redislock.sql._postgres_server import PostgresServer, parse_url
 from redislock.sql._sqlite import SqliteFile, parse_path
 from redislock.sql._statements import Steps
-from redislock.sql._strategies import STRATEGIES, Outcome, Request, as_text, deposit, deposit_naive
+from redislock.sql._strategies import (
+    STRATEGIES,
+    Outcome,
+    Request,
+    as_text,
+    changes_of,
+    deposit,
+    deposit_naive,
+)
 from redislock.sql._transfer import transfer
 
 if TYPE_CHECKING:
@@ -139,13 +148,15 @@ class BaseClient(OnlyCopyable):
         work: Any,
         values: dict[str, Any],
         timeout: Seconds | None,
-        *,
-        keyed: bool = False,
+        *accounts: str | int,
         max_retries: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
     ) -> Operation:
-        request = Request(values, keyed, self._retries if max_retries is None else max_retries)
+        retries = self._retries if max_retries is None else max_retries
+        request = Request(values, values.get("key") is not None, retries, accounts)
+        if "operation" in values:
+            request.changes = changes_of(values["operation"], values["user"], values["amount"])
         if timeout is None and wait is None and lease is None:
             return Operation(work, request, self._timeout, self._limits, self._timeout_limits_wait)
         seconds = self._seconds(timeout)
@@ -165,7 +176,7 @@ class BaseClient(OnlyCopyable):
         strategy: str,
         user: str | int,
         amount: int,
-        key: str | None,
+        key: str | int | None,
         timeout: Seconds | None,
         *,
         floor: int | None = None,
@@ -187,42 +198,44 @@ class BaseClient(OnlyCopyable):
         # The lowest sufficient balance. It cannot overflow; `balance - amount >= floor` could.
         values["needed"] = values["amount"] + (self._floor if floor is None else operator.index(floor))
         return self._make_operation(
-            work, values, timeout, keyed=key is not None, max_retries=max_retries, wait=wait, lease=lease
+            work, values, timeout, user, max_retries=max_retries, wait=wait, lease=lease
         )
 
-    def _deposit(self, user: str | int, amount: int, key: str | None, timeout: Seconds | None) -> Operation:
+    def _deposit(
+        self, user: str | int, amount: int, key: str | int | None, timeout: Seconds | None
+    ) -> Operation:
         self._checks.deposit(user, amount, key, None, timeout)
         values = self._values(user, amount, key, "deposit", "deposit")
-        return self._make_operation(deposit, values, timeout, keyed=key is not None)
+        return self._make_operation(deposit, values, timeout, user)
 
     def _deposit_naive(self, user: str | int, amount: int, timeout: Seconds | None) -> Operation:
         self._checks.deposit_naive(user, amount, timeout)
         return self._make_operation(
-            deposit_naive, self._values(user, amount, None, "deposit", "deposit_naive"), timeout
+            deposit_naive, self._values(user, amount, None, "deposit", "deposit_naive"), timeout, user
         )
 
     def _transfer(
-        self, source: str | int, target: str | int, amount: int, key: str | None, timeout: Seconds | None
+        self,
+        source: str | int,
+        target: str | int,
+        amount: int,
+        key: str | int | None,
+        timeout: Seconds | None,
     ) -> Operation:
         self._checks.move(transfer_changes(source, target, amount), key, None, None, timeout)
         names = self._user(source), self._user(target)
         # With the names, a record of another transfer cannot be mistaken for one of this.
         values = self._values(source, amount, key, f"transfer {json.dumps(names)}", "transfer")
         values["other"], values["needed"] = names[1], values["amount"] + self._floor
-        return self._make_operation(transfer, values, timeout, keyed=key is not None)
+        return self._make_operation(transfer, values, timeout, source, target)
 
     def _values(
-        self, user: str | int, amount: int, key: str | None, operation: str, strategy: str
+        self, user: str | int, amount: int, key: str | int | None, operation: str, strategy: str
     ) -> dict[str, Any]:
-        number = operator.index(amount)
-        if key is not None and "\0" in key:
-            raise ValueError(
-                "idempotency_key must not contain a NUL character, which databases cannot store in text"
-            )
         return {
             "user": self._user(user),
-            "amount": number,
-            "key": key,
+            "amount": operator.index(amount),
+            "key": None if key is None else _to_key(key),
             "operation": operation,
             "strategy": strategy,
             "ttl": self._ttl_ms,
@@ -233,7 +246,7 @@ class BaseClient(OnlyCopyable):
         self._checks.init(user, balance, if_missing, 0, timeout)
         values = {"user": self._user(user), "balance": operator.index(balance)}
         return self._make_operation(
-            _requests.init_if_missing if if_missing else _requests.init, values, timeout
+            _requests.init_if_missing if if_missing else _requests.init, values, timeout, user
         )
 
     def _reset(self, balances: Balances, timeout: Seconds | None) -> Operation:
@@ -252,13 +265,14 @@ class BaseClient(OnlyCopyable):
         most = self._history_limit if limit is None else min(operator.index(limit), self._history_limit)
         return self._make_operation(_requests.history, {"user": self._user(user), "limit": most}, timeout)
 
-    def _outcome(self, user: str | int, key: str, timeout: Seconds | None) -> Operation:
+    def _outcome(self, user: str | int, key: str | int, timeout: Seconds | None) -> Operation:
         self._checks.outcome(user, key, timeout)
-        return self._make_operation(_requests.outcome, {"user": self._user(user), "key": key}, timeout)
+        values = {"user": self._user(user), "key": _to_key(key)}
+        return self._make_operation(_requests.outcome, values, timeout, user)
 
     def _delete(self, user: str | int, timeout: Seconds | None) -> Operation:
         self._checks.delete(user, timeout)
-        return self._make_operation(_requests.delete, {"user": self._user(user)}, timeout)
+        return self._make_operation(_requests.delete, {"user": self._user(user)}, timeout, user)
 
     def _health(self, timeout: Seconds | None) -> Operation:
         self._checks.health(timeout)
@@ -275,25 +289,55 @@ class BaseClient(OnlyCopyable):
         self._drivers.abandon()
 
 
-def to_result(operation: Operation, outcome: Any, elapsed: int) -> Result:
-    """Return the result of a change. `elapsed` is in nanoseconds."""
-    attempts = max(1, operation.request.attempts)
+def _to_key(key: str | int) -> str:
+    text = to_name("idempotency_key", key)
+    if "\0" in text:
+        raise ValueError(
+            "idempotency_key must not contain a NUL character, which databases cannot store in text"
+        )
+    return text
+
+
+def to_result(operation: Operation, outcome: Outcome, elapsed: int) -> Result:
+    """Return the result of a change, with the same fields as on Redis. `elapsed` is in nanoseconds."""
+    request = operation.request
+    named = {to_name("user", each): each for each in request.accounts}
+    found = outcome.balances or ({} if outcome.balance is None else dict.fromkeys(named, outcome.balance))
+    changes = request.changes or dict.fromkeys(named, 0)
+    balances = {named.get(each, each): found[each] for each in changes if each in found}
+    amounts = {
+        named.get(each, each): change for each, change in request.changes.items() if outcome.status == "ok"
+    }
+    refusing = _find_refusing(outcome.status, changes, found)
+    only, *others = request.accounts
     return Result(
-        outcome.status,
-        outcome.balance,
-        attempts=attempts,
+        Status(outcome.status),
+        None if others else balances.get(only),
+        amount=None if others else amounts.get(only),
+        refused_by=None if refusing is None else named.get(refusing, refusing),
+        balances=balances,
+        amounts=amounts,
+        attempts=max(1, request.attempts),
         elapsed=elapsed / 1e9,
         replayed=outcome.replayed,
         created=outcome.created,
     )
 
 
-def to_transfer_result(operation: Operation, outcome: Result | Outcome, elapsed: int) -> Result:
-    """Return the result of a transfer. `elapsed` is in nanoseconds."""
-    if isinstance(outcome, Outcome):  # the wait for a lock ended before the balances were known
-        outcome = Result(Status(outcome.status))
-    attempts = max(1, operation.request.attempts)
-    return dataclasses.replace(outcome, attempts=attempts, elapsed=elapsed / 1e9)
+def _find_refusing(status: str, changes: Mapping[str, int], balances: Mapping[str, int]) -> str | None:
+    """Return the account that has refused a request, if any."""
+    for user, change in changes.items():
+        if {"missing": user not in balances, "insufficient": change < 0, "overflow": change > 0}.get(status):
+            return user
+    return None
+
+
+def to_stored_result(operation: Operation, outcome: Outcome, elapsed: int) -> Result:
+    """Return the result of `Client.outcome`."""
+    result = to_result(operation, outcome, elapsed)
+    paid = {user: max(0, -change) for user, change in result.amounts.items()}
+    state = "confirmed" if result else None
+    return dataclasses.replace(result, state=state, paid=paid, refunded=dict.fromkeys(paid, 0))
 
 
 def to_entries(rows: list[tuple[Any, ...]]) -> list[HistoryEntry]:

@@ -8,7 +8,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import ClosedError, Error
-from redislock.sql._base import BaseClient, to_entries, to_result, to_transfer_result
+from redislock.sql._base import BaseClient, to_entries, to_result, to_stored_result
 from redislock.sql._drivers import Drivers
 from redislock.sql._operation import migrate, perform
 
@@ -118,7 +118,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Add to the balance in one statement.
@@ -138,7 +138,7 @@ class Client(BaseClient):
         amount: int,
         *,
         strategy: SqlStrategy = "atomic",
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
@@ -185,7 +185,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
@@ -206,7 +206,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         timeout: Seconds | None = None,
@@ -226,7 +226,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -241,7 +241,7 @@ class Client(BaseClient):
         user: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         timeout: Seconds | None = None,
@@ -268,7 +268,7 @@ class Client(BaseClient):
         target: str | int,
         amount: int,
         *,
-        idempotency_key: str | None = None,
+        idempotency_key: str | int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Move money between two accounts, in one transaction and one round trip.
@@ -288,10 +288,7 @@ class Client(BaseClient):
         Raises:
             OutcomeUnknownError: the connection was lost during the commit, and there is no `idempotency_key`.
         """
-        operation = self._transfer(source, target, amount, idempotency_key, timeout)
-        started = time.monotonic_ns()
-        outcome = self._run(operation)
-        return to_transfer_result(operation, outcome, time.monotonic_ns() - started)
+        return self._change(self._transfer(source, target, amount, idempotency_key, timeout))
 
     def history(
         self, user: str | int, limit: int | None = None, *, timeout: Seconds | None = None
@@ -300,13 +297,13 @@ class Client(BaseClient):
         return to_entries(self._run(self._history(user, limit, timeout)))
 
     def outcome(
-        self, user: str | int, idempotency_key: str, *, timeout: Seconds | None = None
+        self, user: str | int, idempotency_key: str | int, *, timeout: Seconds | None = None
     ) -> Result | None:
         """Return the stored result of the request with this idempotency key, or None. Changes nothing."""
         operation = self._outcome(user, idempotency_key, timeout)
         started = time.monotonic_ns()
         found = self._run(operation)
-        return None if found is None else to_result(operation, found, time.monotonic_ns() - started)
+        return None if found is None else to_stored_result(operation, found, time.monotonic_ns() - started)
 
     def delete(self, user: str | int, *, timeout: Seconds | None = None) -> Result:
         """Delete the account and its history; the status is ``ok`` or ``missing``.

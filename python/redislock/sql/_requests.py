@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redislock import _core
 from redislock._base.errors import ServerError
-from redislock.sql._strategies import Outcome, Request, Rows, as_text
+from redislock.sql._strategies import Outcome, Request, Rows, as_text, changes_of
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -59,12 +59,19 @@ def history(steps: Steps, request: Request) -> Running:
 
 
 def outcome(steps: Steps, request: Request) -> Running:
-    """Return the stored outcome of a request, or None."""
+    """Return the stored outcome of a request, or None. Set the `changes` of the request."""
+    values = request.values
     [rows] = yield steps.read_record
     if not rows:
         return None
-    _, _, status, balance = rows[0]
-    return Outcome(as_text(status), int(balance), replayed=True)
+    [(operation, amount, status, balance)] = rows
+    request.changes = changes_of(as_text(operation), values["user"], int(amount))
+    balances = {values["user"]: int(balance)}
+    for other in request.changes.keys() - balances:  # of a transfer
+        values["other"] = other
+        [rows] = yield steps.read_records
+        balances |= {as_text(user): int(each) for stored, *_, each, user in rows if stored == operation}
+    return Outcome(as_text(status), None, replayed=True, balances=balances)
 
 
 def delete(steps: Steps, request: Request) -> Running:

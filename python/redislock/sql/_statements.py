@@ -278,6 +278,7 @@ class Steps:
         self.commit_record = Step(INSERT_RECORD, COMMIT, commits=True)
         self.insert_record = Step(INSERT_RECORD, commits=True)
         self.read_record = Step(READ_RECORD)
+        self.read_records = Step(READ_RECORDS)
         self.delete_record = Step(DELETE_RECORD)
         self.trim = Step(TRIM)
         self.delete_expired = Step(DELETE_EXPIRED)

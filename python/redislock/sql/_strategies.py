@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import json
 import random
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -22,7 +23,7 @@ from redislock.sql._statements import TRIM_INTERVAL, Step, Steps
 from redislock.sql._waits import Pause
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Sequence
+    from collections.abc import Callable, Generator, Mapping, Sequence
 
 
 # The same range as for the Redis strategies, in seconds.
@@ -39,6 +40,10 @@ class Request:
     keyed: bool = False
     """Whether the request has an idempotency key."""
     retries: int = 0
+    accounts: tuple[str | int, ...] = ()
+    """The accounts as the caller has named them."""
+    changes: dict[str, int] = dataclasses.field(default_factory=dict)
+    """How the balances change if the request succeeds."""
     attempts: int = 0
     """Includes the attempts before a lost connection, after which the strategy starts again."""
     round_trips: int = 0
@@ -48,12 +53,14 @@ class Request:
 
 
 class Outcome(NamedTuple):
-    """What a call returns: fields of `Result`."""
+    """What a call returns; `to_result` makes a `Result` of it."""
 
     status: str
     balance: int | None
     replayed: bool = False
     created: bool = False
+    balances: Mapping[str, int] | None = None
+    """Of a transfer: those of its accounts that exist."""
 
 
 Rows = list[tuple[Any, ...]]
@@ -61,6 +68,15 @@ Rows = list[tuple[Any, ...]]
 if TYPE_CHECKING:
     Running = Generator[Step | Pause, list[Rows], Outcome]
     Strategy = Callable[[Steps, Request], Running]
+
+
+def changes_of(operation: str, user: str, amount: int) -> dict[str, int]:
+    """Return how a request changes the balances. `operation` is the column of its record."""
+    kind, _, names = operation.partition(" ")
+    if kind == "transfer":
+        source, target = json.loads(names)
+        return {source: -amount, target: amount}
+    return {user: amount if kind == "deposit" else -amount}
 
 
 def withdraw_atomic(steps: Steps, request: Request) -> Running:

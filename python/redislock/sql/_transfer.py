@@ -7,22 +7,20 @@ of the two accounts gets a record.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from redislock._base.result import Result
-from redislock._base.status import Status
 from redislock.sql._faults import DuplicateError
 from redislock.sql._statements import TRIM_INTERVAL
-from redislock.sql._strategies import as_text, check_record, delete_old_data
+from redislock.sql._strategies import Outcome, as_text, check_record, delete_old_data
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping
+    from collections.abc import Generator
 
     from redislock.sql._statements import Step, Steps
     from redislock.sql._strategies import Request, Rows
 
 
-def transfer(steps: Steps, request: Request) -> Generator[Step, list[Rows], Result]:
+def transfer(steps: Steps, request: Request) -> Generator[Step, list[Rows], Outcome]:
     """Move the amount from the account `user` to the account `other`."""
     while True:
         request.attempts += 1
@@ -45,10 +43,10 @@ def transfer(steps: Steps, request: Request) -> Generator[Step, list[Rows], Resu
             return refused
 
 
-def _finish(steps: Steps, request: Request, changed: Rows) -> Generator[Step, list[Rows], Result]:
+def _finish(steps: Steps, request: Request, changed: Rows) -> Generator[Step, list[Rows], Outcome]:
     """Return the result of a successful transfer. Delete old data at intervals."""
     values = request.values
-    result = _make_result(values, "ok", {as_text(user): int(balance) for balance, _, user in changed})
+    result = Outcome("ok", None, balances={as_text(user): int(balance) for balance, _, user in changed})
     for _, version, user in changed:
         if int(version) % TRIM_INTERVAL == 0:
             values["user"] = as_text(user)
@@ -56,7 +54,7 @@ def _finish(steps: Steps, request: Request, changed: Rows) -> Generator[Step, li
     return result
 
 
-def _refuse(request: Request, locked: Rows) -> Result:
+def _refuse(request: Request, locked: Rows) -> Outcome:
     """Return why the transfer is impossible, and set the parameters for the records of this."""
     values = request.values
     balances = {as_text(user): int(balance) for user, balance in locked}
@@ -66,10 +64,10 @@ def _refuse(request: Request, locked: Rows) -> Result:
     else:
         status = "insufficient" if source < values["needed"] else "overflow"
     values.update(status=status, balance=source, other_balance=target)
-    return _make_result(values, status, balances)
+    return Outcome(status, None, balances=balances)
 
 
-def _replay(steps: Steps, request: Request) -> Generator[Step, list[Rows], Result | None]:
+def _replay(steps: Steps, request: Request) -> Generator[Step, list[Rows], Outcome | None]:
     """Return the recorded result for this key. If the records have expired, delete them and return None."""
     _, records = yield steps.read_transfer
     for operation, amount, *_ in records:
@@ -77,18 +75,4 @@ def _replay(steps: Steps, request: Request) -> Generator[Step, list[Rows], Resul
     if not records:
         return None
     balances = {as_text(user): int(balance) for *_, balance, user in records}
-    return _make_result(request.values, as_text(records[0][2]), balances, replayed=True)
-
-
-def _make_result(
-    values: Mapping[str, Any], status: str, balances: Mapping[str, int], *, replayed: bool = False
-) -> Result:
-    """Return the result, with the balances of both accounts, if they exist."""
-    source, target = values["user"], values["other"]
-    refused_by = {
-        "missing": target if source in balances else source,
-        "insufficient": source,
-        "overflow": target,
-    }.get(status)
-    shown = {each: balances[each] for each in (source, target) if each in balances}
-    return Result(Status(status), balances=shown, refused_by=refused_by, replayed=replayed)
+    return Outcome(as_text(records[0][2]), None, replayed=True, balances=balances)

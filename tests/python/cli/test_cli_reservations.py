@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from command_line import OK, REFUSED, error_message
+from command_line import OK, REFUSED, USAGE, error_message
 
 import redislock
 
@@ -100,6 +100,40 @@ def test_reservations_of_a_missing_account(cli, command):
 @pytest.mark.parametrize("command", ["init", "delete"])
 def test_help_says_that_reserved_money_does_not_return(cli, command):
     assert "money does not return" in cli(command, "--help").stdout
+
+
+def test_outcome_follows_a_reservation(cli, user):
+    for command, code, expected in [
+        ("reserve USER 30 r-1", OK, f"ok: r-1 has reserved 30 of {user} for another "),
+        ("cancel USER r-1", REFUSED, "missing: r-1 is cancelled"),
+        ("reserve USER 30 r-1", OK, "ok: r-1 has reserved 30"),
+        ("confirm USER r-1 12", OK, f"ok: r-1 changed the balance of {user} by -12 to 88\n"),
+        (
+            "refund USER r-1",
+            REFUSED,
+            f"refunded: r-1 changed the balance of {user} by -12 to 88; 12 refunded",
+        ),
+    ]:
+        assert cli(*command.split()).exit_code == OK
+        result = cli("outcome", "USER", "r-1")
+        assert (result.exit_code, result.stdout[: len(expected)]) == (code, expected)
+
+
+def test_refund(cli, user):
+    cli("deposit", "USER-bob", "5")
+    cli("move", "USER=-30", "USER-bob=-5", "--idempotency-key", "m")
+    assert "--idempotency-key" in error_message(cli("refund", "USER", "m", "10"), USAGE)
+    cli("delete", "USER-bob")
+    for arguments, code, expected in [
+        *[("m 10 --idempotency-key a --memo broken", OK, f"ok: {user} got 10 back (")] * 2,
+        ("m 21 --idempotency-key b", REFUSED, f"insufficient: less is left of what {user} has paid"),
+        ("m", REFUSED, f"partial: {user} got 20 back; {user}-bob no longer exists to get 5"),
+        ("other", REFUSED, f"missing: other of {user} does not exist"),
+    ]:
+        result = cli("refund", "USER", *arguments.split())
+        assert (result.exit_code, result.stdout[: len(expected)]) == (code, expected)
+    assert cli("balance", "USER").stdout == "100\n"
+    assert "broken" in cli("history", "USER").stdout
 
 
 def test_transfer(cli, user):

@@ -61,9 +61,10 @@ def test_names_appear_only_if_the_user_allows_it(server, user, recorded):
             client.init(user, 5)
             client.withdraw(user, 1)
             client.reserve({user: 1}, "request").cancel()
+            client.stock(user).order(1, "order")
             client.lock(user).acquire().release()
         found = [each.attributes.get("redislock.name") for each in recorded.spans()]
-        assert found == [*[user] * 5, None] if names else not any(found)
+        assert found == [*[user] * 6, None] if names else not any(found)
     assert user not in str(recorded.points())
 
 

@@ -102,46 +102,95 @@ print(json.dumps([event["name"] for event in events]))
     assert " ".join(names) == "init reserve extend confirm reserve cancel balance reserve reserve"
 
 
-def test_each_call_of_a_stock_or_cart_is_one_request(server, user):
+def test_each_call_with_a_stock_is_one_request(server, user):
     requests = run_with_buyer(
         f"""
 buyer = Buyer(environment)
-tee, cap = {user!r}, {user!r} + "-cap"
-stock, cart = buyer.client.stock(tee), buyer.client.cart({{tee: 1, cap: 2}}, "c-1")
-assert stock.set(10) and buyer.client.stock(cap).set(2)
-assert stock.add(5, "d-1")
+measured, name = buyer.client, {user!r}
+stock = measured.stock(name)
+assert stock.set(10) and stock.add(5, "d-1")
 assert stock.order(2, "o-1", user="bob", limit=2)
-assert stock.take_back("o-1")
+assert measured.refund(stock, "o-1").amounts[stock] == 2
+assert stock.order(2, "o-1", user="bob", limit=2).status == "refunded"
 with stock.reserve(1, "o-2") as reservation:
     assert reservation.extend(60)
     assert reservation.confirm()
-assert stock.reserve(1, "o-3").cancel()
-with cart.reserve(hold=60) as reservation:
+with stock.reserve(1, "o-3"):
+    pass
+with measured.reserve({{stock: 1, stock.limit("bob", 2): 1}}, "c-1") as reservation:
     assert reservation.confirm()
-assert cart.order().replayed
-assert not cart.cancel()
-assert not stock.order(100, "o-4")
-assert (stock.level(), buyer.client.stock("nothing").level()) == (13, None)
-with redislock.Client() as client:
-    lock = client.stock(tee).keys()["lock"]
-    with client.lock(lock.encode()):
-        assert stock.order(1, "o-5", strategy="lock", wait=0.01).reason == "lock_busy"
+assert not stock.order(100, "o-4") and not measured.withdraw(stock, 100)
+assert (stock.level(), measured.stock("nothing").level()) == (13, None)
+with redislock.Client() as client, client.lock(measured.keys(stock)["lock"].encode()):
+    assert stock.order(1, "o-5", strategy="lock", wait=0.01).status == "lock_busy"
 try:
     with stock.reserve(100, "o-6"):
         raise SystemExit("nothing was reserved")
 except redislock.ReservationError as error:
-    assert error.result.status == "sold_out"
+    assert error.result.refused_by == stock
+assert measured.expire(stock, None) and measured.expires_at(stock) is None
+assert stock.delete()
+counts = recorder.take()
+assert not counts["money"] and not counts["empty"], "a stock is no account"
 buyer.on_stop()
 print(json.dumps([[event["name"], str(event["exception"] or "")] for event in events]))
 """,
         server,
     )
     assert [name if not error else f"{name}: {error}" for name, error in requests] == [
-        *("stock_set", "stock_set", "stock_add", "stock_order", "stock_take_back"),
-        *("stock_reserve", "stock_extend", "stock_confirm", "stock_reserve", "stock_cancel"),
-        *("cart_reserve", "cart_confirm", "cart_order", "cart_cancel: missing"),
-        *("stock_order", "stock_level", "stock_level: missing", "stock_order: lock_busy", "stock_reserve"),
+        *("stock_set", "stock_add", "stock_order", "refund", "stock_order"),
+        *("stock_reserve", "extend", "confirm", "stock_reserve", "cancel", "reserve", "confirm"),
+        *("stock_order", "withdraw_lua", "stock_level", "stock_level: missing", "stock_order: lock_busy"),
+        *("stock_reserve", "expire", "expires_at", "stock_delete"),
     ]
+
+
+def test_consistency_check_counts_orders_and_refunds(server, user):
+    run_with_buyer(
+        f"""
+from redislock.locust.ledger import AccountSet, Ledger
+
+ann, bob = {user!r}, {user!r} + "-bob"
+ledger, totals, buyer = Ledger(), Totals(), Buyer(environment)
+ledger.open([AccountSet("Buyer", {{ann: 100, bob: 10}}, redislock.Client, 1000)])
+measured, plain = buyer.client, redislock.Client()
+stock = measured.stock(ann)
+
+def check():
+    totals.merge(recorder.take())
+    return ledger.check(totals)
+
+assert stock.set(5) and measured.withdraw(ann, 7, idempotency_key=0)
+assert measured.move({{(bob, ann): -15}}, idempotency_key="m")
+for _ in range(2):
+    assert measured.refund(ann, 0, 2, idempotency_key=0) and measured.refund(ann, 0)
+    assert measured.refund(bob, "m", 8, idempotency_key=0)
+assert measured.withdraw(ann, 7, idempotency_key=0).status == "refunded"
+assert measured.refund(ann, "m", 8, idempotency_key=1).status == "insufficient"
+assert check().summary == "passed" and not totals.empty
+assert measured.reserve({{stock: 2, ann: 40}}, "o") and measured.confirm(stock, "o", {{ann: 30}})
+assert measured.refund(stock, "o", {{stock: 1, ann: 4}}, idempotency_key="r")
+assert check().summary == "passed" and plain.balance(ann) == 74
+
+def refund_with_lost_reply(request):
+    os.kill({server.pid}, signal.SIGSTOP)
+    try:
+        assert measured.refund(stock, request, timeout=0.05) is None
+    finally:
+        os.kill({server.pid}, signal.SIGCONT)
+    assert events[-1]["exception"].outcome_unknown and plain.refund(stock, request)
+
+refund_with_lost_reply("o")
+assert check().summary == "passed, 1 unknown"
+plain.deposit(ann, 5)
+assert check().summary == "lost 1", "the refund cannot exceed the 30 that were paid"
+assert plain.move({{stock: -1, bob: -1}}, idempotency_key="of another process")
+refund_with_lost_reply("of another process")
+assert check() is None
+buyer.on_stop()
+""",
+        server,
+    )
 
 
 def test_money_record_includes_reservations_and_transfers(server, user):

@@ -23,7 +23,7 @@ def run_benchmarks(*arguments):
 @pytest.mark.parametrize(
     ("rows", "title"),
     [
-        (["sync", "threads", "keys", "http", "gevent"], "64 greenlets"),
+        (["sync", "threads", "keys", "http", "gevent", "order-refused", "order-limit"], "64 greenlets"),
         (["locust", "swarm"], "64 Locust users"),
         (["lock-sync", "lock-asyncio", "lock-turns"], "8 processes"),
         (["cluster-asyncio", "acks-16"], "3 masters"),

@@ -25,6 +25,30 @@ from redislock.sql._drivers import Semaphore
 from redislock.testing import TemporaryPostgres
 
 
+def test_results_have_the_same_fields_as_on_redis(client, user):
+    ann, bob, nobody = user, time.time_ns(), user + "-nobody"  # results name an int as an int
+    calls = [
+        call("init", ann, 10),
+        call("init", bob, MAX_BALANCE - 5),
+        call("withdraw", ann, 3, idempotency_key=0),
+        call("withdraw", ann, 3, idempotency_key="0"),
+        call("withdraw", ann, 8, idempotency_key=1),
+        call("withdraw", nobody, 1),
+        call("withdraw_naive", bob, 1),
+        call("deposit", bob, 1, idempotency_key=2),
+        call("deposit", bob, 6),
+        call("transfer", ann, bob, 2, idempotency_key=3),
+        call("transfer", ann, bob, 4, idempotency_key=4),
+        call("transfer", bob, nobody, 1),
+        *(call("outcome", each, key) for each in (ann, bob) for key in range(5)),
+        *[call("delete", bob)] * 2,
+    ]
+    with redislock.Client("memory://") as on_redis:
+        for method, args, kwargs in calls:
+            expected = getattr(on_redis, method)(*args, **kwargs)
+            assert getattr(client, method)(*args, **kwargs) == expected, (method, args)
+
+
 def test_statuses_and_balances_match_redis(client, strategies, user):
     for strategy in [*strategies, "naive"]:
         result = client.init(user, 10)

@@ -23,7 +23,7 @@ def test_a_transfer_changes_both_balances(client, accounts):
     a, b, _ = accounts
     result = client.transfer(a, b, 30)
     assert result
-    assert result._replace(elapsed=0) == redislock.BudgetResult(redislock.Status.ok, {a: 70, b: 130})
+    assert result == redislock.Result("ok", balances={a: 70, b: 130}, amounts={a: -30, b: 30})
     assert result.elapsed > 0
     assert (client.balance(a), client.balance(b)) == (70, 130)
     for account, amount in [(a, -30), (b, 30)]:
