@@ -66,12 +66,12 @@ def test_order_with_a_limit(cli, user):
 
 
 def test_changes_of_a_stock_reach_the_change_stream_of_the_clients(cli, user, server, raw):
-    with redislock.Client(server.url, prefix=user, change_stream="eu", stock_key=f"{user}:{{sku}}") as client:
+    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
         client.init("ann", 1)
     for command in ("stock set tee 5", "order tee --order-id o1", "refund tee o1 --stock"):
-        result = cli(*command.split(), "--prefix", "USER", "--stream", "eu", "--stock-key", "USER:{sku}")
+        result = cli(*command.split(), "--prefix", "USER", "--stock-key", "USER:{sku}")
         assert result.exit_code == OK, result.output
-    assert (raw.xlen(f"{user}:[eu]:changes"), int(raw.get(f"{user}:tee"))) == (4, 5)
+    assert (raw.xlen(f"{user}:changes"), int(raw.get(f"{user}:tee"))) == (4, 5)
 
 
 def test_order_with_a_busy_lock(cli, user, server, raw):
@@ -90,7 +90,7 @@ def test_reservation_is_extended_confirmed_and_refunded(cli, user):
             ["reserve", "SKU", "2", "o1", "--user", "bob", "--limit", "3"],
             f"for 2 is reserved, 8 of {user} left",
         ),
-        (["extend", "SKU", "o1", "--hold", "60"], "is reserved"),
+        (["extend", "SKU", "o1", "--hold", "60"], "for 2 is reserved"),
         (["confirm", "SKU", "o1"], f"for 2 is confirmed, 8 of {user} left"),
     ]:
         result = cli("stock", *arguments)

@@ -145,7 +145,8 @@ print(json.dumps([[event["name"], str(event["exception"] or "")] for event in ev
     ]
 
 
-def test_consistency_check_counts_orders_and_refunds(server, user):
+def test_consistency_check_counts_orders_and_refunds(start_server, user):
+    server = start_server(port=0)
     run_with_buyer(
         f"""
 from redislock.locust.ledger import AccountSet, Ledger
@@ -174,10 +175,10 @@ assert check().summary == "passed" and plain.balance(ann) == 74
 
 def refund_with_lost_reply(request):
     os.kill({server.pid}, signal.SIGSTOP)
-    try:
-        assert measured.refund(stock, request, timeout=0.05) is None
-    finally:
-        os.kill({server.pid}, signal.SIGCONT)
+    call = gevent.spawn(measured.refund, stock, request)
+    gevent.sleep(0)  # starts the call
+    call.kill()
+    os.kill({server.pid}, signal.SIGCONT)
     assert events[-1]["exception"].outcome_unknown and plain.refund(stock, request)
 
 refund_with_lost_reply("o")
