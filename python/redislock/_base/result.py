@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import operator
 from dataclasses import KW_ONLY, field
-from typing import Any, NamedTuple, final
+from typing import TYPE_CHECKING, Any, NamedTuple, final
 
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.status import Status
@@ -96,6 +96,10 @@ class Result:
     """Seconds from the call to its outcome."""
     replayed: bool = False
     """Whether this is the stored result of an earlier request with the same idempotency key or id."""
+
+    if TYPE_CHECKING:  # the status can also be given as text
+
+        def __init__(self, status: str, balance: int | None = None, **fields: Any) -> None: ...
 
     def __post_init__(self) -> None:
         if self.status not in Status.__members__:
