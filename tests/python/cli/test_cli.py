@@ -69,14 +69,9 @@ def test_withdraw(cli, user, strategy):
     assert re.fullmatch(rf"ok: withdrew 3 from {user}, balance 7 \(1 attempt, .+s\)\n", result.stdout)
     record = json.loads(cli("withdraw", "USER", "3", "--strategy", strategy, "--json").stdout)
     assert record.pop("elapsed") > 0
-    assert record == {
-        "status": "ok",
-        "balance": 4,
-        "attempts": 1,
-        "replayed": False,
-        "created": False,
-        "amount": None,
-    }
+    assert redislock.Result(**record) == redislock.Result(
+        "ok", 4, amount=-3, balances={user: 4}, amounts={user: -3}
+    )
     result = cli("withdraw", "USER", "5", "--strategy", strategy)
     assert result.exit_code == REFUSED
     assert result.stdout.startswith(f"insufficient: {user} has only 4 (")
@@ -128,7 +123,7 @@ def test_history(cli, user):
         (-3, 7, "lua"),
     ]
     title, *lines = cli("history", "USER").stdout.splitlines()
-    assert title.split() == ["change", "balance", "time", "strategy", "idempotency", "key"]
+    assert title.split() == ["change", "balance", "time", "strategy", "idempotency", "key", "memo"]
     assert [line.split()[:2] for line in lines] == [["+5", "12"], ["-3", "7"]]
     assert lines[1].split()[-2:] == ["lua", "k-1"]
     assert len(cli("history", "USER", "--limit", "1").stdout.splitlines()) == 2
@@ -195,7 +190,7 @@ def test_default_url_is_localhost():
 # --- control sequences -----------------------------------------------------------------------
 
 
-def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user, tmp_path):
+def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user):
     name = f"{user}\x1b[2J\nok"
     for arguments in [
         ("balance", name),
@@ -213,7 +208,7 @@ def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user, tmp_p
         ("stock", "level", name),
         ("stock", "set", name, "1"),
         ("order", name, "--order-id", name),
-        ("relay", name, "--once", "--database", f"sqlite:///{tmp_path}/orders.db"),
+        ("refund", name, name, "--stock"),
     ]:
         output = cli(*arguments).output
         assert "\x1b" not in output, arguments
@@ -282,7 +277,7 @@ def test_version():
 COMMANDS = [
     *("serve", "health", "compare", "locks", "unlock"),
     *("init", "balance", "deposit", "withdraw", "transfer", "move", "history", "outcome", "delete"),
-    *("reserve", "confirm", "cancel", "extend", "reservations", "quota"),
+    *("reserve", "confirm", "cancel", "extend", "reservations", "quota", "refund"),
 ]
 
 
@@ -290,7 +285,15 @@ def test_help_lists_the_commands_in_groups():
     output = invoke("--help").stdout
     assert all(re.search(rf"\b{name}\b", output) for name in COMMANDS)
     panels = re.findall("─ ([A-Z][a-z ]+) ─", output)
-    assert panels == ["Options", "Compare and demonstrate", "Accounts", "Stock", "Locks", "Servers"]
+    assert panels == [
+        "Options",
+        "Compare and demonstrate",
+        "Accounts",
+        "Stock",
+        "Database",
+        "Locks",
+        "Servers",
+    ]
     assert "\\b" not in output
     assert "[bold]" not in output
     without_arguments = invoke()

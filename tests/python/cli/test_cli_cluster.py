@@ -72,34 +72,31 @@ def test_flash_sale(cli):
 
 
 def test_orders_and_relay(cli, tmp_path):
-    cli("stock", "set", "tee", "10")
-    cli("order", "tee", "--order-id", "web-1", "--user", "bob", "--limit", "2")
-    cli("stock", "reserve", "tee", "2", "web-2")
-    cli("stock", "confirm", "tee", "web-2")
-    assert cli("stock", "level", "tee") == "7\n"
-    assert "total: 2 moved" in cli("relay", "tee", "--once", "--database", f"sqlite:///{tmp_path}/orders.db")
+    for command in (
+        "stock set {eu}:tee 10",
+        "order {eu}:tee --order-id web-1 --user bob --limit 2",
+        "stock reserve {eu}:tee 2 web-2",
+        "stock confirm {eu}:tee web-2",
+        "refund {eu}:tee web-1 --stock",
+        "init {eu}:ann 100",
+    ):
+        cli(*command.split(), "--stream", "{eu}")
+    assert cli("stock", "level", "{eu}:tee") == "8\n"
+    database = f"sqlite:///{tmp_path}/orders.db"
+    assert "total: 5 moved" in cli("relay", "--stream", "{eu}", "--once", "--database", database)
 
 
-def test_orders_of_an_existing_stock_key(cli, url, user, tmp_path):
+def test_orders_of_an_existing_stock_key(cli, url, user):
     pattern = ("--stock-key", f"{user}:product:{{sku}}")
     cli("stock", "set", "123", "10", *pattern)
-    cli("order", "123", *pattern)
+    cli("order", "123", "--order-id", "web-0", *pattern)
     cli("stock", "reserve", "123", "2", "web-1", *pattern)
     cli("stock", "confirm", "123", "web-1", *pattern)
-    assert cli("stock", "level", "123", *pattern) == "7\n"
+    cli("refund", "123", "web-0", "--stock", *pattern)
+    assert cli("stock", "level", "123", *pattern) == "8\n"
     with redislock.Client(url, balance_key=f"{user}:product:{{user}}") as client:
-        assert client.balance("123") == 7  # the same key
-    database = ("--database", f"sqlite:///{tmp_path}/orders.db")
-    assert "total: 2 moved" in cli("relay", "123", "--once", *pattern, *database)
+        assert client.balance("123") == 8  # the same key
     cli("stock", "level", "123", "--stock-key", "product", code=USAGE)
-
-
-def test_relay_of_a_named_change_stream(cli, url, user, tmp_path):
-    with redislock.Client(url, prefix=user, change_stream="{eu}") as client:
-        client.init("{eu}:ann", 100)
-    database = ("--database", f"sqlite:///{tmp_path}/bank.db")
-    assert "total: 1 moved" in cli("relay", "--accounts", "--stream", "{eu}", "--once", *database)
-    cli("relay", "tee", "--stream", "{eu}", *database, code=USAGE)
 
 
 @pytest.mark.ci

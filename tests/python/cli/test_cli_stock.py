@@ -65,15 +65,6 @@ def test_order_with_a_limit(cli, user):
     assert (result.exit_code, result.stdout.partition(":")[0]) == (REFUSED, "refunded")
 
 
-def test_changes_of_a_stock_reach_the_change_stream_of_the_clients(cli, user, server, raw):
-    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
-        client.init("ann", 1)
-    for command in ("stock set tee 5", "order tee --order-id o1", "refund tee o1 --stock"):
-        result = cli(*command.split(), "--prefix", "USER", "--stock-key", "USER:{sku}")
-        assert result.exit_code == OK, result.output
-    assert (raw.xlen(f"{user}:changes"), int(raw.get(f"{user}:tee"))) == (4, 5)
-
-
 def test_order_with_a_busy_lock(cli, user, server, raw):
     cli("stock", "set", "SKU", "10")
     with redislock.Client(server.url) as client:

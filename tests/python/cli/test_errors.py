@@ -88,13 +88,9 @@ USAGE_ERRORS = [
     ("move ann=-1 ann=+1", "ann is named twice"),
     ("move", "'USER=CHANGE'"),
     # quotas
-    ("quota ann 9 --per hour", "'--per'"),
+    ("quota ann 9 --per minute", "'--per'"),
     ("quota ann 9 --start 17.1.2026", "'--start'"),
     ("quota ann 9 --tz Mars", "tz='Mars'"),
-    ("quota ann 9 --adjust -900", "'--adjust'"),
-    ("quota ann 9 --adjust =-900", "'--adjust'"),
-    ("quota ann 9 --adjust req-81=-9 --reset", "'--reset'"),
-    ("quota ann 9 --idempotency-key k", "needs --adjust"),
     # stock
     ("stock set tee -1", "integer from 0"),
     ("stock set tee 1000000000000000", "integer from 0"),
@@ -108,11 +104,9 @@ USAGE_ERRORS = [
     ("order tee --limit 1", "needs --user"),
     ("order tee --user ''", "1 to 1,024 bytes"),
     (f"order tee --order-id {'x' * 1025}", "1 to 1,024 bytes"),
-    ("relay", "'SKU'"),
-    ("relay tee", "'--database'"),
-    ("relay tee --database mysql://x", "must be postgresql://"),
-    ("relay tee --database sqlite:///x.db --batch 0", "--batch", "integer from 1"),
-    ("relay tee --database sqlite:///x.db --accounts", "combined with an item"),
+    ("relay", "'--database'"),
+    ("relay --database mysql://x", "postgresql://"),
+    ("relay --database sqlite:///x.db --batch 0", "--batch", "integer from 1"),
     # locks
     ("locks --limit 0", "'--limit'"),
     ("locks --watch 0", "'--watch'"),
@@ -232,7 +226,7 @@ USAGE_ERRORS = [
     ("flash-sale --delivery x", "'--delivery'", "'outbox', 'inside-lock'"),
     ("flash-sale --strategy lua --delivery inside-lock", "'--delivery'", "strategy lock"),
     ("flash-sale --strategy lua --url memory://", "'--url'", "one process"),
-    ("flash-sale --strategy atomic --per-user-limit 1", "'--per-user-limit'", "lua, lock or watch"),
+    ("flash-sale --strategy atomic --per-user-limit 1", "'--per-user-limit'", "strategy lua"),
     ("flash-sale --per-user-limit 0", "'--per-user-limit'", "from 1"),
 ]
 
@@ -319,8 +313,8 @@ NO_DATABASE = "postgresql://ann:s3same@127.0.0.1:1/shop"
     [
         (f"compare --strategies atomic --url {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
         (f"flash-sale --strategy atomic --url {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
-        (f"relay tee --database {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
-        ("relay tee --database sqlite:////nowhere/x.db", "cannot open the SQLite"),
+        (f"relay --database {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
+        ("relay --database sqlite:////nowhere/x.db", "cannot open the SQLite"),
     ]
 )
 def test_unreachable_database_is_named(row):
@@ -329,9 +323,7 @@ def test_unreachable_database_is_named(row):
 
 @pytest.mark.ci
 def test_relay_gives_up_without_a_server():
-    result = invoke(
-        "relay", "tee", "--database", "sqlite:///x.db", "--once", "--timeout", "1", "--url", NOWHERE
-    )
+    result = invoke("relay", "--database", "sqlite:///x.db", "--once", "--timeout", "1", "--url", NOWHERE)
     assert result.exit_code == FAULT
     assert re.fullmatch("redislock: .*connect.*\n", result.stderr)
     assert "s3same" not in result.output
@@ -372,7 +364,7 @@ def test_ctrl_c_ends_a_command_that_waits_for_a_reply(silent):
     [
         ("locks nothing --watch 0.05", "nobody", INTERRUPTED, ".*"),
         ("locks nothing --watch 0.05 --json", "nothing", INTERRUPTED, ".*"),
-        ("relay tee --database sqlite:///x.db", "^1 moved", OK, "total: 1 moved\n"),
+        ("relay --database sqlite:///x.db", "^1 moved", OK, "total: 1 moved\n"),
         ("flash-sale --process A --join URL", "for 2 more", INTERRUPTED, ""),
         (
             "bank --strategy lock --plan plan.toml",
@@ -390,9 +382,8 @@ def test_ctrl_c_ends_a_command_that_waits_for_a_reply(silent):
 )
 def test_ctrl_c_ends_a_running_command(server, user, tmp_path, command, ready, code, rest):
     (tmp_path / "plan.toml").write_text(LONG_PLAN, encoding="utf-8")
-    with redislock.Client(server.url, prefix=user) as client:
-        client.stock("tee").set(1)
-        client.stock("tee").order(1, "for-the-relay")
+    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
+        client.init("for-the-relay", 1)
     arguments = command.replace("URL", server.url).split()
     program = start(redislock_command(*arguments), REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
     assert any(re.search(ready, line) for line in program.stdout)

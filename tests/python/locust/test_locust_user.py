@@ -165,7 +165,7 @@ assert stock.set(5) and measured.withdraw(ann, 7, idempotency_key=0)
 assert measured.move({{(bob, ann): -15}}, idempotency_key="m")
 for _ in range(2):
     assert measured.refund(ann, 0, 2, idempotency_key=0) and measured.refund(ann, 0)
-    assert measured.refund(bob, "m", 8, idempotency_key=0)
+    assert measured.refund(ann, "m", 8, idempotency_key=0)
 assert measured.withdraw(ann, 7, idempotency_key=0).status == "refunded"
 assert measured.refund(ann, "m", 8, idempotency_key=1).status == "insufficient"
 assert check().summary == "passed" and not totals.empty
