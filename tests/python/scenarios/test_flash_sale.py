@@ -141,7 +141,7 @@ def test_sale_continues_while_the_database_is_down(server, user):
         assert "the database postgresql://" in report.counts.error
         database.start()
         relay = ("relay", "--once", "--stream", user, "--url", server.url, "--database", database.url)
-        assert invoke(*relay, "--timeout", "30").exit_code == 0
+        assert invoke(*relay, "--prefix", user, "--timeout", "30").exit_code == 0
         assert query(database.url, COUNT) == [(20_000, 20_000)]
 
 
