@@ -102,7 +102,8 @@ def relay(
             client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
             opened = open_relay(client, database, stream=name, batch=batch, moved=moved, timeout=timeout)
             workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
-        print_text(f"moving changes from {client.url} to {opened.tables.url}")
+        first = workers[0].relay
+        print_text(f"moving changes from {first.stream.client.url} to {first.tables.url}")
         sys.stdout.flush()
         with print_warnings(logging.getLogger("redislock.relay")):
             _work(workers, timeout, once=once)

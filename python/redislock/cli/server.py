@@ -154,7 +154,7 @@ def health(
         bool, flag("Try which features work on this server. This changes none of your data.", "--features")
     ] = False,
 ) -> Output:
-    """Check a server and the relay for accounts, and warn of what can lose money.
+    """Check a server and the relay, and warn of what can lose money.
 
     Exit code 3 if the server cannot be reached.
 

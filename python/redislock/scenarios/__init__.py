@@ -1,4 +1,4 @@
-"""Demonstrations of races on real servers, a bank and a flash sale; and the relay, which moves outboxes.
+"""Demonstrations of races on real servers, a bank and a flash sale.
 
 A scenario gets URLs and settings, and returns a report. It prints nothing. The command line, Locust and
 `redislock.testing` use these scenarios.
