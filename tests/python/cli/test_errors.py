@@ -313,8 +313,6 @@ NO_DATABASE = "postgresql://ann:s3same@127.0.0.1:1/shop"
     [
         (f"compare --strategies atomic --url {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
         (f"flash-sale --strategy atomic --url {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
-        (f"relay --database {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
-        ("relay --database sqlite:////nowhere/x.db", "cannot open the SQLite"),
     ]
 )
 def test_unreachable_database_is_named(row):
@@ -322,10 +320,18 @@ def test_unreachable_database_is_named(row):
 
 
 @pytest.mark.ci
-def test_relay_gives_up_without_a_server():
-    result = invoke("relay", "--database", "sqlite:///x.db", "--once", "--timeout", "1", "--url", NOWHERE)
+@each_row(
+    [
+        ("sqlite:///x.db", "connect"),
+        (NO_DATABASE, "127.0.0.1:1/shop is not available"),
+        ("sqlite:////nowhere/x.db", "nowhere/x.db is not available"),
+    ]
+)
+def test_relay_gives_up_without_a_server(row):
+    database, expected = row
+    result = invoke("relay", "--database", database, "--once", "--timeout", "1", "--url", NOWHERE)
     assert result.exit_code == FAULT
-    assert re.fullmatch("redislock: .*connect.*\n", result.stderr)
+    assert re.fullmatch(f"redislock: .*{expected}.*\n", result.stderr)
     assert "s3same" not in result.output
 
 
