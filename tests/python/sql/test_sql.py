@@ -1,5 +1,6 @@
 """The SQL strategies behave like those of Redis: statuses, history, idempotency keys, correct balances."""
 
+import dataclasses
 import functools
 import threading
 import time
@@ -23,6 +24,30 @@ import redislock
 from redislock import sql
 from redislock.sql._drivers import Semaphore
 from redislock.testing import TemporaryPostgres
+
+
+def test_results_have_the_same_fields_as_on_redis(client, user):
+    ann, bob, nobody = user, time.time_ns(), user + "-nobody"  # results name an int as an int
+    calls = [
+        call("init", ann, 10),
+        call("init", bob, MAX_BALANCE - 5),
+        call("withdraw", ann, 3, idempotency_key=0),
+        call("withdraw", ann, 3, idempotency_key="0"),
+        call("withdraw", ann, 8, idempotency_key=1),
+        call("withdraw", nobody, 1),
+        call("withdraw_naive", bob, 1),
+        call("deposit", bob, 1, idempotency_key=2),
+        call("deposit", bob, 6),
+        call("transfer", ann, bob, 2, idempotency_key=3),
+        call("transfer", ann, bob, 4, idempotency_key=4),
+        call("transfer", bob, nobody, 1),
+        *(call("outcome", each, key) for each in (ann, bob) for key in range(5)),
+        *[call("delete", bob)] * 2,
+    ]
+    with redislock.Client("memory://") as on_redis:
+        for method, args, kwargs in calls:
+            expected = getattr(on_redis, method)(*args, **kwargs)
+            assert getattr(client, method)(*args, **kwargs) == expected, (method, args)
 
 
 def test_statuses_and_balances_match_redis(client, strategies, user):
@@ -119,7 +144,8 @@ def test_strategies_share_idempotency_keys(client, strategies, user):
                 client.withdraw(user, 4, strategy=other_strategy, idempotency_key=strategy)
         with pytest.raises(redislock.IdempotencyMismatchError):
             client.deposit(user, 3, idempotency_key=strategy)
-        assert client.outcome(user, strategy) == replay
+        stored = dataclasses.replace(replay, state="confirmed", paid={user: 3}, refunded={user: 0})
+        assert client.outcome(user, strategy) == stored
     assert client.balance(user) == 100 - 3 * len(strategies)
     client.delete(user)
     assert client.withdraw(user, 3, strategy=strategies[0], idempotency_key=strategies[0]).replayed
