@@ -11,7 +11,6 @@ from locust.exception import RescheduleTask
 
 import redislock
 from redislock import BudgetName, Error, Result
-from redislock._client.budgets import sources_of
 from redislock.locust.call_gate import CallGate
 from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
 
@@ -24,9 +23,10 @@ if TYPE_CHECKING:
 
     from redislock import _core
     from redislock._base.strategies import Strategy
-    from redislock._client.budgets import Budget, Holder
     from redislock.locust.outcomes import Recorder
 
+    Holder: TypeAlias = str | int | BudgetName
+    Budget: TypeAlias = Holder | tuple[Any, ...]
     # The changes of balances by budget. None: by an unknown amount, or the balance was set.
     Changes: TypeAlias = Mapping[Any, int | None]
 
@@ -90,7 +90,7 @@ def _by_source(amounts: Mapping[Any, R]) -> dict[str | BudgetName, R]:
     return {
         source if isinstance(source, BudgetName) else str(source): amount
         for budget, amount in amounts.items()
-        for source in sources_of([budget])
+        for source in (budget if isinstance(budget, tuple) else (budget,))
     }
 
 
