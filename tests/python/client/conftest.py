@@ -2,6 +2,8 @@
 
 import pytest
 
+import redislock
+
 
 @pytest.fixture(params=["server", "memory"])
 def backend_url(request, user):
@@ -16,13 +18,16 @@ def strategy(request):
 
 
 @pytest.fixture
-def make_stock(client, user):
-    """Create a stock that no other test uses."""
+def shop(backend_url, user):
+    """A blocking client with keys of its own, on each backend. The account "ann" has 100."""
+    with redislock.Client(backend_url, prefix=user, timeout=30) as client:
+        client.init("ann", 100)
+        yield client
 
-    def make_stock(level=None, **options):
-        stock = client.make("stock", user, **options)
-        if level is not None:
-            assert stock.set(level)
-        return stock
 
-    return make_stock
+@pytest.fixture
+def mugs(shop):
+    """A stock of ten units."""
+    stock = shop.stock("mug")
+    stock.set(10)
+    return stock

@@ -1,384 +1,311 @@
-"""Stock in every API and on every backend: orders, reservations, limits, the backlog and errors.
+"""A stock and its own methods: orders, limits of buyers, deliveries, races, keys and invalid arguments.
 
-Orders stay in the outbox until they are copied to a database. Their number is the backlog. `sweep` returns
-expired reservations to the stock.
+test_orders.py has the requests that name a stock together with other budgets.
 """
 
-import functools
 import itertools
-import pickle
+import math
 import time
 
 import pytest
 from client_adapters import call, on_server
-from stock_results import fields
-from waiting import wait_until
 
-from redislock import IdempotencyMismatchError, StockStatus, _core
+import redislock
+from redislock import IdempotencyMismatchError
 
 LARGEST = 10**15 - 1
+RETRY_OPTIONS = {"lua": {}, "lock": {"wait": 30}, "watch": {}}
+only_on_server = pytest.mark.parametrize("backend_url", ["server"], indirect=True)
 
 
-# ---- Orders and reservations
+def test_each_method_in_each_api(client, user):
+    stock = client.make("stock", user)
+    assert (stock.level(), stock.order(1, "o1").status, stock.add(1, "d1").status) == (None, *["missing"] * 2)
+    assert stock.set(10).created
+    assert (stock.set(5, if_missing=True).balance, stock.add(2, "d1").balance) == (10, 12)
+    assert stock.order(3, "o1", user="ann", limit=5).balance == 9
+    assert client.run(call(stock.reserve(2, "o2", user="ann", limit=5).confirm)).balance == 7
+    assert client.refund(stock.wrapped, "o1").balance == stock.level() == 10
+    assert [stock.delete().status for _ in range(2)] == ["ok", "missing"]
+    assert (stock.name, repr(stock.wrapped)) == (user, f"<Stock '{user}'>")
 
 
-def test_order(make_stock, strategy):
-    stock = make_stock(10)
-    result = stock.order(3, "o1", strategy=strategy)
-    assert fields(result) == ("ok", 7, 3, "confirmed")
-    assert (bool(result), result.reason, result.attempts, result.sku) == (True, None, 1, None)
-    assert result.elapsed > 0
-    assert (stock.level(), stock.backlog()) == (7, 1)
+# ---- Orders
 
 
-def test_reservation_can_be_confirmed(make_stock, strategy):
-    stock = make_stock(10)
-    reservation = stock.reserve(3, "o1", strategy=strategy)
-    assert fields(reservation) == ("ok", 7, 3, "reserved")
-    assert (bool(reservation), reservation.status, reservation.replayed) == (True, "ok", False)
-    assert (stock.level(), stock.backlog()) == (7, 0)
-    assert fields(stock.confirm("o1")) == ("ok", 7, 3, "confirmed")
-    assert (stock.level(), stock.backlog()) == (7, 1)
-    assert fields(stock.confirm("o1")) == ("replayed", 7, 3, "confirmed")
-    assert fields(stock.reserve(3, "o1", strategy=strategy)) == ("replayed", 7, 3, "confirmed")
-    assert fields(stock.cancel("o1")) == ("missing", None, 3, "confirmed")
-    assert (stock.level(), stock.backlog()) == (7, 1)
+def test_order_is_sold_once(shop, mugs, strategy):
+    first = mugs.order(3, 5, strategy=strategy, user=7)
+    assert (first.status, first.balance, first.amount, first.replayed) == ("ok", 7, -3, False)
+    assert (first.balances, first.amounts, first.refused_by) == ({mugs: 7}, {mugs: -3}, None)
+    assert mugs.order(1, "other", strategy=strategy)
+    again = mugs.order(3, "5", strategy=strategy, user="7")
+    assert (again.status, again.balance, again.replayed, mugs.level()) == ("ok", 7, True, 6)
+    entry = shop.history(mugs)[1]
+    assert (entry.amount, entry.strategy, entry.idempotency_key, entry.memo) == (-3, strategy, "5", "7")
 
 
-def test_reservation_can_be_cancelled(make_stock, strategy):
-    stock = make_stock(10)
-    assert stock.reserve(3, "o1", strategy=strategy, user="bob")
-    assert fields(stock.cancel("o1")) == ("ok", 10, 3, "cancelled")
-    assert fields(stock.cancel("o1")) == ("replayed", 10, 3, "cancelled")
-    assert fields(stock.confirm("o1")) == ("missing", None, 3, "cancelled")
-    assert (stock.level(), stock.backlog()) == (10, 0)
-    assert stock.order(2, "o2", strategy=strategy, user="bob", limit=2)
+def test_refused_order_is_not_stored(shop, mugs, strategy):
+    for refused in (mugs.order(11, "o1", strategy=strategy), mugs.reserve(11, "o1").result):
+        assert (refused.status, refused.balance, refused.refused_by) == ("insufficient", 10, mugs)
+    assert shop.outcome(mugs, "o1") is None
+    assert mugs.order(10, "o1", strategy=strategy).balance == 0
+    assert not mugs.order(1, "o2", strategy=strategy)
+    assert mugs.add(1, "d1")
+    assert mugs.order(1, "o2", strategy=strategy).balance == 0
 
 
-def test_expired_reservations_return_to_the_stock(make_stock, strategy):
-    stock = make_stock(10)
-    assert stock.reserve(3, "o1", hold=0.03, strategy=strategy, user="bob")
-    assert stock.reserve(4, "o2", hold=0.03, strategy=strategy)
-    wait_until(lambda: stock.level() == 10)
-    assert fields(stock.confirm("o1")) == ("missing", None, 3, "expired")
-    assert fields(stock.cancel("o2")) == ("missing", None, 4, "expired")
-    assert fields(stock.extend("o2", 60)) == ("missing", None, 4, "expired")
-    assert (stock.level(), stock.sweep()) == (10, 0)
-    assert stock.order(2, "o3", strategy=strategy, user="bob", limit=2)
+def test_order_id_cannot_be_used_for_another_quantity_or_user(mugs, strategy):
+    assert mugs.order(3, "o1", strategy=strategy, user="bob")
+    assert mugs.order(1, "o2", strategy=strategy)
+    assert mugs.reserve(3, "r1", user="bob")
+    for qty, user in [(2, "bob"), (3, "eve"), (3, None)]:
+        with pytest.raises(IdempotencyMismatchError, match="'o1'"):
+            mugs.order(qty, "o1", strategy=strategy, user=user)
+        with pytest.raises(IdempotencyMismatchError, match="'r1'"):
+            mugs.reserve(qty, "r1", user=user)
+    with pytest.raises(IdempotencyMismatchError):
+        mugs.order(1, "o2", strategy=strategy, user="bob")
+    assert mugs.reserve(3, "r1", user="bob").confirm()
+    with pytest.raises(IdempotencyMismatchError):
+        mugs.reserve(3, "r1", user="eve")
+    assert mugs.level() == 3
 
 
-@on_server
-def test_extended_reservation_lasts_longer_and_never_shorter(make_stock, raw):
-    stock = make_stock(10)
-    assert stock.reserve(1, "extended", hold=60)
-    for hold in (600, 0.001):
-        assert fields(stock.extend("extended", hold)) == ("ok", 9, 1, "reserved")
-        [(_, expiry)] = raw.zrange(stock.wrapped.keys()["reservations"], 0, -1, withscores=True)
-        assert 500 < expiry / 1000 - time.time() < 601
-    assert stock.outcome("extended").state == "reserved"
-    assert stock.confirm("extended")
-    assert fields(stock.extend("extended", 60)) == ("missing", None, 1, "confirmed")
-    assert fields(stock.extend("unknown", 60)) == ("missing", None, None, None)
+def test_order_gets_the_units_of_an_expired_reservation(mugs, strategy):
+    assert mugs.reserve(10, "r1", hold=0.001, user="bob", limit=10)
+    time.sleep(0.003)
+    assert mugs.order(9, "o1", strategy=strategy).balance == 1
+    assert mugs.order(1, "o2", user="bob", limit=1)
 
 
-@on_server
-def test_order_gets_the_items_of_an_expired_reservation(make_stock, strategy, raw):
-    stock = make_stock(3)
-    assert stock.reserve(3, "o1", strategy=strategy)
-    assert fields(stock.order(1, "o2", strategy=strategy))[:2] == ("sold_out", 0)
-    key = stock.wrapped.keys()["reservations"]
-    raw.zadd(key, dict.fromkeys(raw.zrange(key, 0, -1), 1))  # expired long ago
-    assert fields(stock.order(3, "o2", strategy=strategy)) == ("ok", 0, 3, "confirmed")
+def test_stock_has_names_of_its_own(shop):
+    stock, quota = shop.stock("ann"), shop.quota("ann", 5)
+    stock.set(10)
+    assert shop.move({"ann": -1, stock: -2, quota: -3}).balances == {"ann": 99, stock: 8, quota: 2}
+    assert list(shop.accounts()) == ["ann"]
 
 
-def test_many_reservations_expire_together(make_stock):
-    stock = make_stock(250)
-    for number in range(250):
-        assert stock.reserve(1, number, hold=0.2)
-    time.sleep(0.21)
-    assert stock.order(250, "all").level == 0
-    assert (stock.sweep(), stock.level()) == (0, 0)
+def test_floor_of_the_client_does_not_oversell(backend_url, user, strategy):
+    with redislock.Client(backend_url, floor=-100) as client:
+        stock = client.stock(user)
+        stock.set(1)
+        assert not stock.order(2, "o1", strategy=strategy)
+        assert not stock.order(2, "o1", strategy="naive")
+        assert not stock.order(2, "o1", user="bob", limit=5)
+        assert not stock.reserve(2, "o1")
 
 
-def test_order_of_more_than_the_stock_is_sold_out(make_stock, strategy):
-    stock = make_stock(2)
-    assert fields(stock.order(3, "o1", strategy=strategy)) == ("sold_out", 2, None, None)
-    assert fields(stock.reserve(3, "o1", strategy=strategy)) == ("sold_out", 2, None, None)
-    assert stock.outcome("o1") is None, "a rejected order does not use its id"
-    assert stock.order(2, "o1", strategy=strategy).level == 0
-    assert stock.order(1, "o2", strategy=strategy).status is StockStatus.sold_out
-
-
-def test_limit_per_user(make_stock, strategy):
-    stock = make_stock(10)
-    assert stock.order(1, "o1", strategy=strategy, user="bob", limit=2)
-    assert fields(stock.order(2, "o2", strategy=strategy, user="bob", limit=2)) == ("limit", 9, None, None)
-    assert stock.reserve(1, "o2", strategy=strategy, user="bob", limit=2)
-    assert stock.order(1, "o3", strategy=strategy, user="bob", limit=2).status == "limit"
-    assert stock.order(1, "o3", strategy=strategy, user="eve", limit=2)
-    assert stock.order(1, "o4", strategy=strategy, user="bob")
-    assert stock.order(1, "o5", strategy=strategy, user="bob", limit=3).status == "limit", (
-        "o4 counts, although it had no limit"
-    )
-    assert stock.level() == 6
-
-
-def test_repeated_order_succeeds_again_and_sells_nothing(make_stock, strategy):
-    stock = make_stock(10)
-    assert stock.order(3, "o1", strategy=strategy, user="bob")
-    assert stock.reserve(2, "o2", strategy=strategy, user="bob")
-    assert stock.order(1, "o3", strategy=strategy)
-    again = stock.order(3, "o1", strategy=strategy, user="bob", limit=1)
-    assert fields(again) == ("replayed", 7, 3, "confirmed")
-    assert bool(again)
-    assert fields(stock.reserve(2, "o2", strategy=strategy, user="bob")) == ("replayed", 5, 2, "reserved")
-    assert (stock.level(), stock.backlog()) == (4, 2)
-
-
-def test_order_id_cannot_be_used_for_something_else(make_stock, strategy):
-    stock = make_stock(10)
-    assert stock.order(3, "o1", strategy=strategy, user="bob")
-    assert stock.reserve(3, "o2", strategy=strategy, user="bob")
-    for order_id, method in itertools.product(["o1", "o2"], [stock.order, stock.reserve]):
-        for qty, user in [(2, "bob"), (3, "eve"), (3, None)]:
-            with pytest.raises(IdempotencyMismatchError, match=f"'{order_id}' .* another"):
-                method(qty, order_id, strategy=strategy, user=user)
-    with pytest.raises(IdempotencyMismatchError, match="confirm it"):
-        stock.order(3, "o2", strategy=strategy, user="bob")
-    assert (stock.level(), stock.backlog()) == (4, 1)
-
-
-def test_order_id_can_be_used_again_after_its_reservation_has_ended(make_stock, strategy):
-    stock = make_stock(10)
-    assert stock.reserve(3, "o1", strategy=strategy, user="bob")
-    assert stock.cancel("o1")
-    assert fields(stock.reserve(2, "o1", hold=0.01, strategy=strategy)) == ("ok", 8, 2, "reserved")
-    time.sleep(0.02)
-    assert fields(stock.reserve(2, "o1", strategy=strategy)) == ("ok", 8, 2, "reserved")
-    assert stock.confirm("o1")
-    assert (stock.level(), stock.backlog()) == (8, 1)
-
-
-def test_missing_stock(make_stock, strategy):
-    stock = make_stock()
-    assert fields(stock.order(1, "o1", strategy=strategy)) == ("missing", None, None, None)
-    assert stock.reserve(1, "o1", strategy=strategy).status == "missing"
-    assert stock.confirm("o1").status == "missing"
-    assert stock.cancel("o1").status == "missing"
-    assert (stock.level(), stock.sweep(), stock.backlog(), stock.outcome("o1")) == (None, 0, 0, None)
-
-
-def test_full_backlog_rejects_orders(make_stock, strategy):
-    stock = make_stock(10, backlog=3)
-    assert stock.order(1, "o1", strategy=strategy)
-    assert stock.reserve(1, "o2", strategy=strategy)
-    assert stock.order(1, "o3", strategy=strategy)
-    order, reservation = stock.order(1, "o4", strategy=strategy), stock.reserve(1, "o4", strategy=strategy)
-    assert order == reservation.result
-    assert fields(order) == ("retry_later", 7, None, None)
-    assert (bool(order), bool(reservation), order.reason) == (False, False, "backlog")
-    assert stock.order(1, "o1", strategy=strategy).replayed
-    assert stock.order(8, "o4", strategy=strategy).status == "sold_out"
-    assert stock.confirm("o2"), "a reservation has a place in the backlog"
-    assert stock.backlog() == 3
-    assert make_stock(backlog=4).order(1, "o4", strategy=strategy)
-
-
-def test_stock_without_an_outbox(make_stock, strategy):
-    stock = make_stock(10, outbox=False)
-    assert stock.order(1, "o1", strategy=strategy)
-    assert stock.reserve(1, "o2", strategy=strategy)
-    assert stock.confirm("o2")
-    assert (stock.level(), stock.backlog()) == (8, 0)
-
-
-def test_outcome_returns_the_state_of_an_order(make_stock):
-    stock = make_stock(10)
-    assert stock.reserve(1, "expired", hold=0.01)
-    time.sleep(0.02)
-    assert stock.order(1, "sold")
-    assert stock.reserve(1, "open")
-    assert stock.reserve(1, "cancelled")
-    assert stock.cancel("cancelled")
-    outcomes = {each: fields(stock.outcome(each))[2:] for each in ("sold", "open", "cancelled", "expired")}
-    assert outcomes == {
-        "sold": (1, "confirmed"),
-        "open": (1, "reserved"),
-        "cancelled": (1, "cancelled"),
-        "expired": (1, "expired"),
-    }
-    assert stock.outcome("never") is None
-
-
-NAMES = ["a b", "{x}", "%", "naïve", "1 2 3", "\r\n", "\0", "x" * 1024, 7]
-
-
-def test_names_may_contain_any_characters(client, user, strategy):
-    stocks = [client.make("stock", f"{user}{name}"[:1024]) for name in NAMES]
-    for stock in stocks:
+def test_names_may_contain_any_characters(shop):
+    names = ["a b", "{x}", "%", "naïve", "a:b~c,d;e=f/*[", "\r\n", "\0", "x" * 256, 7]
+    for name in names:
+        stock = shop.stock(name)
         stock.set(10)
-    for number, (stock, name) in enumerate(zip(stocks, NAMES, strict=True)):
-        assert fields(stock.reserve(1, name, user=name, strategy=strategy)) == ("ok", 9, 1, "reserved")
-        assert stock.cancel(name).level == 10
-        assert stock.order(1, f"{number}", user=name, limit=1, strategy=strategy)
-        assert stock.order(1, f"{number} ", user=name, limit=1, strategy=strategy).status == "limit"
-    assert [each.level() for each in stocks] == [9] * len(NAMES)
+        assert stock.reserve(1, name, user=name, limit=1).confirm()
+        assert stock.order(1, "o", user=name, limit=1).refused_by == stock.limit(name, 1)
+        assert shop.outcome(stock, name).paid == {stock: 1, stock.limit(name, 1): 1}
+        assert (stock.level(), shop.history(stock)[0].memo) == (9, str(name))
+        assert stock.delete()
+        assert stock.limit(name, 1).peek().used == 0
 
 
-def test_integer_ids_and_users_equal_their_digits(make_stock):
-    stock = make_stock(10)
-    assert stock.order(1, 5, user=7)
-    assert stock.order(1, "5", user="7").replayed
-    assert stock.order(1, "6", user="7", limit=1).status == "limit"
+# ---- Limits of buyers
 
 
-# ---- Invalid arguments
+def test_limit_counts_only_the_orders_that_name_it(shop, mugs):
+    limit = mugs.limit("bob", 2)
+    assert mugs.order(3, "o0", user="bob")
+    assert mugs.order(1, "o1", user="bob", limit=2).balances == {mugs: 6, limit: 1}
+    refused = mugs.order(2, "o2", user="bob", limit=2)
+    assert (refused.status, refused.refused_by, refused.balance) == ("insufficient", limit, 6)
+    assert mugs.reserve(1, "o2", user="bob", limit=2)
+    assert not mugs.order(1, "o3", user="bob", limit=2)
+    assert mugs.order(2, "o3", user="eve", limit=2)
+    assert shop.stock("cap").limit("bob", 2).peek().used == 0
+    assert shop.cancel(mugs, "o2")
+    assert (limit.peek().used, mugs.level()) == (1, 4)
 
 
-@pytest.mark.parametrize(
-    ("arguments", "error", "message"),
-    [
-        ([0, "o"], ValueError, "qty must be at least 1"),
-        ([-1, "o"], ValueError, "qty must be at least 1"),
-        ([LARGEST + 1, "o"], ValueError, "qty must be at most"),
-        ([1.0, "o"], TypeError, "qty must be an int"),
-        ([True, "o"], TypeError, "qty must be an int"),
-        ([1, ""], ValueError, "order_id must not be empty"),
-        ([1, "x" * 1025], ValueError, "order_id .* 1024 bytes"),
-        ([1, None], TypeError, r"order_id .* str or an int"),
-        ([1, "o", {"user": ""}], ValueError, "user must not be empty"),
-        ([1, "o", {"user": 1.5}], TypeError, r"user .* str or an int"),
-        ([1, "o", {"limit": 1}], ValueError, "limit needs a user"),
-        ([1, "o", {"user": "u", "limit": 0}], ValueError, "limit must be at least 1"),
-        ([1, "o", {"strategy": "magic"}], ValueError, "strategy must be one of"),
-        ([1, "o", {"timeout": 0}], ValueError, "timeout must be"),
-    ],
-)
-def test_invalid_arguments_of_orders(make_stock, arguments, error, message):
-    stock = make_stock(5)
-    options = arguments[2] if len(arguments) > 2 else {}
-    for method in (stock.order, stock.reserve):
-        with pytest.raises(error, match=message):
-            method(*arguments[:2], **options)
-    assert (stock.level(), stock.backlog()) == (5, 0)
+def test_limit_begins_anew_only_with_a_period(mugs):
+    ever, yearly = mugs.limit("bob", 2).acquire(2), mugs.limit("bob", 2, per="year").acquire()
+    assert (ever.used, ever.reset_at, ever.reset_after) == (2, None, math.inf)
+    assert (yearly.used, yearly.reset_at.strftime("%m-%d")) == (1, "01-01")
 
 
-@pytest.mark.parametrize(
-    ("hold", "error"), [(0, ValueError), (0.0001, ValueError), (None, TypeError), ("3", TypeError)]
-)
-def test_invalid_durations_of_reservations(make_stock, hold, error):
-    stock = make_stock(5)
-    with pytest.raises(error, match="hold must be"):
-        stock.reserve(1, "o", hold=hold)
-    with pytest.raises(error, match="hold must be"):
-        stock.extend("o", hold)
-    assert stock.level() == 5
+@only_on_server
+def test_delete_removes_the_limits_and_finishes_in_a_repetition(shop, mugs, raw, user):
+    other = shop.stock("mug2").limit("bob", 1)
+    assert other.acquire()
+    for number in range(0, 1200, 100):
+        assert shop.move({mugs.limit(number + each, 1): -1 for each in range(100)})
+    assert shop.reserve(mugs.limit("bob", 1, per="year"), 1, "open")
+
+    def limits():
+        return [each for each in raw.keys(f"{user}:{{mug}}:stock:limit:*") if ":once:" not in each]
+
+    assert raw.ttl(f"{user}:{{mug}}:stock:limit:ever:7") == -1
+    assert shop.delete(mugs)  # the first step of `Stock.delete`
+    assert len(limits()) > 1200
+    assert mugs.delete().status == "missing"
+    assert (limits(), other.peek().used) == ([], 1)
 
 
-@pytest.mark.parametrize(
-    ("level", "error"), [(-1, ValueError), (LARGEST + 1, ValueError), (1.5, TypeError), ("3", TypeError)]
-)
-def test_invalid_levels(make_stock, level, error):
-    with pytest.raises(error, match="level must be"):
-        make_stock().set(level)
+# ---- set and add
 
 
-@pytest.mark.parametrize(
-    ("options", "error", "message"),
-    [
-        ({"backlog": 0}, ValueError, "backlog must be at least 1"),
-        ({"backlog": 5, "outbox": False}, ValueError, "outbox=False"),
-        ({"sku": ""}, ValueError, "sku must not be empty"),
-        ({"sku": b"x"}, TypeError, r"sku .* str or an int"),
-    ],
-)
-def test_invalid_options_of_a_stock(client, options, error, message):
-    with pytest.raises(error, match=message):
-        client.client.stock(**{"sku": "x", **options})
+def test_set_after_counting_sells_no_more_than_was_counted(shop, mugs):
+    assert mugs.order(1, "sold", user="bob", limit=1)
+    late, too_late = mugs.reserve(3, "late"), mugs.reserve(1, "too late")
+    assert mugs.set(10).balance == 10
+    assert (shop.reservations(mugs).total, shop.history(mugs)) == (0, [])
+    assert late.confirm().balance == 7
+    assert mugs.order(7, "rest")
+    assert (too_late.confirm().status, mugs.level()) == ("insufficient", 0)
+    assert mugs.limit("bob", 1).peek().used == 1
 
 
-def test_limit_of_max_retries_is_that_of_accounts():
-    options = _core.Options("memory://")
-    for make in (_core.Accounts, functools.partial(_core.Stock, items="x")):
-        make(options, max_retries=10**6)
-        for value in (10**6 + 1, 2**32):
-            with pytest.raises(ValueError, match=r"max_retries .* at most 1000000"):
-                make(options, max_retries=value)
+def test_delivery_is_added_once_and_is_no_order(shop, mugs):
+    assert [mugs.add(5, "id").replayed for _ in range(2)] == [False, True]
+    with pytest.raises(IdempotencyMismatchError, match="'id'"):
+        mugs.add(6, "id")
+    assert mugs.add(-1, "lost")
+    assert [shop.refund(mugs, each).status for each in ("id", "lost")] == ["missing"] * 2
+    assert mugs.order(2, "id").balance == 12
 
 
-# ---- Results
-
-
-def test_results_are_values(make_stock):
-    stock = make_stock(5)
-    first = stock.order(1, "o1", user="bob")
-    repeated, same = stock.order(1, "o1", user="bob"), stock.order(1, "o1", user="bob")
-    assert repeated == same
-    assert hash(repeated) == hash(same)
-    assert repeated != first
-    assert first != "ok"
-    copy = pickle.loads(pickle.dumps(first))
-    assert (copy, copy.elapsed) == (first, first.elapsed)
-    assert first.as_dict() == {
-        "status": "ok",
-        "level": 4,
-        "qty": 1,
-        "state": "confirmed",
-        "reason": None,
-        "attempts": 1,
-        "elapsed": first.elapsed,
-        "replayed": False,
-        "sku": None,
-    }
-    assert repr(first).startswith("StockResult(status='ok', level=4, qty=1, state='confirmed', reason=None,")
-    assert f"{first.status}" == "ok"
-    with pytest.raises(AttributeError):
-        first.level = 9
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch", "naive"])
+def test_negative_level_is_sold_out(mugs, strategy):
+    reserved = mugs.reserve(2, "r1")
+    assert mugs.add(-9, "lost").balance == -1
+    assert reserved.confirm().balance == -1
+    assert mugs.add(-LARGEST, "all lost").balance == -1 - LARGEST
+    assert mugs.add(LARGEST, "found").balance == -1
+    refused = mugs.order(1, "o1", strategy=strategy)
+    assert (refused.status, refused.balance, refused.refused_by) == ("insufficient", -1, mugs)
+    assert not mugs.reserve(1, "o1")
 
 
 # ---- Concurrent orders
 
 
-def test_concurrent_orders_do_not_oversell(client, user, make_stock, strategy):
-    stock = make_stock(30)
-    order = client.client.stock(user).order
-    ids = itertools.count()
+def test_concurrent_orders_do_not_oversell(client, user, strategy):
+    stock = client.make("stock", user)
+    stock.set(30)
+    ids, options = itertools.count(), {"strategy": strategy, **RETRY_OPTIONS[strategy]}
     results = client.run_concurrently(
-        [[call(order, 1, next(ids), strategy=strategy) for _ in range(10)] for _ in range(6)]
+        [[call(stock.wrapped.order, 1, next(ids) // 2, **options) for _ in range(15)] for _ in range(6)]
     )
-    for each in [each for each in results if each.status == "retry_later"]:
-        assert each.reason in {"lock_busy", "conflict"}
-    sold = [each.level for each in results if each]
+    assert {each.status for each in results} <= {"ok", "insufficient", "conflict"}
+    sold = [each.balance for each in results if each and not each.replayed]
     assert sorted(sold) == list(range(stock.level(), 30))
-    assert stock.backlog() == len(sold) >= 10
+    assert len(sold) == 30 or (strategy == "watch" and len(sold) >= 10)
 
 
-def test_naive_strategy_oversells(client, user, make_stock, api_and_backend):
-    stock = make_stock(10)
-    assert fields(stock.order(2, "o1", strategy="naive", user="bob")) == ("ok", 8, 2, "confirmed")
-    assert fields(stock.order(2, "o1", strategy="naive", user="bob")) == ("replayed", 8, 2, "confirmed")
-    assert stock.order(1, "o2", strategy="naive", user="bob", limit=2).status == "limit"
-    assert stock.order(9, "o3", strategy="naive").status == "sold_out"
-    assert fields(stock.reserve(8, "o4", strategy="naive")) == ("ok", 0, 8, "reserved")
-    assert stock.cancel("o4").level == 8
-    order = client.client.stock(user).order
-    ids = itertools.count()
+def test_naive_strategy_oversells(client, user, api_and_backend):
+    stock = client.make("stock", user)
+    stock.set(10)
+    assert [stock.order(1, "o1", strategy="naive").balance for _ in range(2)] == [9, 8]
+    assert client.outcome(stock.wrapped, "o1") is None
+    results = client.run_concurrently([[call(stock.wrapped.order, 1, "o", strategy="naive")] * 5] * 8)
+    # Tasks and greenlets run in turns, and all orders of a turn read the same level.
+    assert sum(bool(each) for each in results) >= (8 if api_and_backend[0] == "threads" else 9)
+
+
+def test_concurrent_reservations_respect_the_limit(client, user):
+    stock = client.make("stock", user)
+    stock.set(60)
     results = client.run_concurrently(
-        [[call(order, 1, next(ids), strategy="naive") for _ in range(5)] for _ in range(8)]
+        [[call(stock.wrapped.reserve, 1, number, user="bob", limit=3)] for number in range(10)]
     )
-    sold = sum(bool(each) for each in results)
-    assert stock.backlog() == 1 + sold
-    if api_and_backend[0] == "threads":
-        assert sold >= 8
-    else:  # tasks and greenlets run in turns, and all orders of a turn read the same level
-        assert sold > 8
+    assert [each.result.refused_by for each in results if not each] == [stock.wrapped.limit("bob", 3)] * 7
 
 
-def test_concurrent_orders_with_one_id_count_once(client, user, make_stock, strategy):
-    stock = make_stock(30)
-    order = client.client.stock(user).order
-    results = client.run_concurrently([[call(order, 2, "same", strategy=strategy)] * 3 for _ in range(4)])
-    replayed = [each.replayed for each in results if each.status != "retry_later"]
-    assert replayed.count(False) == 1
-    assert {str(each.status) for each in results} <= {"ok", "retry_later"}
-    assert (stock.level(), stock.backlog()) == (28, 1)
+# ---- Keys
+
+
+@on_server
+def test_stock_key_uses_existing_levels(connect, raw, user, strategy):
+    name = f"stock:product:{user}"
+    raw.set(name, "3")
+    client = connect(stock_key="stock:product:{sku}")
+    stock = client.make("stock", user)
+    assert stock.order(1, "o1", strategy=strategy).balance == 2
+    assert stock.order(1, "o2", user="bob", limit=1)
+    assert raw.get(name) == "1"
+    assert all(key == name or key.startswith(f"{{{name}}}:") for key in raw.keys(f"*{user}*"))
+    assert stock.delete()
+    assert stock.wrapped.limit("bob", 1) in client.outcome(stock.wrapped, "o2").paid
+    assert not raw.keys(f"*{user}*:bob")
+    with pytest.raises(ValueError, match="sku must not contain braces"):
+        client.make("stock", "a{b")
+
+
+@only_on_server
+@pytest.mark.parametrize("level", ["007", "1.5", "", "x", None])
+def test_invalid_level_is_reported_and_left_unchanged(shop, raw, user, level):
+    stock, key = shop.stock("mug"), f"{user}:{{mug}}:stock"
+    raw.rpush(key, "x") if level is None else raw.set(key, level)
+    before = raw.dump(key)
+    for name, args, kwargs in (
+        *(call("order", 1, "o1", strategy=each) for each in ("lua", "lock", "watch", "naive")),
+        call("reserve", 1, "o1"),
+        call("add", 1, "d1"),
+        call("level"),
+        call("set", 3, if_missing=True),
+    ):
+        with pytest.raises(redislock.CorruptBalanceError, match="mug"):
+            getattr(stock, name)(*args, **kwargs)
+    assert raw.dump(key) == before
+    assert stock.set(3)
+
+
+# ---- Invalid arguments
+
+
+def invalid_calls():
+    """Yield a call of a stock's method, the type of its error, and a part of the message."""
+    for method in ("order", "reserve"):
+        yield call(method, 0, "o"), ValueError, "qty must be at least 1"
+        yield call(method, -1, "o", user="u", limit=1), ValueError, "qty must be at least 1"
+        yield call(method, LARGEST + 1, "o"), OverflowError, "qty must be at most"
+        yield call(method, 1.0, "o"), TypeError, "qty must be an int"
+        yield call(method, True, "o"), TypeError, "qty must be an int"
+        yield call(method, 1, ""), ValueError, "order_id must not be empty"
+        yield call(method, 1, "x" * 1025), ValueError, "order_id .* 1024 bytes"
+        yield call(method, 1, None), TypeError, "order_id .* str or an int"
+        yield call(method, 1, "o", user=""), ValueError, "user must not be empty"
+        yield call(method, 1, "o", user=1.5), TypeError, "user .* str or an int"
+        yield call(method, 1, "o", user="x" * 257), ValueError, "user .* 256 bytes"
+        yield call(method, 1, "o", limit=1), ValueError, "limit needs a user"
+        yield call(method, 1, "o", user="u", limit=-1), ValueError, "limit must be"
+        yield call(method, 1, "o", timeout=0), ValueError, "timeout must be"
+    for strategy in ("lock", "watch", "naive"):
+        yield call("order", 1, "o", user="u", limit=1, strategy=strategy), ValueError, "limit needs .*lua"
+    yield call("order", 1, "o", strategy="magic"), ValueError, "strategy must be"
+    yield call("order", 1, "o", strategy="increx"), ValueError, "increx"
+    yield call("reserve", 1, "o", hold=0), ValueError, "hold must be"
+    yield call("set", 1.5), TypeError, "level must be"
+    yield call("set", 2**53), OverflowError, "level must be"
+    yield call("add", 0, "d"), ValueError, "qty must not be 0"
+    yield call("add", -LARGEST - 1, "d"), OverflowError, "qty must be"
+    yield call("add", 1.5, "d"), TypeError, "qty must be an int"
+    yield call("add", 1, ""), ValueError, "delivery_id must not be empty"
+    yield call("add", 1, None), TypeError, "delivery_id must be a str or an int"
+    yield call("limit", "u", 1, per="ever"), ValueError, "per must be"
+
+
+def test_invalid_arguments(shop, mugs):
+    for (name, args, kwargs), error, message in invalid_calls():
+        with pytest.raises(error, match=message):
+            getattr(mugs, name)(*args, **kwargs)
+    with pytest.raises(ValueError, match="sku must not be empty"):
+        shop.stock("")
+    with pytest.raises(TypeError, match=r"sku .* str or an int"):
+        shop.stock(b"x")
+    with pytest.raises((TypeError, ValueError), match="tuple cannot contain a stock"):
+        shop.reserve(("ann", mugs), 1, "o")
+    assert mugs.level() == 10
+
+
+def test_naive_orders_cannot_be_recovered():
+    with redislock.Client("memory://", recovery=True) as client, pytest.raises(ValueError, match="recovery"):
+        client.stock("mug").order(1, "o1", strategy="naive")

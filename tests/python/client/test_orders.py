@@ -1,0 +1,126 @@
+"""Orders: requests that take from a stock. All their budgets pay completely, or none pays anything."""
+
+import time
+
+import pytest
+from client_adapters import call
+
+from redislock import ReservationError
+
+
+@pytest.fixture
+def limit(mugs):
+    return mugs.limit("ann", 4)
+
+
+@pytest.fixture
+def order(mugs, limit):
+    return {mugs: 2, limit: 2, "ann": 40}
+
+
+@pytest.fixture
+def left(shop, mugs, limit):
+    """Return what the three budgets can still pay."""
+    return lambda: (mugs.level(), limit.peek().remaining, shop.balance("ann"))
+
+
+def reserve_and_expire(shop, order):
+    assert shop.reserve(order, "o1", hold=0.001)
+    time.sleep(0.003)
+
+
+def test_goods_and_money_are_taken_in_one_step(shop, mugs, order, left):
+    with shop.reserve(order, "o1"):  # ends without `confirm`
+        assert left() == (8, 2, 60)
+        assert [(each.id, each.amount) for each in shop.reservations(mugs)] == [("o1", 2)]
+    assert left() == (10, 4, 100)
+    with shop.reserve(order, "o1") as reservation:
+        assert reservation.confirm().amounts == order
+    for budget in order:
+        again = shop.confirm(budget, "o1")
+        assert (again.status, again.replayed, again.amounts) == ("ok", True, order)
+    assert left() == (8, 2, 60)
+
+
+def test_refusal_by_any_budget_changes_nothing_and_is_not_stored(shop, mugs, limit, order, left):
+    for budget, too_much in {mugs: 11, limit: 5, "ann": 101}.items():
+        wanted = {**order, budget: too_much}
+        moved = shop.move({each: -amount for each, amount in wanted.items()}, idempotency_key="o1")
+        for refused in (moved, shop.reserve(wanted, "o1").result):
+            assert (refused.status, refused.refused_by) == ("insufficient", budget)
+        assert (left(), shop.outcome(budget, "o1")) == ((10, 4, 100), None)
+    assert shop.move({mugs: -10, limit: -4, "ann": -100}, idempotency_key="o1")
+
+
+def test_request_that_adds_to_a_stock_is_no_order(shop, mugs):
+    refusals = [shop.move({mugs: 1, "ann": -101}, idempotency_key="buy in") for _ in range(2)]
+    assert [(each.status, each.replayed) for each in refusals][1:] == [("insufficient", True)]
+
+
+def test_confirm_can_charge_less_but_not_more(shop, mugs, limit, order, left):
+    assert shop.reserve(order, "o1")
+    for more in ({mugs: 3}, {limit: 3}, {"ann": 41}, {mugs: 0, "ann": 41}):
+        with pytest.raises(ValueError, match="more than"):
+            shop.confirm(mugs, "o1", more)
+    assert shop.confirm(mugs, "o1", {mugs: 1, "ann": 40}).amounts == {mugs: 1, limit: 1, "ann": 40}
+    assert left() == (9, 3, 60)
+
+
+def test_late_confirmation_is_paid_in_full(shop, mugs, limit, order, left):
+    reserve_and_expire(shop, order)
+    assert shop.move({mugs: -8, limit: -2, "ann": -60})  # exactly enough is left
+    assert shop.confirm("ann", "o1").amounts == order
+    assert left() == (0, 0, 0)
+
+
+@pytest.mark.parametrize("short", ["stock", "limit", "account"])
+def test_late_confirmation_that_cannot_be_paid_cancels_for_good(shop, mugs, limit, order, left, short):
+    budget, spent = {"stock": (mugs, 9), "limit": (limit, 3), "account": ("ann", 61)}[short]
+    reserve_and_expire(shop, order)
+    assert shop.move({budget: -spent}, idempotency_key="other")
+    before = left()
+    refused = shop.confirm(mugs, "o1")
+    assert (refused.status, refused.state, refused.refused_by) == ("insufficient", "cancelled", budget)
+    assert (left(), tuple(refused.balances[each] for each in order)) == (before, before)
+    assert shop.refund(budget, "other")  # now it could be paid
+    for again in (shop.confirm("ann", "o1"), shop.confirm(mugs, "o1", {mugs: 1}), shop.outcome(mugs, "o1")):
+        assert (again.status, again.refused_by, again.replayed) == ("insufficient", budget, True)
+    assert shop.cancel(mugs, "o1").status == shop.refund(mugs, "o1").status == "missing"
+    with pytest.raises(ReservationError) as caught, shop.reserve(order, "o1"):
+        pytest.fail("the block must not run")
+    assert (caught.value.result.status, caught.value.result.replayed) == ("insufficient", True)
+    assert left() == (10, 4, 100)
+    assert all(each.idempotency_key == "other" for each in shop.history(mugs) + shop.history("ann"))
+
+
+def test_late_confirmation_of_a_deleted_stock_cancels_for_good(shop, mugs):
+    assert mugs.reserve(1, "o1")
+    mugs.delete()
+    assert shop.confirm(mugs, "o1").status == "insufficient"
+    mugs.set(5)
+    assert (shop.confirm(mugs, "o1").status, mugs.level()) == ("insufficient", 5)
+
+
+@pytest.mark.parametrize("end", ["confirm", "cancel"])
+def test_other_budgets_get_their_reservations_back_if_a_stock_was_deleted(shop, mugs, order, end):
+    assert shop.reserve(order, "o1")
+    mugs.delete()
+    assert getattr(shop, end)("ann", "o1").status == {"confirm": "insufficient", "cancel": "ok"}[end]
+    assert (mugs.level(), shop.balance("ann"), shop.reservations("ann").total) == (None, 100, 0)
+
+
+def test_order_of_a_hundred_items(shop):
+    order = {shop.stock(number): number + 1 for number in range(100)}
+    for stock in order:
+        stock.set(100)
+    assert list(shop.reserve(order, "o1").confirm().balances.values()) == list(range(99, -1, -1))
+    assert shop.refund(shop.stock(50), "o1").amounts == order
+
+
+def test_buyers_who_name_items_in_opposite_order_never_both_fail(client, user):
+    stocks = [client.client.stock(f"{user}-{each}") for each in "ab"]
+    for _ in range(10):
+        for each in stocks:
+            client.init(each, 1)
+        orders = [[call("move", dict.fromkeys(each, -1))] for each in (stocks, stocks[::-1])]
+        assert sorted(bool(each) for each in client.run_concurrently(orders)) == [False, True]
