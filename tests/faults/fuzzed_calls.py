@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any
 
 import redislock
 import redislock.asyncio
-from redislock import _core
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
@@ -52,33 +51,24 @@ def calls_on_accounts(client: Any, name: str) -> Iterator[partial[Any]]:
 
 
 def calls_on_stock(client: Any, name: str) -> Iterator[partial[Any]]:
-    """Yield calls that change or read a stock, a cart and their outbox."""
-    stock = client.stock(name, backlog=50)
-    cart = client.cart({name: 1, f"{name}:2": 2}, "cart", user="bob", limit=50)
+    """Yield calls that change or read a stock, alone and with other budgets."""
+    stock = client.stock(name)
     numbers = itertools.count()
     yield partial(stock.set, 100)
     yield partial(stock.level)
     for strategy in ("lua", "lock", "watch", "naive"):
         yield partial(stock.order, 1, next(numbers), strategy=strategy)
-        yield partial(stock.reserve, 1, next(numbers), hold=0.01, strategy=strategy, user="bob", limit=50)
-    for method in (stock.confirm, stock.cancel, stock.take_back, stock.outcome):
-        yield partial(method, 1)
-    for method in (cart.order, cart.reserve, cart.confirm, cart.cancel, cart.take_back, cart.outcome):
-        yield partial(method)
-    for method in (partial(stock.extend, 1), cart.extend):
-        yield partial(method, 0.01)
+    yield partial(stock.order, 1, next(numbers), user="bob", limit=50)
+    yield partial(stock.reserve, 1, "order", hold=0.01, user="bob", limit=50)
+    yield partial(client.reservations, stock)
+    yield partial(client.extend, stock, "order", 0.01)
+    for method in (client.confirm, client.cancel, client.refund, client.outcome):
+        yield partial(method, stock, "order")
+    yield partial(client.refund, stock, 0, 1, idempotency_key="key")
+    yield partial(client.expire, stock, None)
+    yield partial(client.expires_at, stock)
     yield partial(stock.add, 1, "delivery")
     yield partial(stock.delete)
-    yield partial(stock.sweep)
-    yield partial(stock.backlog)
-
-    outbox = _core.Outbox(client._options, name)
-    ids = ["1-1", "2-2"]
-    for method, *arguments in (
-        *((outbox.recover, 0), (outbox.read, 10), (outbox.count,)),
-        *((outbox.clear, ids), (outbox.set_aside, ids, "why")),
-    ):
-        yield partial(lambda make, *given: client._run(make(*given)), method, *arguments)
 
 
 def calls_for_coordination(client: Any, name: str) -> Iterator[partial[Any]]:

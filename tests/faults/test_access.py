@@ -1,6 +1,7 @@
 """Wrong passwords, missing permissions and refused connections are reported, without revealing a password."""
 
 import asyncio
+import functools
 import logging
 import time
 import traceback
@@ -271,6 +272,27 @@ def test_without_client_kill_permission_calls_succeed_and_a_warning_is_logged(
     assert_no_password(caplog.text)
 
 
+@pytest.mark.parametrize("name", ["admin", "nokill"])
+@pytest.mark.parametrize("method", ["order", "reserve"])
+@pytest.mark.parametrize("options", [{}, {"user": "ann", "limit": 5}], ids=["alone", "with a limit"])
+def test_refused_order_is_uncertain_while_its_first_attempt_can_arrive(
+    acl_server, make_proxy, connect, name, method, options
+):
+    """Refusals of orders are not stored, so the first attempt would succeed after a delivery."""
+    proxy = make_proxy(acl_server[0])
+    stock = connect(proxy.url, username=name, password=SECRET, timeout=30).stock("tee")
+    stock.set(1)
+    order = functools.partial(getattr(stock, method), order_id="o1", **options)
+    assert not order(2)
+    proxy.cut("reply", 0)
+    if name == "admin":  # it kills the lost connection
+        assert order(2).status == "insufficient"
+    else:
+        with pytest.raises(OutcomeUnknownError, match="insufficient"):
+            order(2)
+    assert order(1)
+
+
 # --- users that must not use transactions
 
 
@@ -347,12 +369,12 @@ def test_refused_reserve_leaves_an_earlier_reservation_as_it_was(denied, name, a
     admin.cancel("alice", "cancelled")
     admin.reserve("alice", 10, "open")
     time.sleep(EXPIRED_AFTER)
-    state = admin.reservation("alice", name).state
+    state = admin.outcome("alice", name).state
     client = log_in("bob")
     forbid(denied)
     with pytest.raises(PermissionDeniedError):
         client.reserve("alice", 10, name, hold=1000)
-    found = admin.reservation("alice", name)
+    found = admin.outcome("alice", name)
     assert (found.state, found.expires_in <= 30) == (state, True)
     assert admin.confirm("alice", name).status == ("missing" if name == "cancelled" else "ok")
 
@@ -378,14 +400,12 @@ def test_refused_change_leaves_no_entry_in_the_history(admin, log_in, forbid):
 
 def test_user_who_cannot_write_sees_the_money_and_units_of_expired_reservations(admin, log_in):
     admin.stock("tee").set(100)
-    for owner, names in ((admin, ["alice"]), (admin.stock("tee"), [])):
-        owner.reserve(*names, 10, "open")
-        owner.reserve(*names, 60, "expired", hold=0.001)
+    for budget in ("alice", admin.stock("tee")):
+        admin.reserve(budget, 10, "open")
+        admin.reserve(budget, 60, "expired", hold=0.001)
     time.sleep(EXPIRED_AFTER)
     reader = log_in("reader")
     assert (reader.balance("alice"), reader.stock("tee").level()) == (90, 90)
-    with pytest.raises(PermissionDeniedError):
-        reader.stock("tee").sweep()
 
 
 @pytest.mark.parametrize("denied", ["get", "set", "del"])

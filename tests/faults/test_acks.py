@@ -32,13 +32,13 @@ REPEATABLE = {
     "change": lambda client, name: client.change(name, lambda _: -10, **KEY),
     "change under lock": lambda client, name: client.change(name, lambda _: -10, strategy="lock", **KEY),
     "reserve": lambda client, name: client.reserve(name, 10, "id"),
-    "cart": lambda client, name: client.make("cart", {name: 10}, "id").order(),
+    "order with a limit": lambda client, name: client.make("stock", name).order(10, "id", user=1, limit=10),
 }
 
 # Calls that return the stored results of two of them.
 STORED = {
     "withdraw lua": lambda client, name: client.outcome(name, "key"),
-    "order lua": lambda client, name: client.make("stock", name).outcome("id"),
+    "order lua": lambda client, name: client.outcome(client.client.stock(name), "id"),
 }
 
 # Other calls that change something.
@@ -49,6 +49,7 @@ ONCE = {
     },
     "init": lambda client, name: client.init(name, 1),
     "deposit": lambda client, name: client.deposit(name, 1),
+    "expire": lambda client, name: client.expire(name, None),
     "delivery": lambda client, name: client.make("stock", name).add(1, "id"),
     "lock": lambda client, name: client.try_lock(name),
     "entity": lambda client, name: client.make("entity", f"{name}-entity").put(1),
@@ -60,8 +61,8 @@ READS = {
     "outcome": lambda client, name: client.outcome(name, "key"),
     "reservations": lambda client, name: client.reservations(name),
     "level": lambda client, name: client.make("stock", name).level(),
-    "order": lambda client, name: client.make("stock", name).outcome("id"),
-    "backlog": lambda client, name: client.make("stock", name).backlog(),
+    "order": lambda client, name: client.outcome(client.client.stock(name), "id"),
+    "expiry": lambda client, name: client.expires_at(name),
     "entity": lambda client, name: client.make("entity", f"{name}-entity").get(),
     "quota": lambda client, name: client.make("quota", f"{name}-quota", 1).peek(),
     "rate limit": lambda client, name: client.make("rate_limit", f"{name}-rate", 1, 1).peek(),

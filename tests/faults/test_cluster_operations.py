@@ -98,28 +98,25 @@ def test_stock(client, names):
         stock = client.make("stock", name)
         assert stock.set(100).status == "ok"
         for strategy in STRATEGIES:
-            orders = [stock.order(1, strategy, strategy=strategy, user="ann") for _ in range(2)]
-            assert [each.status for each in orders] == ["ok", "ok"]
-            assert stock.reserve(1, f"{strategy}-2", strategy=strategy).status == "ok"
-            assert stock.extend(f"{strategy}-2", 60).status == "ok"
-        assert stock.confirm("lua-2").status == stock.cancel("lock-2").status == "ok"
-        assert stock.take_back("lua").status == stock.add(10, "delivery").status == "ok"
-        assert stock.outcome("lua-2").state == "confirmed"
-        assert (stock.sweep(), stock.level(), stock.backlog()) == (0, 104, 6)
-        assert stock.delete().status == "ok"
+            assert stock.order(1, strategy, strategy=strategy, user="ann")
+        assert stock.order(1, "limited", user="{ann}", limit=2)
+        assert stock.reserve(1, "reserved", user="{ann}", limit=2)
+        assert client.confirm(stock.wrapped, "reserved").status == stock.add(10, "delivery").status == "ok"
+        assert client.refund(stock.wrapped, "lua").balance == 105
+        assert client.expire(stock.wrapped, None).status == stock.delete().status == "ok"
+        assert client.run(call(stock.wrapped.limit("{ann}", 2).peek)).used == 0
 
 
-def test_carts(client, names):
+def test_orders_with_several_budgets(client, names):
     for name in names:
-        items = {f"{{{name}}}:tee": 2, f"{{{name}}}:cap": 1}
-        stocks = [client.make("stock", each) for each in items]
-        for each in stocks:
-            each.set(10)
-        order, later = (client.make("cart", items, order_id) for order_id in ("one", "two"))
-        assert order.order().status == later.reserve().status == "ok"
-        assert later.extend(60).status == later.confirm().status == order.take_back().status == "ok"
-        assert later.outcome().state == "confirmed"
-        assert [each.level() for each in stocks] == [8, 9]
+        tees, caps = (client.client.stock(f"{{{name}}}:{each}") for each in ("tee", "cap"))
+        order = {tees: 2, tees.limit("ann", 2): 2, caps: 1, f"{{{name}}}:ann": 5}
+        for each in (tees, caps, f"{{{name}}}:ann"):
+            client.init(each, 10)
+        assert client.reserve(order, "one")
+        assert client.confirm(caps, "one").amounts == client.refund(tees, "one").amounts == order
+    with pytest.raises(ValueError, match="hash tag"):
+        client.reserve({tees: 1, "ann": 1}, "two")
 
 
 def _hold_twice(client, lock):

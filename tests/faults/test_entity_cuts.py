@@ -204,7 +204,7 @@ def test_rate_limit_is_not_exceeded_when_replies_are_lost(proxy, connect, user):
     assert limit.peek().remaining == 0, "some requests counted twice"
 
 
-def test_quota_counts_each_call_and_correction_once_when_replies_are_lost(proxy, connect, user):
+def test_quota_counts_each_call_once_when_replies_are_lost(proxy, connect, user):
     client = connect(proxy.url)
     quota = client.quota(user, 1000)
     assert quota.acquire().remaining == 999
@@ -212,11 +212,7 @@ def test_quota_counts_each_call_and_correction_once_when_replies_are_lost(proxy,
     for position in range(length):
         client.balance("nobody")
         proxy.cut("reply", position)
-        call = quota.acquire(3)
-        proxy.cancel_cut()
-        client.balance("nobody")
-        proxy.cut("reply", position)
-        quota.adjust(call, -2)
+        assert quota.acquire()
         proxy.cancel_cut()
         assert quota.peek().remaining == 998 - position
 

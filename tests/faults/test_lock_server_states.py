@@ -86,8 +86,8 @@ def test_commands_that_free_memory_work_on_a_full_server(server, raw):
         entity = client.entity("profile")
         entity.put({"name": "Alice"})
         raw.config_set("maxmemory", 1)
-        assert stock.cancel("cancelled")
-        assert stock.confirm("confirmed")
+        assert client.cancel(stock, "cancelled")
+        assert client.confirm(stock, "confirmed")
         assert stock.level() == 7
         assert entity.delete()
         assert client.delete("alice")

@@ -4,7 +4,10 @@ Redis does not roll scripts back. So whichever command is forbidden, a call that
 leave the balance unchanged.
 """
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
+import redis
 from changes import CHANGES, change
 
 import redislock
@@ -52,6 +55,72 @@ def try_change(client, operation, user, key):
         return bool(change(client, operation, user, key))
     except redislock.PermissionDeniedError:
         return False
+
+
+def contents(raw):
+    """Return the value of each key, and in how many hours it expires."""
+    read = {"zset": lambda key: raw.zrange(key, 0, -1, withscores=True), "stream": raw.xrange}
+    read |= {"list": lambda key: raw.lrange(key, 0, -1), "string": raw.get}
+    return {key: (read[raw.type(key)](key), round(raw.ttl(key) / 3600)) for key in raw.scan_iter()}
+
+
+def prepare_orders(owner):
+    """Return calls that write several keys, by name. They take a client."""
+    mugs, caps = owner.stock("mug"), owner.stock("cap")
+    order = {mugs: 2, mugs.limit("ann", 9): 2, "ann": 5}
+    mugs.set(10)
+    caps.set(1)
+    owner.init("ann", 100, expires_at=datetime.now(UTC) + timedelta(hours=5))
+    assert owner.reserve(order, "sold").confirm()
+    assert owner.reserve(order, "open", hold=7200)
+    assert owner.reserve({**order, caps: 1}, "late", hold=7200)
+    assert owner.delete(caps)
+    return {
+        "order": lambda client: client.stock("mug").order(1, "new", user="bob", limit=1),
+        "add": lambda client: client.stock("mug").add(-1, "lost"),
+        "refund a part": lambda client: client.refund(mugs, "sold", {mugs: 1}, idempotency_key="part"),
+        "refund": lambda client: client.refund(mugs, "sold"),
+        "expire never": lambda client: client.expire("ann", None),
+        "expire": lambda client: client.expire("ann", datetime.now(UTC) + timedelta(hours=9)),
+        "expire later": lambda client: client.expire("ann", datetime.now(UTC) + timedelta(hours=12)),
+        "expire at once": lambda client: client.expire(mugs, datetime(2020, 1, 1, tzinfo=UTC)),
+        "confirm": lambda client: client.confirm("ann", "open"),
+        "cancel for good": lambda client: client.confirm("ann", "late"),
+    }
+
+
+def test_refused_write_of_an_order_a_refund_or_an_expiry_undoes_the_others(start_server, connect):
+    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
+    owner = connect(server.url, change_stream=True)
+    client = connect(server.url, username="u", password="pw", change_stream=True)
+    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
+        for command in ("set", "incrby", "lpush", "xadd", "zrem", "pexpireat", "persist"):
+            raw.flushall()
+            raw.execute_command("ACL", "SETUSER", "u", "+@all", f"-{command}")
+            refused = []
+            for name, call in prepare_orders(owner).items():
+                before = contents(raw)
+                try:
+                    call(client)
+                except redislock.PermissionDeniedError:
+                    refused.append(name)
+                    assert contents(raw) == before, (command, name)
+            assert refused, command
+
+
+def test_full_server_applies_a_call_completely_or_not_at_all(start_server, connect):
+    url = start_server(port=0).url
+    client = connect(url, change_stream=True)
+    with redis.Redis.from_url(url, decode_responses=True) as raw:
+        calls = prepare_orders(client)
+        raw.config_set("maxmemory", 1)
+        assert calls.pop("confirm")(client)
+        assert calls.pop("cancel for good")(client).status == "insufficient"
+        before = contents(raw)
+        for name, call in calls.items():
+            with pytest.raises(redislock.ServerError, match="OOM"):
+                call(client)
+            assert contents(raw) == before, name
 
 
 def test_history_limit_of_one_keeps_one_entry(server, connect, user):

@@ -1,7 +1,7 @@
 """The server's clock reaches the next day and month, or is set back. That of the client stays as it is."""
 
 import time
-from datetime import datetime
+from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -44,6 +44,35 @@ def test_peek_does_not_create_the_key_of_a_period_that_is_over(set_clock, server
         assert raw.zcard(old_key + b":reservations") == 2
         assert quota.peek().remaining == 10  # first asks for the old period
         assert raw.get(old_key) is None
+
+
+def test_orders_and_refunds_after_the_hour_of_a_limit_is_over(set_clock, server_with_clock, connect):
+    client = connect(server_with_clock.url)
+    mugs = client.stock("mug")
+    limit = mugs.limit("ann", 9, per="hour", tz="Asia/Kolkata")
+    end = datetime(2031, 4, 1, 10, 30, tzinfo=UTC)
+    set_clock(end.timestamp() - 590 - time.time())
+    mugs.set(10)
+    assert client.move({mugs: -1, limit: -1}, idempotency_key="sold")
+    assert client.reserve({mugs: 2, limit: 2}, "reserved", hold=7000)
+    assert client.reserve({mugs: 3, limit: 3}, "expired", hold=600)
+    assert (limit.peek().used, limit.peek().reset_at) == (6, end)
+    set_clock(end.timestamp() + 600 - time.time())
+    assert limit.acquire(4).used == 4
+    assert client.confirm(mugs, "reserved").amounts == {mugs: 2, limit: 2}
+    assert client.confirm(mugs, "expired").refused_by == limit
+    refunded = client.refund(mugs, "sold")
+    assert (refunded.status, refunded.state, refunded.amounts) == ("ok", "refunded", {mugs: 1, limit: 0})
+    assert (mugs.level(), limit.peek().used) == (8, 4)
+
+
+def test_no_unit_is_lost_if_an_expired_reservation_outlives_its_record(set_clock, server_with_clock, connect):
+    stock = connect(server_with_clock.url, idempotency_ttl=1).stock("mug")
+    stock.set(10)
+    assert stock.reserve(3, "o1", hold=60)
+    set_clock(10_000)  # the record is gone, and nobody has returned the units yet
+    again = stock.reserve(3, "o1", hold=60)
+    assert (again.result.balance, again.cancel().balance) == (7, 10)
 
 
 @pytest.mark.parametrize("method", ["acquire", "peek"])

@@ -255,8 +255,6 @@ def test_keys_with_a_prefix(connect, user):
         "lock": f"shop:{{{user}}}:lock",
         "once": f"shop:{{{user}}}:once:",
         "reservations": f"shop:{{{user}}}:reservations",
-        "reservation": f"shop:{{{user}}}:reservation:",
-        "period": f"shop:{{{user}}}:period:",
     }
     assert connect(prefix="").client.keys(7)["balance"] == "{7}:balance"
 

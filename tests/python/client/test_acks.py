@@ -28,14 +28,11 @@ CHANGES = {
     "stock.add": lambda client, **acks: client.make("stock", "tee").add(1, "k", **acks),
     "stock.order": lambda client, **acks: client.make("stock", "tee").order(1, "k", **acks),
     "stock.reserve": lambda client, **acks: client.make("stock", "tee").reserve(1, "k", **acks),
-    "stock.confirm": lambda client, **acks: client.make("stock", "tee").confirm("open", **acks),
-    "stock.extend": lambda client, **acks: client.make("stock", "tee").extend("open", 60, **acks),
-    "stock.take_back": lambda client, **acks: client.make("stock", "tee").take_back("sold", **acks),
-    "cart.order": lambda client, **acks: client.make("cart", {"tee": 1}, "k").order(**acks),
-    "cart.reserve": lambda client, **acks: client.make("cart", {"tee": 1}, "k").reserve(**acks),
-    "cart.confirm": lambda client, **acks: client.make("cart", {"tee": 1}, "open").confirm(**acks),
-    "cart.extend": lambda client, **acks: client.make("cart", {"tee": 1}, "open").extend(60, **acks),
-    "cart.take_back": lambda client, **acks: client.make("cart", {"tee": 1}, "sold").take_back(**acks),
+    "stock.order with a limit": lambda client, **acks: client.make("stock", "tee").order(
+        1, "k", user="ann", limit=5, **acks
+    ),
+    "refund": lambda client, **acks: client.refund("ann", "paid", **acks),
+    "expire": lambda client, **acks: client.expire("ann", None, **acks),
 }
 LOCKS = {
     "lock": lambda client, name, acks: client.lock(name, acks=acks),
@@ -70,10 +67,9 @@ def test_repeated_call_waits_for_the_replicas_again_and_changes_nothing(connect,
     for user in ("ann", "{x}a", "{x}b"):
         client.init(user, 100)
     client.reserve("ann", 1, "open")
+    client.withdraw("ann", 1, idempotency_key="paid")
     stock = client.make("stock", "tee")
     stock.set(10)
-    stock.reserve(1, "open")
-    stock.order(1, "sold")
     for _ in range(2):
         with pytest.raises(NotReplicatedError, match="of 2 replicas"):
             CHANGES[name](impatient, acks=REPLICAS + 1)
@@ -126,7 +122,6 @@ def test_values_are_checked_before_anything_is_sent():
         for call in (
             lambda: client.withdraw("ann", 1, strategy="naive", acks=1),
             lambda: stock.order(1, "web-1", strategy="naive", acks=1),
-            lambda: stock.reserve(1, "web-1", strategy="naive", acks=1),
         ):
             with pytest.raises(ValueError, match=r"naive .* acks"):
                 call()

@@ -34,7 +34,7 @@ AMOUNTS += [(2**53, OverflowError), (2**63, OverflowError), (10**30, OverflowErr
 USERS = [(each, TypeError) for each in [None, True, 1.0, b"alice", ["alice"], object(), *NUMPY_BOOLS, Five]]
 USERS += [("", ValueError), (LONE_SURROGATE, ValueError)]
 
-IDEMPOTENCY_KEYS = [(each, TypeError) for each in [5, True, b"k", 1.5, ["k"]]]
+IDEMPOTENCY_KEYS = [(each, TypeError) for each in [True, b"k", 1.5, ["k"]]]
 IDEMPOTENCY_KEYS += [("", ValueError), ("x" * 1025, ValueError), ("ü" * 513, ValueError)]
 IDEMPOTENCY_KEYS += [(LONE_SURROGATE, ValueError)]
 
@@ -87,9 +87,10 @@ def test_invalid_users_of_changes(client, nothing_sent, change):
 
 @on_server
 def test_invalid_users_of_queries(client, nothing_sent):
-    for query in (client.balance, client.history, client.delete, client.client.keys):
+    for query in (client.balance, client.history, client.expires_at, client.delete, client.client.keys):
         check_errors("user", USERS, query)
-    check_errors("user", USERS, lambda user: client.outcome(user, "k"))
+    for method in (client.outcome, client.refund):
+        check_errors("budget", USERS, lambda user, method=method: method(user, "k"))
 
 
 @on_server
@@ -98,7 +99,7 @@ def test_invalid_idempotency_keys(client, nothing_sent, change):
     method = getattr(client, change)
     check_errors("idempotency_key", IDEMPOTENCY_KEYS, lambda key: method("alice", 5, idempotency_key=key))
     keys = [*IDEMPOTENCY_KEYS, (None, TypeError)]
-    check_errors("idempotency_key", keys, lambda key: client.outcome("alice", key))
+    check_errors("id", keys, lambda key: client.outcome("alice", key))
 
 
 @on_server

@@ -35,7 +35,7 @@ def test_request_charges_all_budgets_or_none(client, user, quota):
     assert (result.status, result.shortfalls, result.shortfall) == ("partial", {user: 5}, 5)
     assert result.amounts == {user: 50, quota: 55, free: 10, paid: 45}
     assert balances_of(client, user, free, paid) == [0, 0, 55]
-    assert client.reservation(quota, "r").amounts == result.amounts
+    assert client.outcome(quota, "r").amounts == result.amounts
 
 
 def test_expired_money_returns_to_quotas_and_expiring_accounts(client, user, quota):
@@ -58,7 +58,7 @@ def test_charge_for_another_budget_is_an_error(client, user):
     for budget in (user, {user: 1, other: 1}):
         with pytest.raises(ValueError, match="'nobody'"):
             client.confirm(budget, "s", {"nobody": 900})
-        with pytest.raises(ValueError, match="amounts differ"):
+        with pytest.raises(ValueError, match=r"amounts .* differ"):
             client.confirm(budget, "s", 900)
     assert balances_of(client, user, other) == [4999, 4500]
     assert client.confirm(user, "s", {other: 100}).amounts == {user: 1, other: 100}
@@ -95,8 +95,8 @@ def test_refund_finds_a_quota_inside_a_tuple(client, user, quota):
     assert own.peek().remaining == 0
     for request in ("r", "m"):
         for _ in range(2):
-            assert own.adjust(request, -10, idempotency_key=f"refund {request}")
-    assert own.peek().remaining == 20
+            assert client.refund(user, request, 20, idempotency_key="refund")
+    assert (own.peek().remaining, client.balance(user)) == (30, 100)
 
 
 def test_quota_in_a_tuple_never_exceeds_its_limit(client, user, quota):
@@ -117,9 +117,9 @@ def test_tuple_with_a_nearly_unlimited_account(client, user):
 def test_quota_name_is_equal_to_its_quota_and_no_budget(client, user, quota):
     client.init(user, 100)
     client.reserve({quota: 5, user: 5}, "r")
-    [name] = [each for each in client.reservation(user, "r").amounts if each == quota]
-    assert (name.name, name.per, hash(name)) == (user, "month", hash(quota))
-    with pytest.raises(TypeError, match="QuotaName"):
+    [name] = [each for each in client.outcome(user, "r").amounts if each == quota]
+    assert (name.name, name.kind, hash(name)) == (user, "quota:month", hash(quota))
+    with pytest.raises(TypeError, match="BudgetName"):
         client.move({name: -5})
 
 
@@ -131,7 +131,7 @@ def test_results_of_single_accounts(client, user):
     assert client.change(user, lambda _: -8, idempotency_key="c").amount == -7
     client.move({(user, other): -100}, idempotency_key="m")
     found = client.outcome(other, "m")
-    assert (found.balance, found.amount) == (None, -7)
+    assert (found.balance, found.amount, found.paid) == (43, -7, {user: 93, other: 7})
 
 
 @on_server
@@ -145,7 +145,7 @@ def test_idempotency_ttl_of_a_call(client, user, quota, raw):
     for request, budgets in (("one", {user: 5}), ("two", {user: 5, quota: 5})):
         client.reserve(budgets, request, idempotency_ttl=40 * 86_400)
         client.confirm(user, request, 3)
-        assert raw.ttl(keys["reservation"] + request) > 39 * 86_400, "as long as reserve demanded"
+        assert raw.ttl(keys["once"] + request) > 39 * 86_400, "as long as reserve demanded"
         assert client.confirm(user, request, 3).replayed
 
 
@@ -178,4 +178,4 @@ def test_budgets_of_two_requests_with_the_same_id_are_refused(client, user, meth
         client.reserve(name, amount, "x")
     with pytest.raises(redislock.IdempotencyMismatchError):
         getattr(client, method)(amounts, "x")
-    assert [client.reservation(name, "x").state for name in amounts] == ["reserved", "reserved"]
+    assert [client.outcome(name, "x").state for name in amounts] == ["reserved", "reserved"]

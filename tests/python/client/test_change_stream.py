@@ -10,6 +10,7 @@ CALLS = {
     "deposit": lambda client, user, key: client.deposit(user, 1, idempotency_key=key),
     "reserve": lambda client, user, key: client.reserve(user, 1, key),
     "move": lambda client, user, key: client.move({user: -1}, idempotency_key=key),
+    "order": lambda client, user, key: client.withdraw(client.client.stock(user), 1, idempotency_key=key),
     "change, watch": lambda client, user, key: client.change(user, lambda _: -1, idempotency_key=key),
     "change, lock": lambda client, user, key: client.change(
         user, lambda _: -1, strategy="lock", idempotency_key=key
@@ -23,10 +24,11 @@ def test_changes_are_refused_while_the_stream_is_full(connect, raw, user, name):
     client = connect(prefix=user, change_stream=True, backlog=3)
     client.init("ann", 100)
     client.reserve("ann", 10, "open")
-    for _ in range(2):
-        client.deposit("ann", 1)
+    client.make("stock", "ann").set(1)
+    client.deposit("ann", 2)
     assert CALLS[name](client, "ann", "key").status == "retry_later"
     assert client.balance("ann") == 92
     assert client.confirm("ann", "open")  # always applied, like `init` and `delete`
+    assert client.refund("ann", "open")
     raw.delete(f"{user}:changes")
     assert CALLS[name](client, "ann", "key").status == "ok"

@@ -39,7 +39,7 @@ def test_clients_stocks_entities_and_limits_accept_timedeltas(user):
         stock = client.stock(user)
         stock.set(3)
         assert stock.reserve(1, "r", hold=timedelta(minutes=1))
-        assert stock.extend("r", timedelta(minutes=2))
+        assert client.extend(stock, "r", timedelta(minutes=2))
         assert stock.order(1, "o", strategy="lock", wait=MINUTE, lease=MINUTE)
         assert client.entity(user, ttl=MINUTE).create("x")
         assert client.once(user, ttl=MINUTE, lease=MINUTE, wait=MINUTE).run(len, "abc").value == 3
@@ -57,6 +57,6 @@ def test_wait_of_an_order_overrides_lock_wait_of_the_client(user):
     with redislock.Client("memory://", lock_wait=30) as client:
         stock = client.stock(user)
         stock.set(3)
-        with client.lock(stock.keys()["lock"]):
+        with client.lock(client.keys(stock)["lock"]):
             result = stock.order(1, "o", strategy="lock", wait=0)
-        assert (result.status, result.reason) == ("retry_later", "lock_busy")
+        assert result.status == "lock_busy"

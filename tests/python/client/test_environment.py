@@ -62,7 +62,7 @@ def test_package_has_a_function_for_each_method(server):
 
 def test_functions_have_the_signatures_and_docstrings_of_the_methods():
     names = [name for name, each in vars(redislock.Client).items() if callable(each) and name[0] != "_"]
-    for name in sorted({*names} - {"close", "keys", "from_url", "from_redis"}):
+    for name in sorted({*names} - {"close", "keys", "stock", "from_url", "from_redis"}):
         function, method = getattr(redislock, name), getattr(redislock.Client, name)
         assert function.__doc__ == method.__doc__
         parameters = list(inspect.signature(method).parameters.values())[1:]

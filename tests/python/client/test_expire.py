@@ -44,8 +44,8 @@ def test_history_and_reservations_expire_with_the_account(shop, raw, has_history
         assert shop.expire("ann", at)
         shop.withdraw("ann", 1)
         assert hours_left() == expected
-    assert raw.llen(keys["history"]) == 4
-    assert [each.amount for each in shop.history("ann")] == [-1] * (3 + has_history)
+    # An empty history cannot expire, so it gets an entry, as with `init`.
+    assert [each.amount for each in shop.history("ann")] == [-1, -1, -1, -1 if has_history else 0]
 
 
 @pytest.mark.parametrize("year", [2020, 1970, 1960])

@@ -1,6 +1,6 @@
-"""Money and units of expired reservations are available again, and every result shows this.
+"""The money of expired reservations is available again, and every result shows this.
 
-The models of accounts and stocks check the same after random calls. These tests show it call by call, and
+The models check the same after random calls. These tests show it call by call, and
 with more reservations than one script call returns.
 """
 
@@ -9,9 +9,7 @@ import time
 import pytest
 from client_adapters import call, on_server
 
-import redislock
-
-MANY = 3_000  # a call of a script returns 1,000 reservations of an account, and 250 of a stock
+MANY = 3_000  # a call of a script returns 1,000 reservations
 
 # What is called after a reservation of 60 has expired, and the balance in the result. "open" reserves 20.
 ACCOUNT_CALLS = {
@@ -48,6 +46,8 @@ def test_balances_in_other_results_contain_the_money(client, user):
             (90, lambda: client.reserve(user, 10, "open").result.balance),
             (80, lambda: client.move({user: -10, f"{user}-2": 10}).balances[user]),
             (90, lambda: client.transfer(f"{user}-2", user, 10).balances[user]),
+            (85, lambda: client.withdraw(user, 5, idempotency_key="charge").balance),
+            (90, lambda: client.refund(user, "charge").balance),
         )
     ):
         reserve_briefly(client.reserve, user, 60, f"expired {number}")
@@ -61,25 +61,6 @@ def test_change_stream_contains_the_money(connect, user, raw):
     reserve_briefly(client.reserve, "ann", 60, "expired")
     client.withdraw_lua("ann", 10)
     assert raw.xrevrange(f"{user}:changes")[0][1]["balance"] == "90"
-
-
-def test_levels_contain_the_units(make_stock, client, user):
-    stock = make_stock(100)
-    assert stock.reserve(5, "open")
-    assert stock.order(5, "ordered")
-    for number, (level, get_result) in enumerate(
-        (
-            (100, lambda: stock.add(10, "delivery")),
-            (100, lambda: stock.set(7, if_missing=True)),
-            (100, lambda: stock.extend("open", 60)),
-            (105, lambda: stock.cancel("open")),
-            (110, lambda: stock.take_back("ordered")),
-            (109, lambda: stock.reserve(1, "last").result),
-            (109, lambda: stock.confirm("last")),
-        )
-    ):
-        reserve_briefly(stock.reserve, 60, f"expired {number}")
-        assert get_result().level == level
 
 
 # ---- Many expired reservations
@@ -100,6 +81,8 @@ def test_script_calls_on_accounts_are_short(client, user, raw):
     keys = client.client.keys(user)
     other = f"{user}-2"
     client.init(other, 10)
+    client.init(user, 1)
+    client.withdraw(user, 1, idempotency_key="charge")
     for get_balance in (
         lambda: client.balance(user),
         lambda: client.withdraw_lua(user, MANY).balance + MANY,  # without an idempotency key
@@ -111,30 +94,14 @@ def test_script_calls_on_accounts_are_short(client, user, raw):
         lambda: client.change(user, lambda found: -found.balance, strategy="lock").balance + MANY,
         lambda: client.reserve(user, 1, "r").result.balance + 1,
         lambda: client.init(user, 1, if_missing=True).balance,
+        lambda: client.refund(user, "charge").balance - 1,
+        lambda: client.expire(user, None).balance,
     ):
         client.init(user, 0)
         expire_many(raw, keys["reservations"], "1 {}".format)
         before = count_script_calls(raw)
         assert get_balance() == MANY
         assert count_script_calls(raw) - before >= MANY / 1000
-
-
-@on_server
-def test_script_calls_on_stock_are_short(make_stock, user, raw):
-    stock = make_stock(0)
-    reservations = f"redislock:{{{user}}}:stock:reservations"
-    for get_level in (
-        stock.level,
-        lambda: stock.order(1, "o1").level + 1,
-        lambda: stock.order(1, "o2", strategy="lock").level + 1,
-        lambda: stock.order(1, "o3", strategy="watch").level + 1,
-        lambda: stock.add(1, "d1").level - 1,
-    ):
-        stock.set(0)
-        expire_many(raw, reservations, "1 1 u{}".format)
-        before = count_script_calls(raw)
-        assert get_level() == MANY
-        assert count_script_calls(raw) - before >= MANY / 250
 
 
 @on_server
@@ -161,20 +128,5 @@ def test_expired_reservation_cannot_be_confirmed_after_it_was_cancelled(client, 
             client.delete(user)
         client.init(user, 100)
         assert client.confirm(user, "r").status == "missing"
-        assert client.reservation(user, "r").state == "expired"
+        assert client.outcome(user, "r").state == "expired"
         assert client.balance(user) == 100
-
-
-def test_reservation_returns_its_state(client, user):
-    client.init(user, 100)
-    assert client.reservation(user, "r") is None
-    client.reserve(user, 60, "r", hold=30)
-    found = client.reservation(user, "r")
-    assert isinstance(found, redislock.FoundReservation)
-    assert found[:2] == ("reserved", {user: 60})
-    assert 20 < found.expires_in <= 30
-    client.confirm(user, "r", 25)
-    assert client.reservation(user, "r") == ("confirmed", {user: 25}, 0)
-    client.reserve(user, 7, 8)
-    client.cancel(user, 8)
-    assert client.reservation(user, 8) == ("cancelled", {user: 7}, 0)

@@ -14,10 +14,11 @@ import redislock
 
 MAX_AMOUNT = 10**15 - 1
 MAX_BALANCE = 2**53 - 1
-BALANCES = (0, 1, 5, 100, -5, 2**31 - 1, 2**31, 10**14, MAX_AMOUNT, MAX_AMOUNT + 1, MAX_BALANCE - 1)
+BALANCES = (0, 0, 1, 5, 100, -1, -5, 2**31 - 1, 2**31, 10**14, MAX_AMOUNT, MAX_AMOUNT + 1, MAX_BALANCE - 1)
 AMOUNTS = (1, 1, 2, 5, 100, 2**31, 10**14, MAX_AMOUNT)
 FLOORS = (0, 0, -1, -100, -MAX_AMOUNT)
 NAME = "a b,c~d=e%"  # records must encode it
+MEMOS = (None, NAME)
 
 
 def random_call(rng, balance):
@@ -28,18 +29,30 @@ def random_call(rng, balance):
         "amount": min(max(1, amount), MAX_AMOUNT),
         "idempotency_key": rng.choice((None, None, "often", f"key {rng.randrange(1000)}")),
         "idempotency_ttl": rng.choice((None, 7200)),
+        "memo": rng.choice(MEMOS),
     }
     if rng.random() < 0.35:
         return "deposit", arguments
     return "withdraw", {**arguments, "floor": floor, "strategy": rng.choice(("lua", "lua", "lock"))}
 
 
+def random_call_on_stock(rng, level):
+    """The same for a stock. About half of the orders are refused."""
+    qty = min(max(1, rng.choice((1, 2, level, level + 1, MAX_AMOUNT))), MAX_AMOUNT)
+    request = rng.choice(("often", f"id {rng.randrange(1000)}"))
+    if rng.random() < 0.3:
+        return "add", {"qty": rng.choice((qty, -qty)), "delivery_id": request, "memo": rng.choice(MEMOS)}
+    strategy = rng.choice(("lua", "lua", "lock"))
+    return "order", {"qty": qty, "order_id": request, "user": rng.choice(MEMOS), "strategy": strategy}
+
+
 def result_of(client, method, arguments):
     try:
-        result = getattr(client, method)(NAME, **arguments)
+        if method in ("add", "order"):
+            return getattr(client.stock(NAME), method)(**arguments)
+        return getattr(client, method)(NAME, **arguments)
     except redislock.IdempotencyMismatchError:
         return "mismatch"
-    return {"status": result.status, "balance": result.balance, "replayed": result.replayed}
 
 
 def data_of(raw, prefix):
@@ -60,7 +73,8 @@ def count_general_calls(raw):
 
 
 @pytest.mark.ci
-def test_fast_path_agrees_with_the_general_code(start_server):
+@pytest.mark.parametrize("is_stock", [False, True], ids=["account", "stock"])
+def test_fast_path_agrees_with_the_general_code(start_server, is_stock):
     url = start_server(port=0).url
     seed = random.randrange(2**32)
     rng = random.Random(seed)
@@ -72,18 +86,32 @@ def test_fast_path_agrees_with_the_general_code(start_server):
                 redislock.Client(url, prefix="fast", **options) as fast,
                 redislock.Client(url, prefix="general", change_stream=True, **options) as general,
             ):
-                for balance in (100, *rng.choices(BALANCES, k=100 if LONG else 3)):
+                budget = fast.stock(NAME) if is_stock else NAME
+                for balance in (100, 0, -5, *rng.choices(BALANCES, k=100 if LONG else 2)):
                     raw.flushall()
-                    fast.init(NAME, balance)
-                    general.init(NAME, balance)
+                    fast.init(budget, balance)
+                    general.init(budget, balance)
                     for _ in range(15):
-                        call = random_call(rng, fast.balance(NAME))
+                        call = (random_call_on_stock if is_stock else random_call)(rng, fast.balance(budget))
                         expected, before = result_of(general, *call), count_general_calls(raw)
                         assert result_of(fast, *call) == expected, (seed, call)
-                        is_new = expected != "mismatch" and not expected["replayed"]
+                        is_new = expected != "mismatch" and not expected.replayed
                         fast_calls += is_new and count_general_calls(raw) == before
                     assert data_of(raw, "fast") == data_of(raw, "general"), seed
     assert fast_calls > 20
+
+
+def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(start_server):
+    url = start_server(port=0).url
+    with redis.Redis.from_url(url) as raw, redislock.Client(url, timeout=60) as client:
+        stock = client.stock(NAME)
+        stock.set(2)
+        before = count_general_calls(raw)
+        assert [bool(stock.order(1, each, user=MEMOS[each % 2])) for each in range(4)] == [True] * 2 + [
+            False
+        ] * 2
+        assert stock.add(-1, "lost").balance == stock.order(1, "negative").balance == -1
+        assert count_general_calls(raw) == before
 
 
 def test_fast_path_of_quotas_agrees_with_the_general_code(start_server):
@@ -109,7 +137,7 @@ def test_fast_path_of_quotas_agrees_with_the_general_code(start_server):
                 before = count_general_calls(raw)
                 result = fast.quota(NAME, now_limit, "year").acquire(cost)
                 fast_calls += count_general_calls(raw) == before
-                assert (result.allowed, result.remaining) == (expected.allowed, expected.remaining), seed
+                assert (result.allowed, result.used) == (expected.allowed, expected.used), seed
                 left -= cost * result.allowed
             [used], [expected_use] = (raw.keys(f"{each}:*:year:*-*[0-9]") for each in ("fast", "general"))
             assert int(raw.get(used)) == int(raw.get(expected_use)) == left - limit, seed

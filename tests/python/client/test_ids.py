@@ -34,7 +34,12 @@ def test_id_of_a_reservation_is_no_idempotency_key(shop, strategy):
 def test_idempotency_key_is_no_id_of_a_reservation(shop):
     assert shop.withdraw("ann", 10, idempotency_key=7)
     assert shop.withdraw("ann", 10, idempotency_key="7").replayed
-    for method, *arguments in [(shop.reserve, 10, "7"), (shop.confirm, 7), (shop.cancel, 7), (shop.extend, 7, 1)]:
+    for method, *arguments in [
+        (shop.reserve, 10, "7"),
+        (shop.confirm, 7),
+        (shop.cancel, 7),
+        (shop.extend, 7, 1),
+    ]:
         with pytest.raises(IdempotencyMismatchError, match="'7'"):
             method("ann", *arguments)
     assert shop.balance("ann") == 90
@@ -85,7 +90,12 @@ def test_outcome_of_changes(shop, mugs):
 
 def test_all_changes_return_a_result(shop, mugs):
     results = [
-        *(shop.init("bob", 1), shop.deposit("bob", 1), shop.transfer("ann", "bob", 1), shop.expire("bob", None)),
+        *(
+            shop.init("bob", 1),
+            shop.deposit("bob", 1),
+            shop.transfer("ann", "bob", 1),
+            shop.expire("bob", None),
+        ),
         *(mugs.set(5), mugs.add(1, "d"), mugs.order(1, "o"), shop.refund(mugs, "o"), shop.outcome(mugs, "o")),
         *(mugs.reserve(1, "r").result, shop.extend(mugs, "r", 1), shop.cancel(mugs, "r"), mugs.delete()),
     ]

@@ -18,7 +18,6 @@ import redislock.asyncio
 RESERVE = {
     "account": lambda client, name, number: client.reserve(name, 1, f"r{number}"),
     "stock": lambda client, name, number: client.stock(name).reserve(1, f"r{number}"),
-    "cart": lambda client, name, number: client.cart({name: 1}, f"r{number}").reserve(),
 }
 with_all_kinds = pytest.mark.parametrize("reserve", RESERVE.values(), ids=RESERVE)
 cancellable = pytest.mark.parametrize(

@@ -112,11 +112,9 @@ def test_idempotency_record_of_another_type_prevents_changes(
 @with_keyed_changes
 def test_invalid_idempotency_record_prevents_changes(client, raw, user, check_error, change):
     client.init(user, 10)
-    for text in ["", "x", "withdraw", "withdraw 2 ok 9", "deposit 2 ok 9", "withdraw 1", "deposit 1"]:
+    for text in ["", "x", "withdraw 1 ok 9", "status=ok balances=9", "operation"]:
         raw.set(client.client.keys(user)["once"] + "k", text)
-        check_error(
-            (redislock.IdempotencyMismatchError, redislock.ProtocolError), change, 1, idempotency_key="k"
-        )
+        assert ":once:k" in check_error(redislock.WrongTypeError, change, 1, idempotency_key="k")
     assert client.balance(user) == 10
 
 

@@ -10,7 +10,9 @@ MEMO = "für: a=b, 100% ~ ;/\n"
 
 CHANGES = {
     **{
-        each: lambda shop, each=each, **memo: shop.withdraw("ann", 1, strategy=each, idempotency_key="k", **memo)
+        each: lambda shop, each=each, **memo: shop.withdraw(
+            "ann", 1, strategy=each, idempotency_key="k", **memo
+        )
         for each in ("lua", "lock", "watch")
     },
     "deposit": lambda shop, **memo: shop.deposit("ann", 1, idempotency_key="k", **memo),

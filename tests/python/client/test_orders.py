@@ -113,7 +113,7 @@ def test_order_of_a_hundred_items(shop):
     order = {shop.stock(number): number + 1 for number in range(100)}
     for stock in order:
         stock.set(100)
-    assert list(shop.reserve(order, "o1").confirm().balances.values()) == list(range(99, -1, -1))
+    assert shop.reserve(order, "o1").confirm().balances == {stock: 100 - qty for stock, qty in order.items()}
     assert shop.refund(shop.stock(50), "o1").amounts == order
 
 

@@ -24,9 +24,7 @@ OBJECTS = {
     "Entity": lambda client: client.entity("x"),
     "Quota": lambda client: client.quota("x", 1, "day"),
     "Stock": lambda client: client.stock("x"),
-    "Cart": lambda client: client.cart({"x": 1}, "order"),
     "Reservation": lambda client: client.reserve("x", 1, "job"),
-    "StockReservation": lambda client: client.stock("x").reserve(1, "order"),
 }
 
 
@@ -72,7 +70,7 @@ def test_sql_clients(module, tmp_path):
     check_refused(pytest.importorskip(module).Client(f"sqlite:///{tmp_path}/bank.db"), "Client")
 
 
-@pytest.mark.parametrize("name", ["Client", "Once", "RateLimit", "Entity", "Quota", "Stock", "Cart"])
+@pytest.mark.parametrize("name", ["Client", "Once", "RateLimit", "Entity", "Quota", "Stock"])
 def test_shallow_copies_are_possible(name):
     with redislock.Client("memory://") as client:
         original = OBJECTS[name](client)

@@ -122,7 +122,9 @@ def test_refund_keeps_the_charge_and_no_call_shortens_this(connect, raw, user):
         assert client.withdraw(user, 30, idempotency_key="c", idempotency_ttl=10).replayed
         assert expected - 60 < raw.ttl(record) <= expected
     raw.delete(record)  # as if it had expired; it contains the keys of the refunds
-    assert client.refund(user, "c").status == client.refund(user, "c", 1, idempotency_key=0).status == "missing"
+    assert (
+        client.refund(user, "c").status == client.refund(user, "c", 1, idempotency_key=0).status == "missing"
+    )
     assert client.balance(user) == 73
 
 
@@ -192,7 +194,10 @@ def test_only_charges_can_be_refunded(shop):
     time.sleep(0.003)
     for request in ("unknown", "refused", "reserved", "cancelled", "expired"):
         result = shop.refund("ann", request)
-        assert (result.status, result.state) == ("missing", None if request in ("unknown", "refused") else request)
+        assert (result.status, result.state) == (
+            "missing",
+            None if request in ("unknown", "refused") else request,
+        )
     assert shop.balance("ann") == 99
 
 
@@ -215,5 +220,7 @@ def test_invalid_arguments(shop):
 def test_concurrent_refunds_give_back_what_was_paid(client, user):
     client.init(user, 100)
     client.withdraw(user, 30, idempotency_key="c")
-    results = client.run_concurrently([[call("refund", user, "c", 7, idempotency_key=n // 2)] for n in range(12)])
+    results = client.run_concurrently(
+        [[call("refund", user, "c", 7, idempotency_key=n // 2)] for n in range(12)]
+    )
     assert (sum(bool(each) for each in results), client.balance(user)) == (8, 98)

@@ -10,7 +10,7 @@ from importlib.metadata import files
 import pytest
 
 import redislock
-from redislock import Health, HistoryEntry, Result, Status, StockResult, StockStatus
+from redislock import BudgetName, Health, HistoryEntry, Result, Status
 
 
 @pytest.fixture(scope="module")
@@ -68,19 +68,21 @@ def test_result_is_neither_sequence_nor_number(ok, use):
 
 
 def test_results_are_immutable(ok):
-    for name in ["status", "balance", "attempts", "elapsed", "replayed", "anything"]:
+    for name in ok.as_dict():
         with pytest.raises(AttributeError):
             setattr(ok, name, 1)
+    with pytest.raises((AttributeError, TypeError)):  # for dataclasses, this depends on Python's version
+        ok.anything = 1
 
 
 def test_repr_of_results(ok, missing):
-    assert repr(ok).startswith("Result(status='ok', balance=97, attempts=1, elapsed=")
+    assert repr(ok).startswith("Result(status='ok', balance=97, amount=-3, attempts=1, elapsed=")
     assert repr(ok).endswith(", replayed=False)")
     assert "balance=None" in repr(missing)
     assert str(ok) == repr(ok)
 
 
-def test_result_as_dict(ok, missing):
+def test_result_as_dict(ok, missing, user):
     fields = ok.as_dict()
     assert fields == {
         "status": "ok",
@@ -89,11 +91,19 @@ def test_result_as_dict(ok, missing):
         "elapsed": ok.elapsed,
         "replayed": False,
         "created": False,
-        "amount": None,
+        "amount": -3,
+        "state": None,
+        "refused_by": None,
+        "balances": {user: 97},
+        "amounts": {user: -3},
+        "shortfalls": {},
+        "paid": {},
+        "refunded": {},
+        "expires_in": 0.0,
     }
     assert json.loads(json.dumps(fields)) == fields
-    fields["balance"] = 0
-    assert ok.balance == 97
+    fields["balance"] = fields["balances"][user] = 0
+    assert ok.balance == ok.balances[user] == 97
     assert missing.as_dict()["balance"] is None
 
 
@@ -123,7 +133,7 @@ def test_types_of_result_attributes(ok):
     assert type(ok.status) is Status
 
 
-@pytest.mark.parametrize("value_class", [Result, StockResult, HistoryEntry, Health])
+@pytest.mark.parametrize("value_class", [HistoryEntry, Health])
 def test_values_cannot_be_constructed_without_arguments(value_class):
     with pytest.raises(TypeError):
         value_class()
@@ -135,37 +145,44 @@ def test_construct_result(client, user, ok):
     result = Result("conflict", balance=5)
     assert (result.status, result.balance, result.attempts) == (Status.conflict, 5, 1)
     assert (result.elapsed, result.replayed, bool(result)) == (0.0, False, False)
-    assert Result("ok", 97) == ok, "elapsed is not compared"
-    assert Result(Status.ok, 97, attempts=2, elapsed=timedelta(seconds=1.5), replayed=True).elapsed == 1.5
+    assert Result("ok", 97, amount=-3, balances={user: 97}, amounts={user: -3}) == ok, "without elapsed"
+    assert Result(Status.ok, 97, attempts=2, elapsed=1.5, replayed=True).elapsed == 1.5
     assert repr(result) == "Result(status='conflict', balance=5, attempts=1, elapsed=0.0, replayed=False)"
     assert eval(repr(result)) == result
     assert all(same == result for same in copies_of(result))
     with pytest.raises(ValueError, match="sold_out"):
         Result("sold_out")
+    with pytest.raises(TypeError, match="status"):
+        Result()
 
 
-def test_construct_stock_result(client, user):
-    result = StockResult("retry_later", qty=2, reason="backlog")
-    assert (result.status, result.level, result.qty, result.state) == (StockStatus.retry_later, None, 2, None)
-    assert (result.reason, result.attempts, bool(result)) == ("backlog", 1, False)
-    assert (result.replayed, result.sku) == (False, None)
-    refused = StockResult("sold_out", 1, sku="tee")
-    assert refused != StockResult("sold_out", 1, sku="cap")
-    assert StockResult("ok", replayed=True) != StockResult("ok")
-    for each in (result, refused):
-        assert eval(repr(each)) == each
-        assert all(same == each for same in copies_of(each))
+def test_results_of_the_core_have_all_fields(client, user):
     stock = client.stock(user)
+    client.init(user, 100)
+    assert stock.set(5) == Result("ok", 5, balances={stock: 5}, created=True)
+    assert stock.order(2, "o1") == Result("ok", 3, amount=-2, balances={stock: 3}, amounts={stock: -2})
+    assert stock.order(4, "o2") == Result("insufficient", 3, balances={stock: 3}, refused_by=stock)
+    for strategy in ("lua", "lock", "watch", "naive"):  # == raises AttributeError if a field is not set
+        assert client.withdraw(user, 101, strategy=strategy) == client.move({user: -101})
+
+
+def test_results_with_stocks_and_quotas_are_values(client, user):
+    stock, quota = client.stock(user), client.quota(user, 5)
     stock.set(5)
-    assert stock.order(2, "o1") == StockResult("ok", 3, qty=2, state="confirmed")
-    with pytest.raises(ValueError, match="insufficient"):
-        StockResult("insufficient")
+    client.init(user, 100)
+    moved = client.move({stock: -1, stock.limit("ann", 1): -1, (quota, user): -7}, idempotency_key="o1")
+    refused = stock.order(1, "o2", user="ann", limit=1)
+    assert refused.as_dict()["refused_by"] == BudgetName(user, "limit:ever:ann")
+    for result in (moved, refused, client.outcome(user, "o1"), client.refund(stock, "o1")):
+        for same in (*copies_of(result), eval(repr(result))):
+            assert (same, hash(same)) == (result, hash(result))
+    assert stock not in (user, quota, BudgetName(user, "quota:day"))
 
 
 # ---- Statuses
 
 WORDS = ["ok", "insufficient", "missing", "lock_busy", "conflict", "lock_lost", "overflow"]
-WORDS += ["partial", "retry_later"]
+WORDS += ["partial", "retry_later", "refunded"]
 
 
 def test_statuses_behave_like_strings():
@@ -214,6 +231,7 @@ def test_history_entries_are_values(client, user, ok):
         "time": old.time.isoformat(timespec="milliseconds"),
         "strategy": "lua",
         "idempotency_key": None,
+        "memo": None,
     }
     assert json.loads(json.dumps(new.as_dict())) == new.as_dict()
     assert repr(old).startswith("HistoryEntry(amount=-3, balance=97, ")

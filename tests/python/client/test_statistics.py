@@ -29,15 +29,15 @@ def test_calls_are_counted_by_operation_and_result(client, user):
     stock.set(1)
     orders = [stock.order(1, number) for number in "12"]
     assert [bool(each) for each in orders] == [True, False]
+    assert client.refund(stock, "1")
     quota = client.quota(user, 1)
     assert [bool(quota.acquire()) for _ in range(2)] == [True, False]
     limit = client.rate_limit(user, 1, per=60)
     assert [bool(limit.acquire()) for _ in range(2)] == [True, False]
     assert client.stats().calls == {
-        "init": {"ok": 1},
-        "withdraw": {"ok": 3, "insufficient": 1, "IdempotencyMismatchError": 1},
-        "stock.set": {"ok": 1},
-        "stock.take": {"ok": 1, "sold_out": 1},
+        "init": {"ok": 2},
+        "withdraw": {"ok": 4, "insufficient": 2, "IdempotencyMismatchError": 1},
+        "refund": {"ok": 1},
         "quota": {"ok": 1, "insufficient": 1},
         "rate_acquire": {"ok": 1, "retry_later": 1},
     }

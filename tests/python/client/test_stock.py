@@ -286,7 +286,7 @@ def invalid_calls():
     yield call("set", 1.5), TypeError, "level must be"
     yield call("set", 2**53), OverflowError, "level must be"
     yield call("add", 0, "d"), ValueError, "qty must not be 0"
-    yield call("add", -LARGEST - 1, "d"), OverflowError, "qty must be"
+    yield call("add", -LARGEST - 1, "d"), ValueError, "qty must be at least"
     yield call("add", 1.5, "d"), TypeError, "qty must be an int"
     yield call("add", 1, ""), ValueError, "delivery_id must not be empty"
     yield call("add", 1, None), TypeError, "delivery_id must be a str or an int"
@@ -301,7 +301,7 @@ def test_invalid_arguments(shop, mugs):
         shop.stock("")
     with pytest.raises(TypeError, match=r"sku .* str or an int"):
         shop.stock(b"x")
-    with pytest.raises((TypeError, ValueError), match="tuple cannot contain a stock"):
+    with pytest.raises(ValueError, match="tuple cannot contain a stock"):
         shop.reserve(("ann", mugs), 1, "o")
     assert mugs.level() == 10
 

@@ -1,4 +1,4 @@
-"""Quotas in every API and on every backend: limits per day and month, corrections, clocks and errors."""
+"""Quotas in every API and on every backend: limits per period, clocks and errors."""
 
 import time
 import types
@@ -69,43 +69,19 @@ def test_each_key_period_and_time_zone_has_its_own_usage(client, user, make_quot
     assert [quota.acquire().allowed for quota in quotas] == [False] * 4
 
 
-def test_price_can_be_corrected_after_the_call(make_quota):
+def test_result_has_the_usage_also_beyond_the_limit(client, make_quota):
     quota = make_quota(1000)
-    first = quota.acquire(600)
-    assert not quota.acquire(600)
-    assert quota.adjust(first, 250 - 600) is True
-    assert quota.peek().remaining == 750
-    second = quota.acquire(600)
-    quota.adjust(second, 900 - 600)
-    assert quota.peek().remaining == 0, "more was used than allowed"
-    quota.adjust(second, -200)
-    assert quota.peek().remaining == 50
-    quota.adjust(second, -(10**6))
-    assert quota.peek().remaining == 1000, "the usage is never negative"
-
-
-def test_refused_call_cannot_be_corrected(make_quota):
-    quota = make_quota(10)
-    quota.acquire(8)
-    for refused in (quota.acquire(5), quota.peek(5)):
-        for change in (-5, 5):
-            with pytest.raises(ValueError, match="call was refused"):
-                quota.adjust(refused, change)
-    assert quota.peek().remaining == 2, "what others have used still counts"
-
-
-def test_correction_counts_for_the_period_of_the_call(make_quota):
-    quota = make_quota(10)
-    latest = quota.acquire(5)
-    year_old = latest._replace(reset_at=latest.reset_at.replace(year=latest.reset_at.year - 1))
-    quota.adjust(year_old, -3)
-    quota.adjust(year_old, 3)
-    assert quota.peek().remaining == 5
+    assert [quota.peek().used, *(quota.acquire(cost).used for cost in (100, 100, 801))] == [0, 100, 200, 200]
+    assert client.reserve(quota.wrapped, 600, "estimate")
+    assert quota.peek().used == 800
+    assert client.confirm(quota.wrapped, "estimate", 900)
+    for result in (quota.peek(), quota.acquire()):
+        assert (result.allowed, result.used, result.remaining) == (False, 1100, 0)
 
 
 def test_reset(make_quota):
     quota = make_quota(3)
-    quota.adjust(quota.acquire(), 100)
+    assert quota.acquire(3)
     assert quota.reset() is None
     assert quota.peek().remaining == 3
 
@@ -139,16 +115,17 @@ def test_server_decides_whether_a_period_has_begun_or_ended(client, user):
     quota = client.client.quota(user, 5)
 
     def count(begin, end):
-        operation = client.client._accounts.quota(quota._at((begin, end)), 1)
+        quota._source = quota._source._replace(begin=begin, end=end)
+        operation = client.client._accounts.quota(quota, 1)
         return client.run(call(client.client._run, operation))
 
     reply = count(0, 2**32)
     now = reply.server_ms // 1000
-    assert (reply.status, reply.balances, reply.has_other_period) == ("ok", [4], False)
+    assert (reply.status, reply.used, reply.has_other_period) == ("ok", 1, False)
     assert abs(now - time.time()) < 60
     assert count(0, now).has_other_period, "the period does not include its end"
     assert count(now + 1000, now + 2000).has_other_period
-    assert count(now, now + 1000).balances == [4]
+    assert count(now, now + 1000).used == 1
 
 
 ZONES = [
@@ -208,14 +185,28 @@ def test_start_sets_the_first_day(per, start, at, begin, end):
         ("day", "America/Havana", "2026-03-08T12:00+00:00", "2026-03-08T05:00+00:00", 23),
         ("day", "America/St_Johns", "2010-11-07T03:00+00:00", "2010-11-07T02:30+00:00", 25),
         ("day", "Pacific/Apia", "2011-12-30T10:00+00:00", "2011-12-30T10:00+00:00", 24),
+        ("hour", "UTC", "2026-06-01T18:00+00:00", "2026-06-01T18:00+00:00", 1),
+        ("hour", "Asia/Kolkata", "2026-06-01T18:29:59+00:00", "2026-06-01T17:30+00:00", 1),
+        ("hour", "Asia/Kathmandu", "2026-06-01T18:15+00:00", "2026-06-01T18:15+00:00", 1),
+        ("hour", "America/St_Johns", "2026-06-01T18:00+00:00", "2026-06-01T17:30+00:00", 1),
         ("month", "Europe/Berlin", "2026-10-31T22:59:59+00:00", "2026-09-30T22:00+00:00", 31 * 24 + 1),
         ("month", "UTC", "2028-02-29T23:59:59+00:00", "2028-02-01T00:00+00:00", 29 * 24),
     ],
 )
-def test_periods_begin_at_midnight_in_their_time_zone(per, tz, at, begin, hours):
+def test_periods_follow_the_clocks_of_their_time_zone(per, tz, at, begin, hours):
     period = find_period(per, ZoneInfo(tz), int(datetime.fromisoformat(at).timestamp()))
     assert datetime.fromtimestamp(period.begin, UTC) == datetime.fromisoformat(begin)
     assert timedelta(seconds=period.end - period.begin) == timedelta(hours=hours)
+
+
+@pytest.mark.parametrize("tz", ["Europe/Berlin", "Europe/Dublin", "Australia/Lord_Howe", "America/St_Johns"])
+def test_hours_have_no_gap_and_no_overlap_when_daylight_saving_time_changes(tz):
+    zone = ZoneInfo(tz)
+    period = find_period("hour", zone, int(datetime(2026, 3, 1, tzinfo=UTC).timestamp()))
+    for _ in range(250 * 24):  # until November
+        assert find_period("hour", zone, period.end - 1) == period
+        period, end = find_period("hour", zone, period.end), period.end
+        assert period == (end, end + 3600)
 
 
 # ---- Invalid arguments and keys
@@ -228,20 +219,17 @@ def invalid_calls(client):
         yield "limit", error, lambda limit=limit: create("k", limit)
     for start, error in (("2026-01-17", TypeError), (datetime(2026, 1, 17, tzinfo=UTC), TypeError)):
         yield "start", error, lambda start=start: create("k", 1, start=start)
-    for per in ("hour", "Month", None, ["day"]):
+    for per in ("minute", "Month", None, ["day"]):
         yield "per", ValueError, lambda per=per: create("k", 1, per=per)
     for tz in ("Europe/Atlantis", "Europe", "", "../UTC", "/etc/passwd", "\0", "\ud800"):
         yield "tz=.*pip install tzdata", ValueError, lambda tz=tz: create("k", 1, tz=tz)
     yield "tz", TypeError, lambda: create("k", 1, tz=BERLIN)
     yield "name", ValueError, lambda: create("", 1)
-    yield "integer", TypeError, lambda: create(1.5, 1)
+    yield "name .* str or an int", TypeError, lambda: create(1.5, 1)
     quota = client.make("quota", "k", 5)
     for cost, error in ((0, ValueError), (-1, ValueError), (10**15, OverflowError), (1.0, TypeError)):
         yield "cost", error, lambda cost=cost: quota.acquire(cost)
         yield "cost", error, lambda cost=cost: quota.peek(cost)
-    yield "no request 'r1'", LookupError, lambda: quota.adjust("r1", -5)
-    yield "call", TypeError, lambda: quota.adjust(None, -5)
-    yield "change", TypeError, lambda: quota.adjust(quota.peek(), 0.5)
     yield "timeout", ValueError, lambda: quota.acquire(timeout=0)
 
 

@@ -2,6 +2,7 @@
 
 import json
 import time
+from datetime import UTC, datetime
 
 import pytest
 from increx import require_increx
@@ -141,11 +142,18 @@ def calls_of(client, ann, bob):
         "balance of a missing account": lambda: client.balance(f"{ann}2"),
         "history": lambda: client.history(bob),
         "outcome": lambda: client.outcome(bob, "key"),
-        "reservation": lambda: client.reservation(ann, "job"),
+        "refund": lambda: client.refund(bob, "key"),
+        "expire": lambda: client.expire(ann, datetime(2100, 1, 1, tzinfo=UTC)),
+        "expire never": lambda: client.expire(ann, None),
+        "expires_at": lambda: client.expires_at(ann),
+        "set": lambda: client.stock(ann).set(1),
+        "add": lambda: client.stock(ann).add(1, "delivery"),
+        "order": lambda: client.stock(ann).order(1, "order"),
+        "limit": client.stock(ann).limit(bob, 1).acquire,
         "reservations": lambda: client.reservations(ann),
         "acquire": quota.acquire,
         "peek": quota.peek,
-        "adjust": lambda: quota.adjust("paid", 1),
+        "refund a quota": lambda: client.refund(quota, "paid"),
         "reset": quota.reset,
         "reserve a quota": lambda: client.reserve(quota, 1, "other"),
     }
@@ -205,12 +213,13 @@ def test_increx_is_refused_one_call_late(connect, make_relay, own_server, raw, t
     assert contents(raw) == before
 
 
-def test_another_balance_key_is_refused(bank, connect, raw):
+@pytest.mark.parametrize(("option", "key"), [("balance_key", "money:{user}"), ("stock_key", "goods:{sku}")])
+def test_other_keys_are_refused(bank, connect, raw, option, key):
     """The first copy would lack its keys."""
     bank.init("ann", 100)
-    other, before = connect(recovery=True, balance_key="money:{user}"), contents(raw)
+    other, before = connect(recovery=True, **{option: key}), contents(raw)
     for call in (lambda: other.init("ann", 1), lambda: other.balance("ann")):
-        with pytest.raises(redislock.ConfigurationError, match="balance_key"):
+        with pytest.raises(redislock.ConfigurationError, match=option):
             call()
     assert contents(raw) == before
 
@@ -269,7 +278,7 @@ def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay,
     for user in ("ann", "bob"):
         bank.init(user, 100)
     assert bank.reserve("ann", 10, "job", hold=600)
-    for name in (*names, "init if missing", "init", "delete"):
+    for name in (*names, "refund", "expire", "expire never", "init if missing", "init", "delete"):
         before = readable_contents()
         try:
             calls[name]()

@@ -71,7 +71,7 @@ def test_everything_about_quotas_and_expiring_accounts_is_restored(bank, raw, lo
     quota.acquire(50)
 
     def state():
-        found = [bank.reservation(each, name) for each in (quota, "paid") for name in ("charged", "open")]
+        found = [bank.outcome(each, name) for each in (quota, "paid") for name in ("charged", "open")]
         states = [(each.state, each.amounts) for each in found]
         return states, quota.peek().remaining, [bank.balance(each) for each in ("coupon", "paid", "short")]
 
@@ -82,7 +82,7 @@ def test_everything_about_quotas_and_expiring_accounts_is_restored(bank, raw, lo
     assert state() == before
     assert raw.pttl(bank.keys("coupon")["balance"]) > 3_000_000
     assert bank.confirm("paid", "open", 20).balances[quota] == before[1] - 5
-    assert quota.adjust("refundable", -10, idempotency_key="refund")
+    assert bank.refund("paid", "refundable")
     assert quota.peek().remaining == before[1] + 5
 
 
@@ -162,17 +162,20 @@ def test_calls_wait_for_the_relay_until_their_timeout(own_server):
             "confirm": lambda: client.confirm("ann", "id"),
             "cancel": lambda: client.cancel("ann", "id"),
             "extend": lambda: client.extend("ann", "id", 1),
-            "reservation": lambda: client.reservation("ann", "id"),
+            "refund": lambda: client.refund("ann", "id"),
+            "expire": lambda: client.expire("ann", None),
+            "expires_at": lambda: client.expires_at("ann"),
+            "order": lambda: client.stock("shoes").order(1, "id"),
             "reservations": lambda: client.reservations("ann"),
             "history": lambda: client.history("ann"),
             "outcome": lambda: client.outcome("ann", "key"),
             "delete": lambda: client.delete("ann"),
         }
         for name, call in calls.items():
-            with pytest.raises(redislock.TimeoutError, match=r"relay --accounts.*reconcile --trust redis"):
+            with pytest.raises(redislock.TimeoutError, match=r"relay --database.*reconcile --trust redis"):
                 pytest.fail(f"{name} returned {call()}")
-        with client.lock("ann"):  # locks and stock do not wait
-            client.stock("shoes").set(1)
+        with client.lock("ann"):  # locks do not wait
+            pass
 
 
 def test_asyncio_calls_continue_after_the_recovery(own_server, raw, relay):
@@ -204,7 +207,7 @@ def test_each_result_waits_for_the_database(own_server, bank):
             lambda: client.withdraw("ann", 1000),
             lambda: client.outcome("ann", "key"),
             lambda: client.outcome("ann", "unknown"),
-            lambda: client.reservation("ann", "open"),
+            lambda: client.outcome("ann", "open"),
         ]
         for call in calls:
             with pytest.raises(redislock.NotReplicatedError, match="database"):
@@ -243,12 +246,11 @@ def test_lost_change_with_an_id_is_repeated(bank, relay, raw, waiting, running, 
     assert query(database, "SELECT amount FROM redislock_account_changes WHERE request = 'key'") == [(-60,)]
 
 
-def test_database_as_default_does_not_affect_locks_and_stock(own_server):
+def test_database_as_default_does_not_affect_locks(own_server):
     with redislock.Client(own_server.url, recovery=True, acks="database") as client:
-        with client.lock("a"):
-            client.stock("shoes").set(1)
-        with pytest.raises(ValueError, match="acks"):
-            client.stock("shoes").set(1, acks="database")
+        client.lock("a").acquire().release()
+        with pytest.raises((TypeError, ValueError), match="acks"):
+            client.lock("a", acks="database").acquire()
 
 
 def test_invalid_acks():
