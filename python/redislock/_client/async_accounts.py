@@ -25,7 +25,7 @@ from redislock._client.account_types import (
     seconds_until,
 )
 from redislock._client.async_reservation import Reservation, run_reserve
-from redislock._client.budgets import read_result, update_quotas
+from redislock._client.budgets import check_payers, read_result, update_quotas
 from redislock._client.reservation_call import ReservationCall  # asyncio only
 
 if TYPE_CHECKING:
@@ -145,6 +145,7 @@ class AccountMethods:
             core.reserve, budget, amount, reservation_id, hold, floor, token, idempotency_ttl, timeout, memo
         )
         operation = make()  # checks the arguments
+        check_payers(list(budget) if isinstance(budget, dict) else [budget])
 
         def undo(timeout: float | None = None) -> _core.Operation:
             return core.cancel(budget, reservation_id, token, timeout)[0]
@@ -379,6 +380,7 @@ class AccountMethods:
         """
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
+        check_payers(list(changes))
         make = functools.partial(
             self._accounts.move, changes, idempotency_key, floor, idempotency_ttl, timeout, memo
         )

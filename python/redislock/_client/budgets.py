@@ -29,6 +29,13 @@ def sources_of(budgets: Sequence[Any]) -> list[Any]:
     return [source for each in budgets for source in (each if isinstance(each, tuple) else (each,))]
 
 
+def check_payers(budgets: Sequence[Any]) -> None:
+    """Raise TypeError for the mere name of a quota, because it has neither a limit nor a period."""
+    for each in sources_of(budgets):
+        if type(each) is BudgetName and each.kind != "stock":
+            raise TypeError(f"{each!r} cannot pay; pass the quota from client.quota() or stock.limit()")
+
+
 def update_quotas(budgets: Sequence[Any], server_ms: int) -> None:
     """Find the period of each quota at the server's time."""
     for each in sources_of(budgets):

@@ -119,8 +119,12 @@ def test_quota_name_is_equal_to_its_quota_and_no_budget(client, user, quota):
     client.reserve({quota: 5, user: 5}, "r")
     [name] = [each for each in client.outcome(user, "r").amounts if each == quota]
     assert (name.name, name.kind, hash(name)) == (user, "quota:month", hash(quota))
-    with pytest.raises(TypeError, match="BudgetName"):
-        client.move({name: -5})
+    for budget in (name, (name, user)):
+        with pytest.raises(TypeError, match="BudgetName"):
+            client.move({budget: -5})
+        with pytest.raises(TypeError, match="BudgetName"):
+            client.reserve(budget, 5, "s")
+    assert client.confirm(name, "r", {name: 2}).amounts == {quota: 2, user: 5}
 
 
 def test_results_of_single_accounts(client, user):
