@@ -73,6 +73,7 @@ def prepare_orders(owner):
     owner.init("ann", 100, expires_at=datetime.now(UTC) + timedelta(hours=5))
     assert owner.reserve(order, "sold").confirm()
     assert owner.reserve(order, "open", hold=7200)
+    assert owner.reserve("ann", 1, "keeps the sorted set", hold=7200)
     assert owner.reserve({**order, caps: 1}, "late", hold=7200)
     assert owner.delete(caps)
     return {

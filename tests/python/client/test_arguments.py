@@ -90,7 +90,9 @@ def test_invalid_users_of_queries(client, nothing_sent):
     for query in (client.balance, client.history, client.expires_at, client.delete, client.client.keys):
         check_errors("user", USERS, query)
     for method in (client.outcome, client.refund):
-        check_errors("budget", USERS, lambda user, method=method: method(user, "k"))
+        for user, error in USERS:
+            with pytest.raises(error, match="budget" if user != "" else "must not be empty"):
+                method(user, "k")
 
 
 @on_server
