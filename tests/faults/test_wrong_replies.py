@@ -65,7 +65,7 @@ def test_rate_limit_never_waits_longer_than_requested(wait, connect):
 
 def test_quota_gives_up_if_the_server_is_never_in_the_requested_period(connect):
     with (
-        FakeServer(lambda _: encode(b"status=other_period balances=- now=5"), HELLO) as peer,
+        FakeServer(lambda _: encode(b"status=other_period used=0 now=5"), HELLO) as peer,
         pytest.raises(ServerError, match="clock"),
     ):
         connect(peer.url).quota("a", 5).acquire()

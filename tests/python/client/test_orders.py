@@ -124,3 +124,13 @@ def test_buyers_who_name_items_in_opposite_order_never_both_fail(client, user):
             client.init(each, 1)
         orders = [[call("move", dict.fromkeys(each, -1))] for each in (stocks, stocks[::-1])]
         assert sorted(bool(each) for each in client.run_concurrently(orders)) == [False, True]
+
+
+@pytest.mark.parametrize("backend_url", ["server"], indirect=True)
+def test_nothing_is_taken_twice_if_a_reservation_outlives_its_record(shop, order, left, raw, user):
+    assert shop.reserve(order, "o1", hold=600)
+    assert raw.delete(*raw.keys(f"{user}:*:once:o1")) == len(order)  # as if they were evicted
+    again = shop.reserve(order, "o1", hold=600)
+    assert tuple(again.result.balances[each] for each in order) == left() == (8, 2, 60)
+    assert again.cancel()
+    assert left() == (10, 4, 100)
