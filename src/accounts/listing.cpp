@@ -28,7 +28,8 @@ engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string patte
     if (!replies) co_return std::move(replies.error());
     const auto& reply = (*replies)[0];
     if (reply.is_failure()) co_return wire::to_error(reply);
-    if (reply.items.size() != 2) co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
+    if (reply.items.size() != 2 || reply.items[0].text.find_first_not_of("0123456789") != std::string::npos)
+        co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
     for (const auto& key : reply.items[1].items) page.names.push_back(key.text);
     const auto& next = reply.items[0].text;
     if (next != "0") page.cursor = std::to_string(number) + " " + next;

@@ -69,3 +69,11 @@ def test_quota_gives_up_if_the_server_is_never_in_the_requested_period(connect):
         pytest.raises(ServerError, match="clock"),
     ):
         connect(peer.url).quota("a", 5).acquire()
+
+
+def test_cursor_that_is_no_number_is_a_protocol_error(connect):
+    with (
+        FakeServer(lambda _: encode([b"\xff", []]), HELLO) as peer,
+        pytest.raises(ProtocolError, match="SCAN"),
+    ):
+        list(connect(peer.url).accounts())
