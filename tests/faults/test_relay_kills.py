@@ -138,5 +138,7 @@ def test_stock_and_orders_add_up(seed, redis_server, database, tmp_path):
     assert set(replies.values()) == {"ok", "insufficient"}
     sold = [(order_id, 1, 0) for order_id, status in replies.items() if status == "ok"]
     returned = [(f"{sku}-returned-{number}", 1, 1) for number in range(RETURNED)]
-    rows = query(database_url, f"SELECT order_id, qty, returned_qty FROM redislock_orders WHERE sku = '{sku}'")
+    rows = query(
+        database_url, f"SELECT order_id, qty, returned_qty FROM redislock_orders WHERE sku = '{sku}'"
+    )
     assert (len(sold), sorted(rows)) == (STOCK, sorted(sold + returned))

@@ -5,7 +5,7 @@ import time
 import pytest
 from client_adapters import call
 
-from redislock import ReservationError
+from redislock import IdempotencyMismatchError, ReservationError
 
 
 @pytest.fixture
@@ -63,6 +63,8 @@ def test_confirm_can_charge_less_but_not_more(shop, mugs, limit, order, left):
         with pytest.raises(ValueError, match="more than"):
             shop.confirm(mugs, "o1", more)
     assert shop.confirm(mugs, "o1", {mugs: 1, "ann": 40}).amounts == {mugs: 1, limit: 1, "ann": 40}
+    with pytest.raises(IdempotencyMismatchError):
+        shop.confirm(mugs, "o1")
     assert left() == (9, 3, 60)
 
 
