@@ -57,7 +57,7 @@ def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
         amounts=amounts,
         shortfalls={budget: each for budget, each in zip(budgets, reply.shortfalls, strict=False) if each},
         paid=dict(zip(sources, reply.paid, strict=False)),
-        refunded=dict(zip(sources, reply.refunded, strict=False)),
+        refunded=dict(zip(sources, reply.refunded, strict=False)) if reply.paid else {},  # only for `outcome`
         expires_in=reply.expires_in,
         elapsed=reply.elapsed,
         replayed=reply.replayed,
