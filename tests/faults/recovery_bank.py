@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable
 
-START = 10**6  # of each account whose money is checked, and the limit of the quota
+START = 10**6  # of each budget whose balance is checked
 NAMES = ("ann", "b o\r\nb\0", "ü€😀%41", "*?[x]\\\"'", "a,b;c@d~1~2", "}{x}:balance", "~" * 1000)
 SHORT = 0.03  # seconds; what lasts this long expires during the test
 
@@ -29,11 +29,19 @@ class Bank:
         self._quota = client.quota(
             f"{tag}to kens~", START, start=datetime.now(UTC).date() - timedelta(days=2)
         )
+        self._stock = client.stock(f"{tag}tick et~")
+        self._limit = self._stock.limit("b:o b", START)
         # These come and go, or have changes without an id. Only their keys are checked.
         self._guests = [f"{tag}guest {each}" for each in NAMES[:3]]
+        self._sample = client.stock(f"{tag}sample")
         self._calls = client.quota(f"{tag}calls", 50, "day")
-        self._changes: dict[str, dict[str, int]] = {}
-        """What a request adds to each account, by idempotency key."""
+        self._changes: dict[str, dict[Any, int]] = {}
+        """What a request adds to each budget, by idempotency key."""
+        self._deliveries: dict[str, int] = {}
+        self._charges: list[tuple[str, Any]] = []
+        """The id and a budget of requests that may be refunded."""
+        self._refunds: dict[str, Callable[[], redislock.Result]] = {}
+        """The refunds that the database has acknowledged."""
         self._reservations: dict[str, list[Any]] = {}
         """The budgets of a request, by reservation id."""
         self._repeatable: list[Callable[[Any], object]] = []
@@ -41,14 +49,15 @@ class Bank:
         """The ids of the changes that the database has acknowledged."""
 
     def open(self) -> None:
-        for user in self._users:
+        for user in (*self._users, self._stock):
             self._client.init(user, START)
         self._client.init(self._coupon, START, expires_at=_after(3 * 3600), acks="database")
 
     def call(self, choose: random.Random, key: str, acks: Any) -> None:
         """Make one random call. `key` is a new id."""
-        kinds = (self._change, self._reserve, self._settle, self._repeat, self._use_guest, self._use_quota)
-        [kind] = choose.choices(kinds, weights=(5, 4, 5, 2, 4, 1))
+        weights = {self._change: 6, self._reserve: 4, self._settle: 5, self._refund: 4, self._repeat: 2}
+        weights |= {self._deliver: 1, self._use_guest: 4, self._use_sample: 3, self._use_quota: 1}
+        [kind] = choose.choices(list(weights), list(weights.values()))
         with contextlib.suppress(
             redislock.OutcomeUnknownError, redislock.NotReplicatedError, redislock.ConnectionError
         ):
@@ -60,6 +69,10 @@ class Bank:
         withdraw = functools.partial(client.withdraw, user, amount)
         change = functools.partial(client.change, user, lambda _: -amount)
         moves = {user: -2 * amount, other: amount, third: amount}
+        order = {self._stock: -amount, self._limit: -amount, user: -9}
+        take = functools.partial(
+            client.withdraw, self._stock, amount, strategy=choose.choice(("lua", "watch"))
+        )
         call, self._changes[key] = choose.choice(
             [
                 (withdraw, {user: -amount}),
@@ -69,16 +82,31 @@ class Bank:
                 (functools.partial(client.deposit, user, amount), {user: amount}),
                 (functools.partial(client.transfer, user, other, amount), {user: -amount, other: amount}),
                 (functools.partial(client.move, moves), moves),
+                (functools.partial(client.move, order), order),
+                (take, {self._stock: -amount}),
             ]
         )
-        self._send(key, functools.partial(call, idempotency_key=key), acks)
+        if max(self._changes[key].values()) < 0:
+            self._charges.append((key, next(iter(self._changes[key]))))
+        self._send(key, functools.partial(call, idempotency_key=key, memo=key), acks)
+
+    def _deliver(self, choose: random.Random, key: str, acks: Any) -> None:
+        self._deliveries[key] = qty = choose.choice((-3, 5))
+        self._send(key, functools.partial(self._stock.add, qty, key), acks)
 
     def _reserve(self, choose: random.Random, key: str, acks: Any) -> None:
         user, other = choose.sample(self._users, 2)
         guest, quota = choose.choice(self._guests), self._quota
-        self._reservations[key] = budgets = choose.choice(
-            [[user], [user, other], [(guest, user)], [quota, (self._coupon, user)], [(quota, user)], [quota]]
-        )
+        orders = [[self._stock], [self._stock, self._limit, user], [self._stock, (quota, user)]]
+        others = [
+            [user],
+            [user, other],
+            [(guest, user)],
+            [quota, (self._coupon, user)],
+            [(quota, user)],
+            [quota],
+        ]
+        self._reservations[key] = budgets = choose.choice(orders + others)
         self._client.reserve(dict.fromkeys(budgets, 10), key, hold=choose.choice((SHORT, 600)), acks=acks)
 
     def _settle(self, choose: random.Random, _key: str, acks: Any) -> None:
@@ -86,12 +114,27 @@ class Bank:
         action = choose.choice(("confirm", "confirm", "cancel", "extend"))
         for key, (budget, *_) in list(self._reservations.items())[-age:][:1]:
             if action == "confirm":
-                amount = sum(key.encode()) % 16  # the same in each repetition; 10 were reserved
+                amount = sum(key.encode()) % (
+                    11 if budget == self._stock else 16
+                )  # always the same; 10 were reserved
+                self._charges.append((key, budget))
                 self._send(key, functools.partial(self._client.confirm, budget, key, amount), acks)
             elif action == "cancel":
                 self._client.cancel(budget, key, acks=acks)
             else:
                 self._client.extend(budget, key, hold, acks=acks)
+
+    def _refund(self, choose: random.Random, key: str, acks: Any) -> None:
+        for charge, budget in self._charges[-choose.randint(1, 4) :][:1]:
+            amount, name = choose.choice((({budget: 1}, key), ({budget: 2}, key), (None, None)))
+            refund = functools.partial(self._client.refund, budget, charge, amount, idempotency_key=name)
+
+            def send(acks: Any, refund: Callable[..., redislock.Result] = refund) -> None:
+                if refund(acks=acks) and acks:
+                    self._refunds[key] = refund
+
+            self._repeatable.append(send)
+            send(acks)
 
     def _send(self, key: str, call: Callable[..., Any], acks: Any) -> None:
         def send(acks: Any) -> None:
@@ -118,43 +161,62 @@ class Bank:
             lambda: client.withdraw(guest, 2, idempotency_key=key, idempotency_ttl=1, acks=acks),
             lambda: client.deposit(guest, 4, acks=acks),
             lambda: client.balance(guest),
+            lambda: client.expire(guest, _after(lifetime), acks=acks),
+            lambda: client.expire(guest, choose.choice((None, None, _after(-1))), acks=acks),
         ]
         choose.choice(calls)()
 
+    def _use_sample(self, choose: random.Random, key: str, acks: Any) -> None:
+        client, stock = self._client, self._sample
+        limit = stock.limit(choose.choice(NAMES[:3]), 4, choose.choice((None, "hour")))
+        stock.set(9, if_missing=True, acks=acks)
+        client.reserve({stock: 2, limit: 2}, key, hold=choose.choice((SHORT / 30, 600)), acks=acks)
+        calls = [
+            lambda: stock.set(choose.choice((1, 9)), acks=acks),
+            lambda: stock.delete(acks=acks),
+            lambda: client.confirm(stock, key, acks=acks),
+            lambda: client.refund(stock, key, acks=acks),
+        ]
+        for each in calls:
+            if choose.random() < 0.5:
+                each()
+
     def _use_quota(self, choose: random.Random, _key: str, _acks: Any) -> None:
         quota = self._calls
-        choose.choice([quota.peek, quota.reset, quota.acquire, lambda: quota.adjust(quota.acquire(5), -2)])()
+        choose.choice([quota.peek, quota.reset, quota.acquire])()
 
     def check(self) -> None:
         """Compare the balances with the stored results. No other thread may call meanwhile."""
         added: collections.Counter[Any] = collections.Counter()
         applied = set()
         for key in (*self._changes, *self._reservations):
-            amounts = self._applied_change(key) if key in self._changes else self._applied_charge(key)
-            if amounts is not None:
+            if (amounts := self._find_change(key)) is not None:
                 applied.add(key)
                 added.update(amounts)
-        lost = self.acknowledged - applied
+        for key, qty in self._deliveries.items():  # a repetition adds those that were lost
+            added[self._stock] += qty
+            if self._stock.add(qty, key).replayed:
+                applied.add(key)
+        applied |= {key for key, refund in self._refunds.items() if refund().replayed}
+        lost = (self.acknowledged | set(self._refunds)) - applied
         assert not lost, f"acknowledged changes were lost: {sorted(lost)}"
-        actual = {user: self._client.balance(user) for user in (*self._users, self._coupon)}
-        actual[self._quota] = self._quota.peek().remaining
+        actual = {each: self._client.balance(each) for each in (*self._users, self._coupon, self._stock)}
+        actual |= {each: each.peek().remaining for each in (self._quota, self._limit)}
         assert actual == {each: START + added[each] for each in actual}
 
-    def _applied_change(self, key: str) -> dict[str, int] | None:
-        results = [self._client.outcome(user, key) for user in self._changes[key]]
-        assert all(results) or not any(results), f"{key} was applied to only some accounts: {results}"
-        return self._changes[key] if all(results) else None
-
-    def _applied_charge(self, key: str) -> dict[Any, int] | None:
-        """Cancel a reservation if it is still open. Otherwise return what it has charged, if anything."""
-        budgets = self._reservations[key]
-        self._client.cancel(budgets[0], key)
-        found = [self._client.reservation(each, key) for each in budgets]
-        states = {each and each.state for each in found}
-        assert len(states) == 1, f"{key} was applied to only some budgets: {found}"
-        if states != {"confirmed"}:
+    def _find_change(self, key: str) -> dict[Any, int] | None:
+        """Cancel a reservation if it is still open. Otherwise return what a request has changed, if anything."""
+        budgets = list(self._changes.get(key) or self._reservations[key])
+        if key in self._reservations:
+            self._client.cancel(budgets[0], key)
+        found = [self._client.outcome(each, key) for each in budgets]
+        ends = [each if each is None else (each.state, each.refunded) for each in found]
+        assert ends == ends[:1] * len(ends), f"{key} was applied to only some budgets: {found}"
+        result = found.pop()
+        if result is None or result.state not in ("confirmed", "refunded"):
             return None
-        return {payer: -amount for each in found for payer, amount in each.amounts.items()}
+        changes = self._changes.get(key) or {payer: -amount for payer, amount in result.paid.items()}
+        return {each: change + result.refunded[each] for each, change in changes.items()}
 
 
 def _after(seconds: float) -> datetime:

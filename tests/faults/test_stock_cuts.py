@@ -1,106 +1,125 @@
-"""Requests or replies of stock calls are lost. The client repeats the request, and the change counts once."""
+"""Requests or replies of orders, refunds and deliveries are lost. The client repeats them; each counts once."""
 
 import functools
 import itertools
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
 
 import pytest
 import redis
+from changes import HOLD
 from waiting import in_background, wait_until
 
-import redislock
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
 from redislock._servers.redis import TemporaryServer
 
 STRATEGIES = ["lua", "lock", "watch"]
-INITIAL_STOCK = 10**6
+START = 500_000  # of stock, account and limit; so all replies have the same length
 
 unique = itertools.count()
 
 
-def order(strategy, **options):
-    return lambda client, sku, order_id: client.stock(sku, **options).order(
-        1, order_id, strategy=strategy, user="bob"
-    )
+class Counts(NamedTuple):
+    """What a stock and a buyer with the same name have, or how this changes."""
+
+    level: int = 0
+    balance: int = 0
+    limit: int = 0  # what is left
+    reserved: int = 0  # units
+
+    def plus(self, other):
+        return Counts(*map(sum, zip(self, other, strict=True)))
 
 
-def reserve(strategy):
-    return lambda client, sku, order_id: (
-        client.stock(sku).reserve(1, order_id, strategy=strategy, user="bob").result
-    )
+def read_counts(client, user):
+    stock = client.stock(user)
+    left = stock.limit(user, START).peek().remaining
+    return Counts(stock.level(), client.balance(user), left, client.reservations(stock).total)
 
 
-def reserve_cart(client, sku, order_id):
-    return client.cart({sku: 1, f"{sku}-2": 1}, order_id, user="bob").reserve().result
+def fill(client, user):
+    client.stock(user).set(START)
+    client.init(user, START)
 
 
-CHANGES = {
-    **{f"order {each}": order(each) for each in STRATEGIES},
-    "reserve lua": reserve("lua"),
-    "reserve watch": reserve("watch"),
-    "reserve cart": reserve_cart,
-    "confirm": lambda client, sku, order_id: client.stock(sku).confirm(order_id),
-    "cancel": lambda client, sku, order_id: client.stock(sku).cancel(order_id),
-    "take_back": lambda client, sku, order_id: client.stock(sku).take_back(order_id),
-    "add": lambda client, sku, delivery_id: client.stock(sku).add(1, delivery_id),
+def budgets_of(client, user):
+    stock = client.stock(user)
+    return {stock: 2, stock.limit(user, START): 2, user: 9}
+
+
+# These get a client, the name of stock and buyer, and an id.
+
+
+def order(client, user, name, **options):
+    return client.stock(user).order(1, name, user=user, **options)
+
+
+def reserve(client, user, name):
+    return client.reserve(budgets_of(client, user), name, hold=HOLD).result
+
+
+def settle(method, client, user, name):
+    return getattr(client, method)(budgets_of(client, user), name)
+
+
+def confirm_less(client, user, name):
+    return client.confirm(budgets_of(client, user), name, {client.stock(user): 1, user: 4})
+
+
+def buy(client, user, name):
+    return reserve(client, user, name) and settle("confirm", client, user, name)
+
+
+def refund_part(client, user, name):
+    """This needs two round trips, because it names only one budget."""
+    return client.refund(user, name, {client.stock(user): 1, user: 4}, idempotency_key="return")
+
+
+def add(client, user, name):
+    return client.stock(user).add(1, name)
+
+
+class Operation(NamedTuple):
+    call: Callable
+    effect: Counts
+    state: str | None  # of the id afterwards
+    prepare: Callable | None = None
+
+
+OPERATIONS = {
+    **{
+        f"order {each}": Operation(functools.partial(order, strategy=each), Counts(-1), "confirmed")
+        for each in STRATEGIES
+    },
+    "order limit": Operation(functools.partial(order, limit=START), Counts(-1, limit=-1), "confirmed"),
+    "reserve": Operation(reserve, Counts(-2, -9, -2, 2), "reserved"),
+    "confirm": Operation(confirm_less, Counts(1, 5, 1, -2), "confirmed", reserve),
+    "cancel": Operation(functools.partial(settle, "cancel"), Counts(2, 9, 2, -2), "cancelled", reserve),
+    "refund all": Operation(functools.partial(settle, "refund"), Counts(2, 9, 2), "refunded", buy),
+    "refund part": Operation(refund_part, Counts(1, 4, 1), "confirmed", buy),
+    "add": Operation(add, Counts(1), None),
 }
-each_operation = pytest.mark.parametrize("operation", CHANGES)
-# The state of the order afterwards, and the changes of: level, reservations, outbox entries, units of bob.
-EFFECTS = {
-    "order": ("confirmed", (-1, 0, 1, 1)),
-    "reserve": ("reserved", (-1, 1, 0, 1)),
-    "confirm": ("confirmed", (0, -1, 1, 0)),
-    "cancel": ("cancelled", (1, -1, 0, -1)),
-    "take_back": ("returned", (1, 0, 1, -1)),
-    "add": (None, (1, 0, 0, 0)),
-}
+each_operation = pytest.mark.parametrize("operation", OPERATIONS.values(), ids=OPERATIONS)
 
 
-def prepare(client, sku, operation):
-    """Return the id of an order to which the operation can be applied."""
-    order_id = f"o{next(unique):07}"
-    if operation in ("confirm", "cancel"):
-        assert client.stock(sku).reserve(1, order_id, user="bob")
-    if operation == "take_back":
-        assert client.stock(sku).order(1, order_id, user="bob")
-    return order_id
-
-
-def warm_up(client, operation):
-    """Open the connections that the operation needs."""
+def prepare(client, direct, user, operation):
+    """Return an id to which the operation can be applied. Open the connections of `client` that it needs."""
+    name = f"o{next(unique):07}"
+    assert operation.prepare is None or operation.prepare(direct, user, name)
     client.balance("nobody")
-    if "watch" in operation:
+    if operation is OPERATIONS["order watch"]:
         client.withdraw_watch("nobody", 1)
+    return name
 
 
-def count_bytes(proxy, client, direct_client, sku, operation):
-    """Count the bytes of an operation of `client`, which is prepared with `direct_client`."""
+def count_bytes(proxy, client, direct, user, operation):
+    """Count the bytes of an operation of `client`, which is prepared with `direct`."""
+    fill(direct, user)
     for _ in range(2):  # the first call loads the script
-        order_id = prepare(direct_client, sku, operation)
-        warm_up(client, operation)
-        sizes = proxy.count_bytes(functools.partial(CHANGES[operation], client, sku, order_id))
+        name = prepare(client, direct, user, operation)
+        sizes = proxy.count_bytes(functools.partial(operation.call, client, user, name))
     return sizes
-
-
-def set_stocks(client, sku):
-    for each in (sku, f"{sku}-2"):
-        client.stock(each).set(INITIAL_STOCK)
-
-
-def read_counts(client, raw, sku):
-    """Return level, reservations, outbox entries and units of bob, for both stocks."""
-    counts = []
-    for each in (sku, f"{sku}-2"):
-        keys = client.stock(each).keys()
-        level, bought = int(raw.get(keys["level"])), int(raw.hget(keys["buyers"], "bob") or 0)
-        counts.append((level, raw.zcard(keys["reservations"]), raw.xlen(keys["outbox"]), bought))
-    return counts
-
-
-def expected_counts(operation, counts):
-    """Return the counts after the operation. Only the operation with a cart changes the second stock."""
-    _, effect = EFFECTS[operation.split()[0]]
-    effects = [effect, effect if "cart" in operation else (0, 0, 0, 0)]
-    return [tuple(map(sum, zip(*pair, strict=True))) for pair in zip(counts, effects, strict=True)]
 
 
 @pytest.mark.ci
@@ -108,108 +127,62 @@ def expected_counts(operation, counts):
 @each_operation
 def test_change_counts_once_after_any_cut(operation, direction, proxy, connect, server, raw, user):
     client, direct = connect(proxy.url), connect(server.url)
-    set_stocks(direct, user)
-    state, _ = EFFECTS[operation.split()[0]]
     length = count_bytes(proxy, client, direct, user, operation)[direction]
     assert length > 10
+    stock = direct.stock(user)
     for position in proxy.cut_positions(direction, length):
-        order_id = prepare(direct, user, operation)
-        warm_up(client, operation)
-        expected = expected_counts(operation, read_counts(direct, raw, user))
+        name = prepare(client, direct, user, operation)
+        expected = read_counts(direct, user).plus(operation.effect)
         proxy.cut(direction, position, "rst" if position % 2 else "fin")
-        result = CHANGES[operation](client, user, order_id)  # does not raise: the server recognizes the id
+        result = operation.call(client, user, name)  # does not raise: the server recognizes the id
         message = f"{direction} cut at byte {position}"
         assert not proxy.cut_pending, message
-        assert read_counts(direct, raw, user) == expected, message
-        assert (result.status, result.state) == ("ok", state), message
-        assert not (state == "reserved" and result.replayed), message
-        assert result.level == (None if "cart" in operation else expected[0][0]), message
-        outcome = direct.stock(user).outcome(order_id)
-        assert (outcome and outcome.state) == state, message
-    if "lock" in operation:
-        wait_until(lambda: not raw.exists(direct.stock(user).keys()["lock"]))
+        assert read_counts(direct, user) == expected, message
+        assert (result.status, result.balances[stock]) == ("ok", expected.level), message
+        assert not (operation.state == "reserved" and result.replayed), message
+        assert getattr(direct.outcome(stock, name), "state", None) == operation.state, message
+        entries = [each for each in direct.history(stock, 3) if each.idempotency_key == name]
+        assert len(entries) == (operation.prepare is buy) + (operation.state not in ("reserved", "cancelled"))
+    wait_until(lambda: not raw.exists(direct.keys(stock)["lock"]))
 
 
-@each_operation
-def test_request_arrives_after_its_repetition(operation, proxy, connect, server, raw, user):
+@pytest.mark.ci
+@pytest.mark.parametrize("direction", ["request", "reply"])
+def test_expire_changes_all_keys_or_none_after_any_cut(direction, proxy, connect, server, raw, user):
     client, direct = connect(proxy.url), connect(server.url)
-    set_stocks(direct, user)
-    order_id = prepare(direct, user, operation)
-    warm_up(client, operation)
+    fill(direct, user)
+    assert reserve(direct, user, "open")
+    keys = [direct.keys(user)[each] for each in ("balance", "history", "reservations")]
+    at = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
+    client.expire(user, at)  # loads the script
+    length = proxy.count_bytes(lambda: client.expire(user, at))[direction]
+    for position in proxy.cut_positions(direction, length):
+        direct.expire(user, None)
+        client.balance("nobody")
+        proxy.cut(direction, position, "rst" if position % 2 else "fin")
+        with pytest.raises(OutcomeUnknownError):  # a repetition could overwrite another caller's time
+            client.expire(user, at)
+        is_applied = direction == "reply"
+        assert direct.expires_at(user) == (at if is_applied else None), position
+        assert [raw.ttl(each) > 0 for each in keys] == [is_applied] * len(keys), position
+    assert read_counts(direct, user) == Counts(START - 2, START - 9, START - 2, 2)
+
+
+def send_twice(proxy, call):
+    """Hold a request back, and disconnect its client. Return the future of the call, which repeats it."""
     proxy.hold("request", new_connections=False)
     before = proxy.received["request"]
-    call = in_background(lambda: CHANGES[operation](client, user, order_id))
+    future = in_background(call)
     proxy.wait_for_bytes("request", before)
     proxy.disconnect_clients()
-    assert call.result(10).status == "ok"
-    counts = read_counts(direct, raw, user)
+    return future
+
+
+def deliver_first_request(proxy, admin):
+    """Forward what was held back, and wait until the server has read it."""
     proxy.release()
-    client.balance("nobody")
-    assert read_counts(direct, raw, user) == counts
-
-
-@pytest.mark.timing
-@each_operation
-def test_missing_reply_is_unknown_and_the_operation_can_be_repeated(
-    operation, proxy, connect, server, raw, user
-):
-    client, direct = connect(proxy.url, timeout=0.2), connect(server.url)
-    set_stocks(direct, user)
-    size = count_bytes(proxy, client, direct, user, operation)["reply"]
-    order_id = prepare(direct, user, operation)
-    warm_up(client, operation)
-    before = read_counts(direct, raw, user)
-    expected = expected_counts(operation, before)
-    proxy.hold_after("reply", size - 6)  # holds back the end of the reply
-    with pytest.raises(OutcomeUnknownError):
-        CHANGES[operation](client, user, order_id)
-    proxy.release()
-    reserves = operation.startswith("reserve")
-    if reserves:
-        wait_until(lambda: read_counts(direct, raw, user) == before)  # the client cancels the reservation
-    else:
-        assert read_counts(direct, raw, user) == expected, "the operation was applied"
-    again = CHANGES[operation](direct, user, order_id)
-    assert (again.status, again.replayed) == ("ok", not reserves)
-    assert read_counts(direct, raw, user) == expected
-
-
-@pytest.mark.parametrize("operation", ["order lua", "order watch", "confirm"])
-def test_server_dies_between_request_and_reply(operation, start_server, make_proxy, connect, user):
-    server = start_server(port=0, config={"appendonly": "yes", "appendfsync": "always"})
-    proxy = make_proxy(server)
-    client = connect(proxy.url, timeout=20)
-    stock = client.stock(user)
-    stock.set(10)
-    size = count_bytes(proxy, client, client, user, operation)["reply"]
-    order_id = prepare(client, user, operation)
-    warm_up(client, operation)
-    proxy.hold_after("reply", size - 6)
-    call = in_background(lambda: CHANGES[operation](client, user, order_id))
-    wait_until(lambda: not proxy.cut_pending)
-    server.kill()
-    proxy.release()
-    server.start()
-    result = call.result(15)
-    assert (result.status, result.level, result.state) == ("ok", 7, "confirmed")  # two were sold before
-    assert (stock.level(), stock.backlog()) == (7, 3)
-
-
-def test_order_with_a_lost_lock_sells_nothing(proxy, connect, raw, user):
-    stock = connect(proxy.url, lock_lease=60).stock(user)
-    stock.set(10)
-    assert stock.order(1, "first", strategy="lock")
-    proxy.hold("reply")
-    call = in_background(lambda: stock.order(1, "second", strategy="lock"))
-    wait_until(lambda: raw.exists(stock.keys()["lock"]))
-    raw.delete(stock.keys()["lock"])  # as at the end of its lease
-    proxy.release()
-    result = call.result(10)
-    assert (result.status, result.reason) == ("retry_later", "lock_lost")
-    assert (stock.level(), stock.backlog()) == (9, 1)
-
-
-# --- the server refuses a command in the middle of an operation
+    proxy.cut_all()
+    wait_until(lambda: not [each for each in admin.client_list() if each["user"] == "shop"])
 
 
 @pytest.fixture(scope="module")
@@ -219,61 +192,138 @@ def acl_server():
 
 
 @pytest.fixture
-def make_clients(acl_server, connect):
-    """Make two clients: one with all permissions, one without the given command."""
+def admin(acl_server):
+    with redis.Redis.from_url(acl_server.url) as connection:
+        yield connection
 
-    def make(forbidden):
-        with redis.Redis.from_url(acl_server.url) as admin:
-            admin.execute_command("ACL", "SETUSER", "shop", "on", ">x", "~*", "&*", "+@all", f"-{forbidden}")
-        url = acl_server.url.replace("redis://", "redis://shop:x@")
-        return connect(acl_server.url), connect(url)
+
+@pytest.fixture
+def make_clients(acl_server, admin, make_proxy, connect):
+    """Make a proxy, a client behind it whose ACL has this rule, and a direct one with all permissions."""
+
+    def make(rule):
+        admin.execute_command("ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", rule)
+        proxy = make_proxy(acl_server)
+        return proxy, connect(proxy.url, username="shop", password="x"), connect(acl_server.url)
 
     return make
 
 
-FORBIDDEN = [
-    *((f"order {each}", command) for each in STRATEGIES for command in ["xadd", "hincrby", "set", "xlen"]),
-    *((f"reserve {each}", command) for each in ["lua", "watch"] for command in ["zadd", "decrby", "set"]),
-    ("order lua", "decrby"),
-    *(("reserve cart", command) for command in ["zadd", "decrby", "hincrby", "set"]),
-    *(("confirm", command) for command in ["zrem", "xadd", "set", "zscore", "get"]),
-    *(("cancel", command) for command in ["zrem", "decrby", "hincrby", "set", "zscore", "get"]),
-    *(("take_back", command) for command in ["xadd", "decrby", "hincrby", "set", "get"]),
-    *(("add", command) for command in ["decrby", "set", "get"]),
-]
+@each_operation
+def test_request_arrives_after_its_repetition(operation, make_clients, admin, user):
+    proxy, client, direct = make_clients("-client|kill")  # otherwise it would not arrive
+    count_bytes(proxy, client, direct, user, operation)
+    name = prepare(client, direct, user, operation)
+    expected = read_counts(direct, user).plus(operation.effect)
+    assert send_twice(proxy, lambda: operation.call(client, user, name)).result(30).status == "ok"
+    deliver_first_request(proxy, admin)
+    assert read_counts(direct, user) == expected
 
 
-@pytest.mark.parametrize(("operation", "command"), FORBIDDEN)
-def test_forbidden_command_changes_nothing(operation, command, make_clients, user):
-    owner, restricted = make_clients(command)
-    set_stocks(owner, user)
-    order_id = prepare(owner, user, operation)
-    keys = owner.stock(user).keys()
-    with redis.Redis.from_url(owner.url, decode_responses=True) as raw:
-        before = read_counts(owner, raw, user)
-        record = raw.get(keys["orders"] + order_id)
-        # XLEN is called only if the backlog is limited.
-        change = order(operation.split()[1], backlog=9) if command == "xlen" else CHANGES[operation]
+@pytest.mark.parametrize("may_kill", [True, False], ids=["killed", "not killed"])
+@pytest.mark.parametrize("kind", ["order lua", "order limit", "reserve"])
+def test_repeated_order_is_refused_only_if_the_first_cannot_arrive(kind, may_kill, make_clients, admin, user):
+    proxy, client, direct = make_clients("+client|kill" if may_kill else "-client|kill")
+    operation, stock = OPERATIONS[kind], direct.stock(user)
+    count_bytes(proxy, client, direct, user, operation)
+    stock.set(0)
+    future = send_twice(proxy, lambda: operation.call(client, user, "late"))
+    if may_kill:
+        assert (future.result(30).status, future.result().refused_by) == ("insufficient", stock)
+    else:
+        with pytest.raises(OutcomeUnknownError, match="insufficient"):
+            future.result(30)
+    stock.add(5, "delivery")
+    deliver_first_request(proxy, admin)
+    assert stock.level() == (5 if may_kill else 5 + operation.effect.level)
+    assert bool(direct.outcome(stock, "late")) != may_kill
+
+
+@pytest.mark.timing
+@each_operation
+def test_missing_reply_is_unknown_and_the_operation_can_be_repeated(operation, proxy, connect, server, user):
+    client, direct = connect(proxy.url, timeout=0.2), connect(server.url)
+    size = count_bytes(proxy, client, direct, user, operation)["reply"]
+    name = prepare(client, direct, user, operation)
+    before = read_counts(direct, user)
+    expected = before.plus(operation.effect)
+    proxy.hold_after("reply", size - 6)  # holds back the end of the reply
+    with pytest.raises(OutcomeUnknownError):
+        operation.call(client, user, name)
+    proxy.release()
+    reserves = operation.state == "reserved"
+    if reserves:
+        wait_until(lambda: read_counts(direct, user) == before)  # the client cancels the reservation
+    else:
+        assert read_counts(direct, user) == expected, "the operation was applied"
+    again = operation.call(direct, user, name)
+    assert (again.status, again.replayed) == ("ok", not reserves)
+    assert read_counts(direct, user) == expected
+
+
+@pytest.mark.parametrize("kind", ["order watch", "confirm", "refund all"])
+def test_server_dies_between_request_and_reply(kind, start_server, make_proxy, connect, user):
+    server = start_server(port=0, config={"appendonly": "yes", "appendfsync": "always"})
+    proxy, operation = make_proxy(server), OPERATIONS[kind]
+    client = connect(proxy.url, timeout=20)
+    size = count_bytes(proxy, client, client, user, operation)["reply"]
+    name = prepare(client, client, user, operation)
+    expected = read_counts(client, user).plus(operation.effect)
+    proxy.hold_after("reply", size - 6)
+    call = in_background(lambda: operation.call(client, user, name))
+    wait_until(lambda: not proxy.cut_pending)
+    server.kill()
+    proxy.release()
+    server.start()
+    assert call.result(15).status == "ok"
+    assert read_counts(client, user) == expected
+
+
+def test_order_with_a_lost_lock_sells_nothing(proxy, connect, raw, user):
+    client = connect(proxy.url, lock_lease=60)
+    stock = client.stock(user)
+    stock.set(10)
+    assert stock.order(1, "first", strategy="lock")
+    proxy.hold("reply")
+    call = in_background(lambda: stock.order(1, "second", strategy="lock"))
+    wait_until(lambda: raw.delete(client.keys(stock)["lock"]))  # as at the end of its lease
+    proxy.release()
+    assert (call.result(10).status, stock.level()) == ("lock_lost", 9)
+
+
+# --- the server refuses a command in the middle of an operation
+
+FORBIDDEN = {
+    "order lua": "incrby lpush set",
+    "order lock": "incrby lpush set",
+    "order watch": "decrby lpush set",
+    "order limit": "incrby lpush set",
+    "reserve": "zadd incrby set",
+    "confirm": "zrem incrby lpush set zscore get",
+    "cancel": "zrem incrby set zscore get",
+    "refund part": "incrby lpush set get",
+    "add": "incrby lpush set get",
+}
+
+
+@pytest.mark.parametrize("kind", FORBIDDEN)
+def test_forbidden_command_changes_nothing(kind, make_clients, admin, user):
+    def read_keys():
+        return {each: admin.dump(each) for each in admin.keys(f"*{{{user}}}*")}
+
+    for command in FORBIDDEN[kind].split():
+        _, restricted, owner = make_clients(f"-{command}")
+        operation = OPERATIONS[kind]
+        fill(owner, user)
+        assert buy(owner, user, f"before {command}")
+        name = prepare(owner, owner, user, operation)
+        before = read_keys()
         with pytest.raises(PermissionDeniedError):
-            change(restricted, user, order_id)
-        assert read_counts(owner, raw, user) == before
-        assert raw.get(keys["orders"] + order_id) == record
-        wait_until(lambda: not raw.exists(keys["lock"]))
-    result = CHANGES[operation](owner, user, order_id)
-    assert (result.status, result.replayed) == ("ok", False)
-
-
-@pytest.mark.parametrize("command", ["zrem", "decrby", "hincrby", "zrangebyscore"])
-def test_expired_reservation_is_kept_if_returning_it_is_forbidden(command, make_clients, user):
-    owner, restricted = make_clients(command)
-    owner.stock(user).set(10)
-    assert owner.stock(user).reserve(3, "o", hold=0.001, user="bob")
-    wait_until(lambda: owner.stock(user).outcome("o").state == "expired")
-    for _ in range(2):
-        with pytest.raises(PermissionDeniedError):
-            restricted.stock(user).sweep()
-    assert owner.stock(user).level() == 10
-    assert owner.stock(user).order(1, "p", user="bob", limit=1)
+            operation.call(restricted, user, name)
+        wait_until(lambda: not admin.exists(owner.keys(owner.stock(user))["lock"]))  # noqa: B023
+        assert read_keys() == before, command
+        result = operation.call(owner, user, name)
+        assert (result.status, result.replayed) == ("ok", False), command
 
 
 def test_full_server_refuses_orders_but_returns_expired_reservations(start_server, connect, user):
@@ -281,9 +331,9 @@ def test_full_server_refuses_orders_but_returns_expired_reservations(start_serve
     client = connect(server.url)
     stock = client.stock(user)
     stock.set(10)
-    assert stock.reserve(3, "expires", hold=0.001)
     assert stock.reserve(1, "kept")
-    wait_until(lambda: stock.outcome("expires").state == "expired")
+    assert stock.reserve(3, "expires", hold=0.001)
+    wait_until(lambda: client.outcome(stock, "expires").state == "expired")
     with redis.Redis.from_url(server.url) as admin:
         admin.config_set("maxmemory", 1)
         assert stock.level() == 9, "expired reservations are returned nevertheless"
@@ -292,6 +342,6 @@ def test_full_server_refuses_orders_but_returns_expired_reservations(start_serve
                 stock.order(1, "more", strategy=strategy)
         assert stock.level() == 9
         admin.config_set("maxmemory", 0)
-    assert stock.confirm("kept")
-    assert [stock.order(3, f"{each}", strategy=each).level for each in STRATEGIES] == [6, 3, 0]
-    assert redislock.StockStatus.sold_out == stock.order(1, "last").status
+    assert client.confirm(stock, "kept")
+    assert [stock.order(3, each, strategy=each).balance for each in STRATEGIES] == [6, 3, 0]
+    assert stock.order(1, "last").status == "insufficient"

@@ -25,7 +25,7 @@ users = st.sampled_from(["alice", "alice", "alice", "bob", "bob", "{alice}", "%7
 amounts = st.integers(1, 20) | st.sampled_from([*range(1, 31), *EDGE_AMOUNTS]) | st.integers(1, MAX_AMOUNT)
 balances = st.sampled_from([0, 10, 50, 100, *EDGE_BALANCES]) | amounts | st.integers(1, MAX_BALANCE)
 floors = st.sampled_from([None, None, None, 0, -5, -50, -MAX_AMOUNT])
-names = st.sampled_from(["a", "b", "a b"])  # of requests and reservations
+names = st.sampled_from(["a", "b", "a b"])  # of requests
 keys = st.none() | names
 
 

@@ -1,55 +1,26 @@
-"""A model of budgets: what a client should return for accounts, quotas and tuples of them.
+"""A model of requests: what a client should return for accounts, stocks, quotas and tuples.
 
 Its methods have the names and arguments of the client's methods. It must not know how Redis stores anything.
+In its results, `refused_by` contains the status of each budget that may refuse.
 """
 
-import collections
 import dataclasses
 import math
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
+from dataclasses import replace
 
-from redislock import BudgetResult, IdempotencyMismatchError
+from balance_model import BalanceModel, is_limit_of, kind_of, members, owner
 
-UNKNOWN = None  # balances that no rule demands
+from redislock import IdempotencyMismatchError, Result
+
+UNKNOWN = None  # balances or amounts that no rule demands
+CHARGED = ("confirmed", "refunded")
+MAX_REFUND_KEYS = 100
 
 
 def missing(state=None):
     """Return the result if nothing can be settled."""
-    return BudgetResult("missing", UNKNOWN, state=state)
-
-
-def members(budget):
-    """Return the accounts and quotas of a budget, in their order."""
-    return budget if isinstance(budget, tuple) else (budget,)
-
-
-def owner(budget):
-    """Return what an id belongs to: the account or quota, or the last member of a tuple."""
-    return members(budget)[-1]
-
-
-def find_period(quota, now):
-    """Return begin and end of the current period. `start` must be at most the 28th."""
-    begin = datetime.fromtimestamp(now, UTC).replace(hour=0, minute=0, second=0, microsecond=0)
-    end = begin + timedelta(days=1)
-    if quota.per == "month":
-        first = quota._start.day if quota._start else 1
-        if begin.day < first:
-            begin = begin.replace(day=1) - timedelta(days=1)
-        begin = begin.replace(day=first)
-        end = (begin.replace(day=28) + timedelta(days=4)).replace(day=first)
-    return begin.timestamp(), end.timestamp()
-
-
-@dataclasses.dataclass(eq=False)
-class Source:
-    """An account or quota in a request. A quota keeps its limit and its period."""
-
-    name: object
-    period: tuple | None  # None: an account
-    reserved: int = 0
-    paid: int = 0
+    return Result("missing", balances=UNKNOWN, state=state)
 
 
 @dataclasses.dataclass(eq=False)
@@ -57,22 +28,30 @@ class Budget:
     """One budget of a request."""
 
     name: object
-    amount: int
+    amount: int  # negative if it receives money
     sources: list
-    floor: int  # 0 in tuples
+    floor: int
+
+    @property
+    def left(self):  # to be refunded
+        return sum(each.paid - each.refunded for each in self.sources)
 
 
 @dataclasses.dataclass(eq=False)
 class Request:
-    """What `reserve` or `move` has stored, also after its end."""
+    """A request, also after its end."""
 
-    name: str  # the id or key
+    name: str | None  # the id or key
+    method: str
     budgets: list
-    result: BudgetResult
+    memo: str | None
+    result: Result | None = None
+    state: str | None = None  # None: it was refused
     expires_at: float = 0
-    state: str | None = None
+    kept_until: float = math.inf
     prices: dict | None = None  # what `confirm` was to charge
-    settlement: BudgetResult | None = None  # the result of `confirm` or `cancel`
+    settlement: Result | None = None  # the result of `confirm` or `cancel`
+    refunds: dict = dataclasses.field(default_factory=dict)  # amounts and result, by key
 
     @property
     def amounts(self):  # by what the id belongs to
@@ -82,318 +61,329 @@ class Request:
     def sources(self):
         return [source for each in self.budgets for source in each.sources]
 
-
-class BudgetModel:
-    """Accounts, quotas and requests. `now` is in seconds since 1970."""
-
-    def __init__(self, now):
-        self.now = now
-        self.balances = {}  # without reserved amounts, by account
-        self.expirations = {}  # by account
-        self.used = collections.Counter()  # with reserved amounts, by quota and period
-        self.requests = {}  # by owner and id
-        self.moves = {}  # by owner and key
-        self.refunds = set()  # quotas and keys
+    @property
+    def is_order(self):
+        takes_stock = any(kind_of(each.name) == "stock" and each.amount > 0 for each in self.budgets)
+        return takes_stock and self.method != "add"
 
     @property
-    def open_requests(self):
-        """The requests with reserved amounts."""
-        return [each for each in set(self.requests.values()) if each.state == "reserved"]
+    def is_cancelled_for_good(self):
+        return self.settlement is not None and self.settlement.status == "insufficient"
 
-    def advance(self, seconds):
-        """Let time pass. Amounts return at the end of `hold`, and accounts expire."""
-        self.now += seconds
-        for request in self.open_requests:
-            if request.expires_at <= self.now:
-                self.give_back(request)
-                request.state = "expired"
-        for account, expires_at in list(self.expirations.items()):
-            if expires_at <= self.now:  # what is reserved can still be charged
-                del self.expirations[account]
-                self.balances.pop(account, None)
+    @property
+    def keys(self):
+        """The ids of `add` are separate from all others."""
+        return [(each, (self.name,) if self.method == "add" else self.name) for each in self.amounts]
 
-    # ---- What budgets have
+    def by_source(self, field, sign=1):
+        return {each.name: sign * getattr(each, field) for each in self.sources}
 
-    def make_sources(self, budget):
-        """Return the accounts and quotas of a budget. Quotas are in their current periods."""
-        return [
-            Source(each, None if isinstance(each, str) else find_period(each, self.now))
-            for each in members(budget)
-        ]
+    def replay(self, result):
+        """Return the result of a repetition."""
+        if self.state == "refunded":
+            result = replace(result, status="refunded", state="refunded")
+        return replace(result, replayed=True)
 
-    def exists(self, source):
-        """Whether an account exists, or the period of a quota is not over."""
-        return source.name in self.balances if source.period is None else self.now < source.period[1]
+    def spread(self, amount, defaults):
+        """Return what the `amount` of `confirm` or `refund` means for each budget."""
+        if not isinstance(amount, Mapping):
+            return dict.fromkeys(self.amounts, amount) if amount is not None else defaults
+        named = {owner(each): number for each, number in amount.items()}
+        if not set(named) <= set(self.amounts):
+            raise ValueError("amount names another budget")
+        limits = {each: named[stock] for stock in named for each in self.amounts if is_limit_of(stock, each)}
+        return defaults | limits | named
 
-    def can_pay(self, source, floor=0):
-        """Return how much an account or quota can pay now."""
-        if not self.exists(source):
-            return 0
-        if source.period is None:
-            return max(0, self.balances[source.name] - floor)
-        return max(0, source.name.limit - self.used[source.name, source.period])
 
-    def add(self, source, amount):
-        """Add to the balance of an account if it exists, or to what is left of a quota."""
-        if source.period is not None:
-            self.used[source.name, source.period] -= amount
-        elif source.name in self.balances:
-            self.balances[source.name] += amount
+class BudgetModel(BalanceModel):
+    """Budgets with their requests. With `is_buyer`, the memo is the `user` of a method of `Stock`."""
 
-    def balances_of(self, budgets):
-        """Return `balances` of a result: all budgets that exist."""
-        return {
-            each.name: self.balances.get(each.name, sum(map(self.can_pay, each.sources)))
-            for each in budgets
-            if any(map(self.exists, each.sources))
-        }
-
-    def give_back(self, request):
-        """Return what is reserved."""
-        for source in request.sources:
-            self.add(source, source.reserved)
-            source.reserved = 0
-
-    def find_reserved(self, name, period=None):
-        """Return what is reserved in an account or quota, with the requests."""
-        return [
-            (request, source)
-            for request in self.open_requests
-            for source in request.sources
-            if source.reserved and (source.name, source.period) == (name, period)
-        ]
-
-    def end_reservations(self, name, period=None):
-        """End what is reserved in an account or quota. It does not return."""
-        for request, source in self.find_reserved(name, period):
-            source.reserved = 0
-            if not any(each.reserved for each in request.sources):
-                request.state = "expired"
-
-    # ---- Accounts: these methods return status and balance
-
-    def init(self, account, balance, *, if_missing=False, expires_at=None):
-        if expires_at is not None and expires_at.timestamp() <= self.now:
-            return "missing", None
-        if not if_missing or account not in self.balances:
-            self.end_reservations(account)
-            self.balances[account] = balance
-            self.expirations[account] = math.inf if expires_at is None else expires_at.timestamp()
-        return "ok", self.balances[account]
-
-    def delete(self, account):
-        self.end_reservations(account)
-        return "missing" if self.balances.pop(account, None) is None else "ok", None
-
-    def deposit(self, account, amount, *, floor=None):
-        if account not in self.balances:
-            return "missing", None
-        if floor is not None and self.balances[account] + amount < floor:
-            return "insufficient", self.balances[account]
-        self.balances[account] += amount
-        return "ok", self.balances[account]
-
-    def withdraw(self, account, amount, *, floor):
-        return self.deposit(account, -amount, floor=floor)
-
-    # ---- Requests
-
-    def make_budgets(self, amounts, floor):
-        """Return the budgets of a request at this time."""
+    def make_request(self, name, method, amounts, floor, memo):
+        """Return a new request. The floor applies only to accounts outside tuples."""
         names = [name for budget in amounts for name in members(budget)]
         if len(set(names)) < len(names):
             raise ValueError("an account or quota is named twice")
-        floors = {each: 0 if isinstance(each, tuple) else floor for each in amounts}
-        return [
-            Budget(each, amount, self.make_sources(each), floors[each]) for each, amount in amounts.items()
+        if any(amount < 0 and kind_of(each) not in ("account", "stock") for each, amount in amounts.items()):
+            raise ValueError("quotas and tuples can only pay")
+        budgets = [
+            Budget(each, amount, self.make_sources(each), floor if kind_of(each) == "account" else 0)
+            for each, amount in amounts.items()
         ]
+        return Request(name, method, budgets, memo)
 
-    def refusals(self, budgets):
-        """Return a status for each budget that cannot pay its amount."""
-        found = {}
-        for each in budgets:
-            if not any(map(self.exists, each.sources)):
-                found[each.name] = "missing"
-            elif each.amount > sum(self.can_pay(source, each.floor) for source in each.sources):
-                found[each.name] = "insufficient"
-        return found
+    def balances_of(self, request):
+        """Return `balances` of a result: all budgets that exist."""
+        return {
+            each.name: self.balances.get(each.name, sum(map(self.can_pay, each.sources)))
+            for each in request.budgets
+            if any(map(self.exists, each.sources))
+        }
 
-    def find_repeated(self, requests, budgets, name):
-        """Return the request that this one repeats, or None."""
-        found = {requests[key] for each in budgets if (key := (owner(each.name), name)) in requests}
-        if not found:
-            return None
-        request = found.pop()
-        amounts = {owner(each.name): each.amount for each in budgets}
-        if found or set(amounts) != set(request.amounts):
-            raise IdempotencyMismatchError(name)
-        if request.state in ("cancelled", "expired"):
-            return None  # the same budgets can use the id again
-        if amounts != request.amounts:
-            raise IdempotencyMismatchError(name)
-        return request
+    def lacks(self, budget, amount):
+        """Whether a budget cannot pay this amount, even with what the request has reserved."""
+        return amount > sum(each.reserved + self.can_pay(each, budget.floor) for each in budget.sources)
 
-    def reserve(self, amounts, request_id, *, hold, floor):
-        """Take from all budgets or from none. `refused_by` contains the status of each that refuses."""
-        budgets = self.make_budgets(amounts, floor)
-        if request := self.find_repeated(self.requests, budgets, request_id):
-            request.expires_at = max(request.expires_at, self.now + hold)
-            return request.result._replace(state=request.state, replayed=True)
-        if refusals := self.refusals(budgets):
-            return BudgetResult("refused", self.balances_of(budgets), refused_by=refusals)
-        taken = self.take(budgets)
-        for source in (source for each in budgets for source in each.sources):
-            source.reserved, source.paid = source.paid, 0
-        result = BudgetResult("ok", self.balances_of(budgets), taken, state="reserved")
-        request = Request(request_id, budgets, result, self.now + hold, "reserved")
-        self.requests |= {(each, request_id): request for each in request.amounts}
-        return result
-
-    def take(self, budgets):
-        """Charge the whole amounts. Return what each account and quota has paid."""
-        for each in budgets:
-            self.charge(each, each.amount)
-        return {source.name: source.paid for each in budgets for source in each.sources}
-
-    def find(self, budget, request_id):
-        """Return a request and its state, or None twice. `budget` can also be the dict of the request."""
-        if isinstance(budget, Mapping):
-            budget = self.make_budgets(budget, 0)[0].name
-        request = self.requests.get((owner(budget), request_id))
-        return request, request and request.state
-
-    def confirm(self, budget, request_id, amount=None):
-        """Charge all budgets of a request."""
-        request, state = self.find(budget, request_id)
-        if request is None:
-            return missing()
-        prices = request.amounts
-        if isinstance(amount, Mapping):
-            prices |= {owner(each): price for each, price in amount.items()}
-            if len(prices) > len(request.amounts):
-                raise ValueError("amount names another budget")
-        elif amount is not None:
-            if len(set(prices.values())) > 1:
-                raise ValueError("the reserved amounts differ")
-            prices = dict.fromkeys(prices, amount)
-        if state == "confirmed":
-            if prices != request.prices:
-                raise IdempotencyMismatchError(request_id)
-            return request.settlement._replace(replayed=True)
-        if state == "cancelled":
-            return missing(state)
-        if not any(each.period or each.reserved or self.exists(each) for each in request.sources):
-            return missing()  # all accounts were deleted
-        unpaid = {each.name: self.charge(each, prices[owner(each.name)]) for each in request.budgets}
-        shortfalls = {name: rest for name, rest in unpaid.items() if rest}
-        request.state, request.prices = "confirmed", prices
-        request.settlement = BudgetResult(
-            "partial" if shortfalls else "ok",
-            self.balances_of(request.budgets),
-            {each.name: each.paid for each in request.sources},
-            shortfalls,
-            state="confirmed",
-        )
-        return request.settlement
-
-    def charge(self, budget, price):
+    def charge(self, budget, price, *, beyond_limit=False):
         """Charge what is reserved, then the balances, both in their order. Return what is not paid."""
         for source in budget.sources:
             source.paid = min(price, source.reserved)
             price -= source.paid
-            self.add(source, source.reserved - source.paid)
+            self.credit(source, source.reserved - source.paid)
             source.reserved = 0
-        is_quota = not isinstance(budget.name, tuple) and budget.sources[0].period
         for source in budget.sources:
-            more = price if is_quota else min(price, self.can_pay(source, budget.floor))
+            more = price if beyond_limit else min(price, self.can_pay(source, budget.floor))
             source.paid += more
             price -= more
-            self.add(source, -more)
+            self.credit(source, -more)
         return price
 
-    def cancel(self, budget, request_id):
-        """Return what is reserved. Afterwards, `confirm` is refused, also if the reservation had expired."""
-        request, state = self.find(budget, request_id)
+    def take(self, request):
+        """Charge all budgets. Or charge none, and return the refusal."""
+        refusals = {}
+        for each in request.budgets:
+            if not any(map(self.exists, each.sources)):
+                refusals[each.name] = "missing"
+            elif request.method != "add" and self.lacks(each, each.amount):
+                refusals[each.name] = "insufficient"
+        self.count("only the buyer's limit refuses", set(map(kind_of, refusals)) == {"limit"})
+        self.count("a negative level refuses", any(self.balances.get(each, 0) < 0 for each in refusals))
+        if refusals:
+            return Result("insufficient", balances=self.balances_of(request), refused_by=refusals)
+        for each in request.budgets:
+            self.charge(each, each.amount, beyond_limit=request.method == "add")
+        return None
+
+    def find_repeated(self, new, is_buyer):
+        """Return the request that a new one repeats, or None."""
+        found = {self.requests[key] for key in new.keys if key in self.requests}
+        if not found:
+            return None
+        request = found.pop()
+        self.count(
+            "a withdrawal with the id of a reservation",
+            (new.method, request.method) == ("withdraw", "reserve"),
+        )
+        if found or request.method != new.method or set(request.amounts) != set(new.amounts):
+            raise IdempotencyMismatchError(new.name)
+        if request.is_cancelled_for_good:
+            return request
+        if request.state in ("cancelled", "expired"):
+            return None  # the same budgets can use the id again
+        if request.amounts != new.amounts:
+            raise IdempotencyMismatchError(new.name)
+        self.count("a repetition with another buyer", is_buyer and new.memo != request.memo)
+        self.count("a repetition with another memo", not is_buyer and new.memo != request.memo)
+        if is_buyer and new.memo != request.memo:
+            raise IdempotencyMismatchError(new.name)
+        return request
+
+    def change(self, method, changes, key, *, action, floor=0, memo=None, is_buyer=False, ttl=None):
+        """Change all budgets or none, for `withdraw`, `deposit`, `move` and `add`."""
+        request = self.make_request(key, method, {name: -each for name, each in changes.items()}, floor, memo)
+        if action != "naive" and (repeated := self.find_repeated(request, is_buyer)):
+            return repeated.replay(repeated.result)
+        request.result = self.take(request)
+        if request.result is None:
+            amounts = request.by_source("paid", -1)
+            request.state, request.result = (
+                "confirmed",
+                Result("ok", balances=self.balances_of(request), amounts=amounts),
+            )
+            self.log(amounts, action, key, memo)
+        if key is not None and action != "naive" and (request.result or not request.is_order):
+            request.kept_until = self.now + (ttl or math.inf)
+            self.requests |= dict.fromkeys(request.keys, request)
+        return request.result
+
+    # ---- Reservations
+
+    def reserve(self, amounts, request_id, *, hold, floor=0, memo=None, is_buyer=False):
+        request = self.make_request(request_id, "reserve", amounts, floor, memo)
+        if repeated := self.find_repeated(request, is_buyer):
+            if repeated.is_cancelled_for_good:
+                return repeated.replay(repeated.settlement)
+            repeated.expires_at = max(repeated.expires_at, self.now + hold)
+            return repeated.replay(replace(repeated.result, state=repeated.state))
+        if (refusal := self.take(request)) is not None:
+            return refusal
+        for source in request.sources:
+            source.reserved, source.paid = source.paid, 0
+        request.state, request.expires_at = "reserved", self.now + hold
+        request.result = Result(
+            "ok", balances=self.balances_of(request), amounts=request.by_source("reserved"), state="reserved"
+        )
+        self.requests |= dict.fromkeys(request.keys, request)
+        return request.result
+
+    def find(self, budget, request_id):
+        """Return a request, or None. `budget` can also be the dict of the request."""
+        return self.requests.get(
+            (owner(next(iter(budget)) if isinstance(budget, Mapping) else budget), request_id)
+        )
+
+    def find_reservation(self, budget, request_id):
+        """Return a reservation and its state, or None twice."""
+        request = self.find(budget, request_id)
+        if request and request.method != "reserve":
+            raise IdempotencyMismatchError(request_id)
+        return request, request and request.state
+
+    def confirm(self, budget, request_id, amount=None, *, memo=None):
+        """Charge all budgets of a request."""
+        if (request := self.find(budget, request_id)) is None:
+            return missing()
+        prices = request.spread(amount, request.amounts)
+        _, state = self.find_reservation(budget, request_id)
+        if isinstance(amount, int) and len(set(request.amounts.values())) > 1:
+            raise ValueError("the reserved amounts differ")
+        if request.is_order and any(prices[each] > asked for each, asked in request.amounts.items()):
+            raise ValueError("an order cannot charge more than it has reserved")
+        if state in CHARGED and prices != request.prices:
+            raise IdempotencyMismatchError(request_id)
+        if state in CHARGED or request.is_cancelled_for_good:
+            return request.replay(request.settlement)
         if state == "cancelled":
-            return request.settlement._replace(replayed=request.settlement.status == "ok")
-        if state not in ("reserved", "expired"):
             return missing(state)
-        returned = {each.name: each.reserved for each in request.sources}
+        if request.is_order:
+            if refusals := self.refuse_order(request, prices):
+                self.end(request, "insufficient", refused_by=refusals)
+                return request.settlement
+        elif not any(each.period or each.reserved or self.exists(each) for each in request.sources):
+            return missing()  # all accounts were deleted
+        shortfalls = {}
+        for each in request.budgets:
+            is_quota = kind_of(each.name) in ("quota", "limit")
+            if rest := self.charge(each, prices[owner(each.name)], beyond_limit=is_quota):
+                shortfalls[each.name] = rest
+        self.log(request.by_source("paid", -1), "confirm", request_id, memo or request.memo)
+        request.state, request.prices = "confirmed", prices
+        request.settlement = Result(
+            "partial" if shortfalls else "ok",
+            balances=self.balances_of(request),
+            amounts=request.by_source("paid"),
+            shortfalls=shortfalls,
+            state="confirmed",
+        )
+        return request.settlement
+
+    def refuse_order(self, request, prices):
+        """Return the budgets that cannot pay their whole price."""
+        short = [each for each in request.budgets if self.lacks(each, prices[owner(each.name)])]
+        over = [each for each in request.sources if each.period and not self.exists(each)]
+        self.count("a late order succeeds", request.state == "expired" and not short)
+        self.count("an order charges less", prices != request.amounts and not short)
+        self.count(
+            "a quota pays for an order after its period", any(each.reserved for each in over) and not short
+        )
+        self.count("an order fails while a part is reserved", short and request.state == "reserved")
+        for kind in ("stock", "account", "limit", "quota", "tuple"):
+            self.count(
+                f"a late order is refused only by: {kind}", {kind_of(each.name) for each in short} == {kind}
+            )
+        return {each.name: "insufficient" for each in short}
+
+    def end(self, request, status, **fields):
+        """Cancel a reservation, and return what is reserved."""
         self.give_back(request)
         request.state = "cancelled"
-        result = BudgetResult("ok", self.balances_of(request.budgets), returned, state="cancelled")
-        request.settlement = missing(state) if state == "expired" else result
+        request.settlement = Result(status, balances=self.balances_of(request), state="cancelled", **fields)
+
+    def cancel(self, budget, request_id):
+        """Afterwards, `confirm` is refused, also if the reservation had expired."""
+        request, state = self.find_reservation(budget, request_id)
+        if state == "cancelled" and not request.is_cancelled_for_good:
+            return replace(request.settlement, replayed=bool(request.settlement))
+        if state not in ("reserved", "expired"):
+            return missing(state)
+        self.end(request, "ok", amounts=request.by_source("reserved"))
+        if state == "expired":
+            request.settlement = missing(state)
         return request.settlement
 
     def extend(self, budget, request_id, hold):
         """Let a reservation last for at least `hold` seconds from now."""
-        request, state = self.find(budget, request_id)
+        request, state = self.find_reservation(budget, request_id)
         if state != "reserved":
             return missing(state)
         request.expires_at = max(request.expires_at, self.now + hold)
-        return BudgetResult("ok", UNKNOWN, request.result.amounts, state=state)
+        return Result("ok", balances=UNKNOWN, amounts=request.result.amounts, state=state)
 
-    def reservation(self, budget, request_id):
-        """Return state, amounts and the remaining time of a request that exists."""
-        request, state = self.find(budget, request_id)
-        ended = request.settlement
-        amounts = ended.amounts if state == "confirmed" else request.result.amounts
-        expires_in = request.expires_at - self.now if state == "reserved" else 0
-        return state if ended is None else ended.state, amounts, expires_in
+    def outcome(self, budget, request_id):
+        """Return the present state of any request, or None."""
+        if (request := self.find(budget, request_id)) is None:
+            return None
+        result = request.replay(request.result if request.settlement is None else request.settlement)
+        if request.state in CHARGED:
+            paid = {name: max(0, each) for name, each in request.by_source("paid").items()}
+            return replace(result, state=request.state, paid=paid, refunded=request.by_source("refunded"))
+        if request.state == "reserved":
+            return replace(result, expires_in=request.expires_at - self.now)
+        if result.status == "insufficient":
+            return replace(result, amounts=UNKNOWN)
+        state = "expired" if request.state == "expired" else result.state
+        return replace(missing(state), amounts=UNKNOWN, replayed=True)
 
-    def move(self, changes, *, idempotency_key, floor):
-        """Change all budgets or none. Quotas and tuples can only pay."""
-        budgets = self.make_budgets({name: -change for name, change in changes.items()}, floor)
-        if any(each.amount < 0 and not isinstance(each.name, str) for each in budgets):
-            raise ValueError("quotas and tuples can only pay")
-        if request := self.find_repeated(self.moves, budgets, idempotency_key):
-            return request.result._replace(replayed=True)
-        if refusals := self.refusals(budgets):
-            result = BudgetResult("refused", self.balances_of(budgets), refused_by=refusals)
-        else:
-            taken = {name: -amount for name, amount in self.take(budgets).items()}
-            result = BudgetResult("ok", self.balances_of(budgets), taken)
-        if idempotency_key is not None:
-            request = Request(idempotency_key, budgets, result, state="refused" if refusals else "confirmed")
-            self.moves |= {(each, idempotency_key): request for each in request.amounts}
+    # ---- Refunds
+
+    def refund(self, budget, request_id, amount=None, *, idempotency_key=None, memo=None):
+        if amount is not None and idempotency_key is None:
+            raise ValueError("an amount needs a key")
+        if (request := self.find(budget, request_id)) is None:
+            return missing()
+        asked = request.spread(amount, dict.fromkeys(request.amounts, None if amount is None else 0))
+        if request.state not in CHARGED:
+            return missing(self.outcome(budget, request_id).state)
+        if min(request.amounts.values()) < 0:
+            raise IdempotencyMismatchError(request_id)
+        if idempotency_key in request.refunds:
+            first, result = request.refunds[idempotency_key]
+            if asked != first:
+                raise IdempotencyMismatchError(idempotency_key)
+            return replace(result, replayed=True)
+        is_full = idempotency_key is not None and len(request.refunds.keys() - {None}) == MAX_REFUND_KEYS
+        self.count("too many keys of refunds", is_full)
+        if is_full:
+            raise ValueError("too many keys")
+        paid = {sum(source.paid for source in each.sources) for each in request.budgets}
+        if isinstance(amount, int) and len(paid) > 1:
+            raise ValueError("the paid amounts differ")
+        parts = {each: each.left if amount is None else asked[owner(each.name)] for each in request.budgets}
+        if refusals := {each.name: "insufficient" for each, part in parts.items() if part > each.left}:
+            return Result("insufficient", balances=UNKNOWN, refused_by=refusals, state=request.state)
+        result = self.refund_parts(request, parts)
+        self.log(result.amounts, "refund", request_id, memo or request.memo)
+        request.refunds[idempotency_key], request.kept_until = (asked, result), math.inf
         return result
 
-    # ---- Quotas
+    def refund_parts(self, request, parts):
+        """Refund an amount to each budget. In a tuple, the last member comes first."""
+        amounts, shortfalls = {}, {}
+        for budget, rest in parts.items():
+            self.count(
+                "a part of a tuple is refunded",
+                0 < rest < budget.left and sum(bool(each.paid) for each in budget.sources) > 1,
+            )
+            for source in reversed(budget.sources):
+                part = min(rest, source.paid - source.refunded)
+                rest -= part
+                source.refunded += part
+                amounts[source.name] = self.refund_source(source, part)
+                if part and source.period is None and not self.exists(source):
+                    shortfalls[budget.name] = shortfalls.get(budget.name, 0) + part
+        if not any(each.left for each in request.budgets):
+            request.state = "refunded"
+        balances, status = self.balances_of(request), "partial" if shortfalls else "ok"
+        return Result(status, balances=balances, amounts=amounts, shortfalls=shortfalls, state=request.state)
 
-    def acquire(self, quota, cost, *, count=True):
-        """Return whether the call is allowed, and what is left."""
-        [source] = self.make_sources(quota)
-        allowed = cost <= self.can_pay(source)
-        if allowed and count:
-            self.add(source, -cost)
-        return allowed, self.can_pay(source)
-
-    def reset(self, quota):
-        """Set the usage in this period to 0, and end what is reserved."""
-        period = find_period(quota, self.now)
-        self.end_reservations(quota, period)
-        self.used[quota, period] = 0
-
-    def find_charged(self, quota, request_id):
-        """Return this quota in each request with this id that was charged."""
-        return [
-            source
-            for request in {*self.requests.values(), *self.moves.values()}
-            if request.name == request_id and request.state == "confirmed"
-            for source in request.sources
-            if source.name == quota
-        ]
-
-    def adjust(self, quota, request_id, change, *, idempotency_key):
-        """Correct the usage after `confirm` or `move`. Return False if the period is over."""
-        source = next(iter(self.find_charged(quota, request_id)), None)
-        if source is None:
-            raise LookupError("nothing was charged")
-        if (quota, idempotency_key) in self.refunds or not self.exists(source):
-            return (quota, idempotency_key) in self.refunds
-        if idempotency_key is not None:
-            self.refunds.add((quota, idempotency_key))
-        reserved = sum(each.reserved for _, each in self.find_reserved(quota, source.period))
-        used = self.used[quota, source.period] + change
-        self.used[quota, source.period] = max(used, reserved)  # at most `limit` is left
-        return True
+    def refund_source(self, source, amount):
+        """Return what an account or quota gets. Usage stays at least 0, also after reservations return."""
+        self.count("a refund after the period", amount and source.period and not self.exists(source))
+        if not self.exists(source):
+            return 0
+        if source.period is not None:
+            reserved = sum(each.reserved for _, each in self.find_reserved(source.name, source.period))
+            charged = self.used[source.name, source.period] - reserved
+            self.count("a refund after a reset, with reservations", amount > charged and reserved)
+            amount = min(amount, charged)
+        self.credit(source, amount)
+        return amount

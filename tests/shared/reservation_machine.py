@@ -5,7 +5,7 @@ import operator
 import time
 
 import pytest
-from account_machine import AccountMachine, amounts, floors, keys, names, users
+from account_machine import AccountMachine, amounts, floors, keys, users
 from account_model import Reservation
 from hypothesis import strategies as st
 from hypothesis.stateful import precondition, rule
@@ -16,6 +16,8 @@ RULES = {  # for `Client.change`
     "fee": lambda balance: -max(5, balance // 100),
     "interest": lambda balance: abs(balance) // 10 + 1,
 }
+
+ids = st.sampled_from(["r", "s", "r s"])  # other names than the keys; `budget_model` covers shared ones
 
 # Seconds. No sum of jumps is equal to a hold, so it is always clear whether a reservation has expired.
 HOLDS = [1250.0, 3250.0]
@@ -50,7 +52,7 @@ class ReservationMachine(AccountMachine):
     def compare_reservations(self, user):
         """Check each reservation, also those that have ended. This changes nothing on the server."""
         for name, each in self.account(user).reservations.items():
-            found = self.client.reservation(self.full_name(user), name)
+            found = self.client.outcome(self.full_name(user), name)
             assert found.state == ("expired" if each.had_expired else each.state)
             amount = each.charged if each.state == "confirmed" else each.amount
             assert found.amounts == {self.full_name(user): amount}
@@ -130,7 +132,7 @@ class ReservationMachine(AccountMachine):
 
     @rule(
         user=users,
-        reservation_id=names,
+        reservation_id=ids,
         amount=amounts,
         hold=st.sampled_from([*HOLDS, SHORT_HOLD]),
         floor=floors,
@@ -172,7 +174,7 @@ class ReservationMachine(AccountMachine):
             time.sleep(0.003)  # the server counts in whole milliseconds
             account.expire(self.now)
 
-    @rule(user=users, reservation_id=names, amount=st.none() | amounts, repeat=st.booleans())
+    @rule(user=users, reservation_id=ids, amount=st.none() | amounts, repeat=st.booleans())
     def confirm(self, user, reservation_id, amount, repeat):
         account, reservation, state = self.find(user, reservation_id)
         if state == "confirmed" and (repeat or amount is None):
@@ -212,7 +214,7 @@ class ReservationMachine(AccountMachine):
         if charged or (newest and newest[0].amount == 0):  # the history may omit a charge of nothing
             account.log(-charged, result.balance, "confirm", reservation_id)
 
-    @rule(user=users, reservation_id=names)
+    @rule(user=users, reservation_id=ids)
     def cancel(self, user, reservation_id):
         account, reservation, state = self.find(user, reservation_id)
         result = self.client.cancel(self.full_name(user), reservation_id)
@@ -228,7 +230,7 @@ class ReservationMachine(AccountMachine):
             self.check_missing(account, result, state)
         self.compare(user)
 
-    @rule(user=users, reservation_id=names, hold=st.sampled_from(HOLDS))
+    @rule(user=users, reservation_id=ids, hold=st.sampled_from(HOLDS))
     def extend(self, user, reservation_id, hold):
         account, reservation, state = self.find(user, reservation_id)
         result = self.client.extend(self.full_name(user), reservation_id, hold)

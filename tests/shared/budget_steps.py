@@ -1,0 +1,324 @@
+"""Random calls for accounts, stocks, quotas and tuples, which are compared with the model.
+
+The calls depend on the state of the model, so that they often repeat earlier requests, and take exactly what a
+budget has. That is why they do not come from hypothesis. REDISLOCK_SEED repeats a failed long run.
+"""
+
+import collections
+import contextlib
+import functools
+import os
+import random
+
+from balance_model import HISTORY_LIMIT, owner
+from budget_machine import BUYERS, HOLDS, HOUR, SHORT_HOLD, START, Machine
+from budget_model import CHARGED, MAX_REFUND_KEYS
+from client_adapters import call
+from matrix import LONG
+
+RUNS = 300 if LONG else 12  # at least; more if a case was not reached
+STEPS = 150
+OPTIONS = {"idempotency_ttl": 10**8, "timeout": 60, "history_limit": HISTORY_LIMIT}
+MEMOS = [None, None, "ann", "bob", "a b:=/;%ü"]
+
+# How often each step is chosen.
+WEIGHTS = {
+    "pass_time": 3,
+    "init": 9,
+    "delete": 1,
+    "expire": 3,
+    "acquire": 2,
+    "reset": 2,
+    "add": 3,
+    "reserve": 22,
+    "move": 7,
+    "withdraw": 5,
+    "deposit": 2,
+    "use_stock": 7,
+    "repeat": 22,
+    "confirm": 8,
+    "cancel": 3,
+    "extend": 2,
+    "refund": 12,
+    "confirm_late": 12,
+    "refund_late": 5,
+    "refund_tuple": 2,
+}
+# Besides the cases that the model counts, the calls must have these results.
+RESULTS = [
+    *(
+        f"{each} {end}"
+        for each in ("withdraw", "move", "reserve", "confirm")
+        for end in ("ok", "refunded again")
+    ),
+    *(f"{each} insufficient again" for each in ("withdraw", "move", "reserve", "confirm")),
+    *(f"{each} IdempotencyMismatchError" for each in ("withdraw", "deposit", "add", "move", "reserve")),
+    *(f"{each} IdempotencyMismatchError" for each in ("confirm", "cancel", "extend", "refund")),
+    *(f"refund {end}" for end in ("ok again", "partial again", "insufficient", "missing", "ValueError")),
+    *("confirm partial", "confirm ValueError", "add ok again", "cancel ok again", "expire missing"),
+]
+
+Sent = collections.namedtuple("Sent", "send amounts name arguments")  # noqa: PYI024
+
+
+def compare_with_model(connect, set_clock, seed):
+    """Run random calls. `connect` gets options, and returns the adapter of a new client."""
+    seed = os.environ.get("REDISLOCK_SEED") or (random.SystemRandom().randrange(10**9) if LONG else seed)
+    cases = collections.Counter(dict.fromkeys(RESULTS, 0))
+    for run in range(4 * RUNS):
+        set_clock(START)
+        # With a change stream, the scripts never use their fast paths.
+        options = {"floor": -2 * (run % 2), "change_stream": run % 3 == 0 and f"{{{run}}}"}
+        with contextlib.closing(connect(**OPTIONS, **options)) as client:
+            machine = Steps(
+                client, f"{{{run}}}", options["floor"], set_clock, random.Random(f"{seed} {run}"), cases
+            )
+            try:
+                machine.run()
+                if run == 0:
+                    machine.refund_often()
+            except Exception as error:
+                error.add_note("\n".join([f"REDISLOCK_SEED={seed}, run {run}:", *map(str, machine.calls)]))
+                raise
+        unreached = [case for case, count in cases.items() if not count]
+        if run >= RUNS and not unreached:
+            break
+    assert not unreached
+
+
+class Steps(Machine):
+    """Each name in `WEIGHTS` is a method."""
+
+    def run(self):
+        for holder in self.holders:
+            self.compare("init", "init", holder, 12)
+        for step in self.choose.choices(list(WEIGHTS), WEIGHTS.values(), k=STEPS):
+            getattr(self, step)()
+        self.check([*self.holders, *{quota for quota, _ in self.model.used}], list(self.model.requests))
+
+    # ---- Steps without an id
+
+    def init(self):
+        poor = [each for each in self.holders if self.model.balances.get(each, 0) < 2]
+        holder, balance = (
+            self.pick(self.pick([poor, poor, []]) or self.holders),
+            self.pick([0, 2, 5, 12, 20, 20]),
+        )
+        options = {"if_missing": self.choose.random() < 0.2}
+        if holder in self.stocks and self.choose.random() < 0.8:
+            self.compare("init", type(holder).set, holder, balance, **options)
+        else:
+            self.compare(
+                "init", "init", holder, balance, expires_at=self.pick([None, self.make_time()]), **options
+            )
+
+    def delete(self, holder=None):
+        holder = holder or self.pick(self.holders)
+        self.compare("delete", type(holder).delete if holder in self.stocks else "delete", holder)
+
+    def expire(self, holder=None):
+        self.compare("expire", "expire", holder or self.pick(self.holders), self.make_time())
+
+    def acquire(self, quota=None, cost=None):
+        quota, count = quota or self.make_quota(), bool(cost) or self.choose.random() < 0.7
+        cost = cost or self.make_cost(quota)
+        self.calls.append(("acquire", quota, cost, count))
+        found = self.client.run(call(quota.acquire if count else quota.peek, cost))
+        assert (found.allowed, found.remaining, found.used) == self.model.acquire(quota, cost, count=count)
+
+    def reset(self, quota=None):
+        quota = quota or self.make_quota()
+        self.calls.append(("reset", quota))
+        self.client.run(call(quota.reset))
+        self.model.reset(quota)
+
+    # ---- New requests. A repetition chooses memo, buyer, strategy, hold and the members of tuples again.
+
+    def start(self, send, amounts, name, *arguments):
+        self.repeatable.append(Sent(send, amounts, name, arguments))
+        send(amounts, name, *arguments)
+
+    def repeat(self):
+        ended = {
+            each.name
+            for each in self.model.requests.values()
+            if each.state == "refunded" or each.is_cancelled_for_good
+        }
+        after_end = [each for each in self.repeatable if each.name in ended]
+        if earlier := self.pick([self.repeatable[-6:], self.repeatable, after_end]):
+            kind = self.pick(list(dict.fromkeys(each.send for each in earlier)))  # all equally often
+            earlier = [each for each in earlier if each.send == kind]
+            send, amounts, name, arguments = self.pick(earlier)
+            if self.choose.random() < 0.2:
+                amounts = {each: 2 * amount for each, amount in amounts.items()}
+            elif send in (self.send_reserve, self.send_move) and self.choose.random() < 0.3:
+                amounts = {self.make_budget(owner(each)): amounts[each] for each in reversed(amounts)}
+            send(amounts, name, *arguments)
+
+    def reserve(self):
+        floors = self.make_floor()
+        self.start(self.send_reserve, self.make_amounts(floors[1]), self.make_id(), *floors)
+
+    def send_reserve(self, amounts, name, floor, real_floor):
+        options = {"hold": self.pick([*HOLDS, SHORT_HOLD]), "memo": self.pick(MEMOS)}
+        arguments = next(iter(amounts.items())) if len(amounts) == 1 else [amounts]
+        expect = functools.partial(self.model.reserve, amounts, name, floor=real_floor, **options)
+        self.send("reserve", call("reserve", *arguments, name, floor=floor, **options), amounts, expect, name)
+
+    def move(self):
+        floors = self.make_floor()
+        changes = {
+            each: amount if self.choose.random() < (0.2 if each in self.holders else 0.01) else -amount
+            for each, amount in self.make_amounts(floors[1]).items()
+        }
+        self.start(self.send_move, changes, self.pick([None, *[self.make_id()] * 5]), *floors)
+
+    def send_move(self, changes, name, floor, real_floor):
+        self.change("move", "move", changes, name, ("move", changes), real_floor, floor=floor)
+
+    def withdraw(self):
+        holder, floors = self.pick(self.holders), self.make_floor()
+        changes = {holder: -self.make_cost(holder, floors[1])}
+        self.start(self.send_withdrawal, changes, self.pick([None, *[self.make_id()] * 5]), *floors)
+
+    def send_withdrawal(self, changes, name, floor, real_floor):
+        [(holder, change)], strategy = changes.items(), self.pick(["lua", "lua", "lock", "watch"])
+        arguments = "withdraw", holder, -change
+        self.change(
+            "withdraw", strategy, changes, name, arguments, real_floor, floor=floor, strategy=strategy
+        )
+
+    def deposit(self):
+        self.start(self.send_deposit, {self.pick(self.holders): self.pick([1, 2, 9])}, self.make_id())
+
+    def send_deposit(self, changes, name):
+        self.change("deposit", "deposit", changes, name, ("deposit", *next(iter(changes.items()))), 0)
+
+    def change(self, method, action, changes, name, arguments, real_floor, **options):
+        memo, ttl = self.pick(MEMOS), self.pick([None, None, 26 * HOUR])
+        planned = call(*arguments, idempotency_key=name, memo=memo, idempotency_ttl=ttl, **options)
+        expect = functools.partial(
+            self.model.change, method, changes, name, action=action, floor=real_floor, memo=memo, ttl=ttl
+        )
+        self.send(method, planned, changes, expect, name)
+
+    def add(self):
+        self.start(self.send_add, {self.pick(self.stocks): self.pick([-9, -1, 1, 5, 9])}, self.make_id())
+
+    def send_add(self, changes, name):
+        [(stock, change)], memo = changes.items(), self.pick(MEMOS)
+        expect = functools.partial(self.model.change, "add", changes, name, action="add", memo=memo)
+        self.send("add", call(stock.add, change, name, memo=memo), changes, expect, name)
+
+    def use_stock(self):
+        stock, user = self.pick(self.stocks), self.pick([None, *BUYERS])
+        limit = user and self.pick([None, 3, 6])
+        amounts = {stock: self.make_cost(stock.limit(user, limit) if limit else stock)}
+        self.start(self.send_order, amounts, self.make_id(), self.pick(["order", "reserve"]), user, limit)
+
+    def send_order(self, amounts, name, method, user, limit):
+        """Call `order` or `reserve` of a stock."""
+        [(stock, qty)] = amounts.items()
+        if self.choose.random() < 0.2:
+            user = self.pick(BUYERS if limit else [None, *BUYERS])
+        amounts = dict.fromkeys([stock, stock.limit(user, limit)] if limit else [stock], qty)
+        if method == "reserve":
+            options = {"hold": self.pick([*HOLDS, SHORT_HOLD])}
+            expect = functools.partial(self.model.reserve, amounts, name, **options)
+        else:  # "naive" would remove an expiry
+            others = ["lock", "watch", "lua" if stock in self.model.expirations else "naive"]
+            options = {"strategy": "lua" if limit else self.pick(["lua", "lua", *others])}
+            kind, action = ("move", "move") if limit else ("withdraw", options["strategy"])
+            expect = functools.partial(
+                self.model.change, kind, dict.fromkeys(amounts, -qty), name, action=action
+            )
+        planned = call(getattr(stock, method), qty, name, user=user, limit=limit, **options)
+        self.send(method, planned, amounts, functools.partial(expect, memo=user, is_buyer=True), name)
+
+    # ---- Earlier requests
+
+    def settle(self, method, budget, name, *arguments, **options):
+        expect = functools.partial(getattr(self.model, method), budget, name, *arguments, **options)
+        self.send(method, call(method, budget, name, *arguments, **options), budget, expect, name)
+
+    def confirm(self, chosen=None):
+        budget, name, request = chosen or self.choose_request(["reserved", "expired"])
+        amount = self.make_parts(request, lambda each: each.amount + self.pick([0, 0, 0, 0, 5]))
+        self.start(self.send_settlement, {}, name, "confirm", budget, amount, {})
+
+    def refund(self, chosen=None):
+        budget, name, request = chosen or self.choose_request(
+            self.pick([["confirmed"], ["confirmed"], CHARGED])
+        )
+        amount = self.make_parts(request, lambda each: each.left)
+        keys = [None] * (1 if amount is not None else 30) + ["k", "l", "m", "n /;="] * 4
+        self.start(
+            self.send_settlement, {}, name, "refund", budget, amount, {"idempotency_key": self.pick(keys)}
+        )
+
+    def send_settlement(self, _, name, method, budget, amount, options):
+        request = self.model.find(budget, name)
+        if isinstance(budget, dict) and any(self.model.find(each, name) is not request for each in budget):
+            return  # it was forgotten, and the id was used for other budgets
+        self.settle(method, budget, name, amount, memo=self.pick(MEMOS), **options)
+
+    def refund_often(self):
+        """Use all keys of a charge. A refund without a key does not count, and is possible afterwards."""
+        account, *_ = self.accounts
+        self.compare("init", "init", account, 1)
+        self.send_withdrawal({account: -1}, "often", None, self.floor)
+        for key in range(MAX_REFUND_KEYS + 1):
+            self.settle("refund", account, "often", {account: 0}, idempotency_key=key)
+        self.settle("refund", account, "often")
+
+    def confirm_late(self):
+        """Confirm after a budget has been left with just enough, or with too little."""
+        *_, request = chosen = self.choose_request(["reserved", "expired"])
+        if request:
+            if request.state == "reserved" and request.expires_at < self.model.now + 30 * HOUR:
+                self.pass_time(self.pick([6 * HOUR, 30 * HOUR]))
+            others = [each for each in request.budgets if each.name not in self.stocks]
+            budget = self.pick(self.pick([others, others, []]) or request.budgets)
+            left = budget.amount - self.pick([0, 1, 1])
+            for source in budget.sources:
+                if source.period is None:
+                    self.compare("init", "init", source.name, left + budget.floor)
+                    left = 0
+                elif (cost := self.model.can_pay(source) - left) > 0:
+                    self.acquire(source.name, cost)
+            self.confirm(chosen)
+            for source in budget.sources:  # otherwise, most requests would be refused
+                if source.period is None:
+                    self.compare("init", "init", source.name, 12)
+                else:
+                    self.reset(source.name)
+
+    def refund_tuple(self):
+        """Charge two members of a tuple, and refund in parts."""
+        budget = tuple(self.choose.sample([*self.accounts, self.make_quota()], 2))
+        name, cost = self.make_id(), self.make_cost(budget)
+        self.start(self.send_move, {budget: -cost}, name, None, self.floor)
+        for key in "xy":
+            self.settle("refund", budget, name, self.pick([1, 2, 3]), idempotency_key=key)
+
+    def refund_late(self):
+        """Refund after an account was removed, or a quota was reset and used again."""
+        *_, request = chosen = self.choose_request(["confirmed"])
+        if request:
+            name = self.pick(request.sources).name
+            if name in self.holders:
+                self.pick([self.delete, self.expire])(name)
+            else:
+                self.reset(name)
+                self.send_reserve({name: 1}, self.make_id(), None, self.floor)
+            self.refund(chosen)
+            if name in self.holders:
+                self.compare("init", "init", name, 12, if_missing=True)
+
+    def cancel(self):
+        budget, name, _ = self.choose_request(["reserved", "expired", "cancelled"])
+        self.settle("cancel", budget, name)
+
+    def extend(self):
+        budget, name, _ = self.choose_request(["reserved"])
+        self.settle("extend", budget, name, self.pick(HOLDS))
