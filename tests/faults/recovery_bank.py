@@ -205,7 +205,7 @@ class Bank:
         assert actual == {each: START + added[each] for each in actual}
 
     def _find_change(self, key: str) -> dict[Any, int] | None:
-        """Cancel a reservation if it is still open. Otherwise return what a request has changed, if anything."""
+        """Cancel a reservation if it is still open. Return what a request has changed, if anything."""
         budgets = list(self._changes.get(key) or self._reservations[key])
         if key in self._reservations:
             self._client.cancel(budgets[0], key)

@@ -1,4 +1,4 @@
-"""Requests or replies of orders, refunds and deliveries are lost. The client repeats them; each counts once."""
+"""Requests or replies of orders and refunds are lost. The client repeats them. Each counts once."""
 
 import functools
 import itertools

@@ -250,12 +250,16 @@ class BudgetModel(BalanceModel):
                 return request.settlement
         elif not any(each.period or each.reserved or self.exists(each) for each in request.sources):
             return missing()  # all accounts were deleted
+        return self.charge_all(request, prices, memo)
+
+    def charge_all(self, request, prices, memo):
+        """Confirm a reservation. A quota outside a tuple also pays beyond its limit."""
         shortfalls = {}
         for each in request.budgets:
             is_quota = kind_of(each.name) in ("quota", "limit")
             if rest := self.charge(each, prices[owner(each.name)], beyond_limit=is_quota):
                 shortfalls[each.name] = rest
-        self.log(request.by_source("paid", -1), "confirm", request_id, memo or request.memo)
+        self.log(request.by_source("paid", -1), "confirm", request.name, memo or request.memo)
         request.state, request.prices = "confirmed", prices
         request.settlement = Result(
             "partial" if shortfalls else "ok",
@@ -358,7 +362,8 @@ class BudgetModel(BalanceModel):
     def refund_parts(self, request, parts):
         """Refund an amount to each budget. In a tuple, the last member comes first."""
         amounts, shortfalls = {}, {}
-        for budget, rest in parts.items():
+        for budget, amount in parts.items():
+            rest = amount
             self.count(
                 "a part of a tuple is refunded",
                 0 < rest < budget.left and sum(bool(each.paid) for each in budget.sources) > 1,

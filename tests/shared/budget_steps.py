@@ -1,7 +1,7 @@
 """Random calls for accounts, stocks, quotas and tuples, which are compared with the model.
 
-The calls depend on the state of the model, so that they often repeat earlier requests, and take exactly what a
-budget has. That is why they do not come from hypothesis. REDISLOCK_SEED repeats a failed long run.
+The calls depend on the state of the model, so that they often repeat earlier requests, and take exactly what
+a budget has. That is why they do not come from hypothesis. REDISLOCK_SEED repeats a failed long run.
 """
 
 import collections
