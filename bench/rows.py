@@ -10,6 +10,7 @@ from typing import Any, Final
 _MODULES: Final = {
     "redis_py": ("redis", "hiredis"),
     "locust_run": ("redis", "locust"),
+    "memory": ("redis",),
     "recovery": ("redis", "sqlalchemy"),
     "server_cost": ("redis", "hiredis"),
 }
@@ -48,6 +49,8 @@ class Row:
     accounts: int = 1
     check_balance: bool = True
     """The clients withdraw money, and the balances must match their successful calls."""
+    length: str = ""
+    """The length of a run, if it does not depend on `--duration`."""
 
     def with_builds(self, old_python: str) -> Row:
         """Return the same benchmark for its first client in another environment, and in this one."""
@@ -170,6 +173,11 @@ def _server_cost() -> Row:
     return Row("a withdrawal", tuple(clients), users=1)
 
 
+def _orders(title: str, *, sold_out: bool = False, limit: bool = False) -> Row:
+    client = Client("redislock", "server_cost", "orders", {"sold_out": sold_out, "limit": limit})
+    return Row(title, (client,), users=1, check_balance=False)
+
+
 def _budgets(*, move: bool = False, **accounts: int) -> Row:
     clients = (
         Client(name.replace("_", " "), "budgets", "asyncio", {"accounts": count, "move": move})
@@ -177,6 +185,20 @@ def _budgets(*, move: bool = False, **accounts: int) -> Row:
     )
     # One user: the server handles concurrent requests together, and more of them if the client is faster.
     return Row("budgets", tuple(clients), users=1, check_balance=False)
+
+
+def _memory() -> Row:
+    requests = {
+        "withdrawal with an idempotency key": "withdrawal",
+        "transfer": "transfer",
+        "confirmed reservation": "reservation",
+        "order of one item": "order",
+        "... with the limit of a new buyer": "order_with_limit",
+        "order of two items, with this limit and credits": "mixed_order",
+        "each further refund of a withdrawal": "refund",
+    }
+    clients = (Client(name, "memory", "memory", {"request": each}) for name, each in requests.items())
+    return Row("one request", tuple(clients), users=1, check_balance=False, length="10,000 requests")
 
 
 ROWS: Final = {
@@ -216,9 +238,13 @@ ROWS: Final = {
         users=1,
     ),
     "server-cost": _server_cost(),
+    "order": _orders("an order of one item"),
+    "order-refused": _orders("a refused order", sold_out=True),
+    "order-limit": _orders("an order with `limit=`", limit=True),
     "budgets": _budgets(one_account=1, four_accounts=4),
     "quota": _budgets(one_quota=0),
     "move": _budgets(move=True, two_accounts=2),
+    "memory": _memory(),
     "lock-sync": Row(
         "1 thread", _locks("sync", "python-redis-lock", "pottery"), users=1, check_balance=False
     ),
