@@ -16,7 +16,7 @@ from budget_model import CHARGED, MAX_REFUND_KEYS
 from client_adapters import call
 from matrix import LONG
 
-RUNS = 300 if LONG else 12  # at least; more if a case was not reached
+RUNS = 300 if LONG else 10  # at least; more if a case was not reached
 STEPS = 150
 OPTIONS = {"idempotency_ttl": 10**8, "timeout": 60, "history_limit": HISTORY_LIMIT}
 MEMOS = [None, None, "ann", "bob", "a b:=/;%ü"]
@@ -31,7 +31,7 @@ WEIGHTS = {
     "reset": 2,
     "add": 3,
     "reserve": 22,
-    "move": 7,
+    "move": 10,
     "withdraw": 5,
     "deposit": 2,
     "use_stock": 7,
@@ -42,7 +42,8 @@ WEIGHTS = {
     "refund": 12,
     "confirm_late": 12,
     "refund_late": 5,
-    "refund_tuple": 2,
+    "refund_tuple": 1,
+    "reuse_id": 8,
 }
 # Besides the cases that the model counts, the calls must have these results.
 RESULTS = [
@@ -117,7 +118,8 @@ class Steps(Machine):
         self.compare("delete", type(holder).delete if holder in self.stocks else "delete", holder)
 
     def expire(self, holder=None):
-        self.compare("expire", "expire", holder or self.pick(self.holders), self.make_time())
+        holder = holder or self.pick([*self.holders, *list(self.model.expirations) * 5])
+        self.compare("expire", "expire", holder, self.make_time())
 
     def acquire(self, quota=None, cost=None):
         quota, count = quota or self.make_quota(), bool(cost) or self.choose.random() < 0.7
@@ -142,10 +144,10 @@ class Steps(Machine):
         ended = {
             each.name
             for each in self.model.requests.values()
-            if each.state == "refunded" or each.is_cancelled_for_good
+            if each.state in (None, "refunded") or each.is_cancelled_for_good
         }
         after_end = [each for each in self.repeatable if each.name in ended]
-        if earlier := self.pick([self.repeatable[-6:], self.repeatable, after_end]):
+        if earlier := self.pick([self.repeatable[-6:], self.repeatable, after_end, after_end]):
             kind = self.pick(list(dict.fromkeys(each.send for each in earlier)))  # all equally often
             earlier = [each for each in earlier if each.send == kind]
             send, amounts, name, arguments = self.pick(earlier)
@@ -188,6 +190,21 @@ class Steps(Machine):
             "withdraw", strategy, changes, name, arguments, real_floor, floor=floor, strategy=strategy
         )
 
+    def reuse_id(self):
+        """Use the id of any request in another way."""
+        budget, name, request = self.choose_request([None, "reserved", "expired", "cancelled", *CHARGED])
+        amounts = {each: abs(amount) for each, amount in request.amounts.items()} if request else {}
+        for holder in [each for each in self.holders if each in amounts][:1]:
+            calls = [
+                lambda one: self.send_withdrawal({one: -amounts[one]}, name, 0, 0),
+                lambda one: self.send_deposit({one: amounts[one]}, name),
+                lambda _: self.send_move({each: -amount for each, amount in amounts.items()}, name, 0, 0),
+                lambda _: self.send_reserve(amounts, name, 0, 0),
+                lambda _: self.settle("cancel", budget, name),
+                lambda _: self.settle("extend", budget, name, HOUR),
+            ]
+            self.pick(calls)(holder)
+
     def deposit(self):
         self.start(self.send_deposit, {self.pick(self.holders): self.pick([1, 2, 9])}, self.make_id())
 
@@ -219,7 +236,7 @@ class Steps(Machine):
     def send_order(self, amounts, name, method, user, limit):
         """Call `order` or `reserve` of a stock."""
         [(stock, qty)] = amounts.items()
-        if self.choose.random() < 0.2:
+        if self.choose.random() < 0.5:
             user = self.pick(BUYERS if limit else [None, *BUYERS])
         amounts = dict.fromkeys([stock, stock.limit(user, limit)] if limit else [stock], qty)
         if method == "reserve":
@@ -317,7 +334,8 @@ class Steps(Machine):
 
     def cancel(self):
         budget, name, _ = self.choose_request(["reserved", "expired", "cancelled"])
-        self.settle("cancel", budget, name)
+        for _ in range(self.pick([1, 2])):
+            self.settle("cancel", budget, name)
 
     def extend(self):
         budget, name, _ = self.choose_request(["reserved"])
