@@ -116,6 +116,19 @@ class BalanceModel:
         elif source.name in self.balances:
             self.balances[source.name] += amount
 
+    def refund_source(self, source, amount):
+        """Return what an account or quota gets. Usage stays at least 0, also after reservations return."""
+        self.count("a refund after the period", amount and source.period and not self.exists(source))
+        if not self.exists(source):
+            return 0
+        if source.period is not None:
+            reserved = sum(each.reserved for _, each in self.find_reserved(source.name, source.period))
+            charged = self.used[source.name, source.period] - reserved
+            self.count("a refund after a reset, with reservations", amount > charged and reserved)
+            amount = min(amount, charged)
+        self.credit(source, amount)
+        return amount
+
     def log(self, changes, action, request_id, memo):
         """Add entries to the histories of accounts."""
         for name, change in changes.items():

@@ -185,7 +185,8 @@ class Machine:
         if not requests or self.choose.random() < 0.03:
             return self.make_budget(), "unknown", None
         request = self.pick(requests)
-        whole = {each.name: 1 for each in request.budgets}
+        sign = self.pick([1, 1, 1, 1, -1, -1, 2])  # `refund` accepts the dict of `move`, but no other amounts
+        whole = {each.name: sign * each.amount for each in request.budgets}
         return (
             self.pick([whole, self.pick(list(whole)), self.pick(list(request.amounts))]),
             request.name,

@@ -78,6 +78,9 @@ class Request:
     def by_source(self, field, sign=1):
         return {each.name: sign * getattr(each, field) for each in self.sources}
 
+    def has_amounts(self, named):
+        return all(abs(self.amounts[owner(each)]) == abs(amount) for each, amount in named.items())
+
     def replay(self, result):
         """Return the result of a repetition."""
         if self.state == "refunded":
@@ -165,15 +168,15 @@ class BudgetModel(BalanceModel):
         )
         if found or request.method != new.method or set(request.amounts) != set(new.amounts):
             raise IdempotencyMismatchError(new.name)
+        self.count("a repetition with another buyer", is_buyer and new.memo != request.memo)
+        self.count("a repetition with another memo", not is_buyer and new.memo != request.memo)
+        if is_buyer and new.memo != request.memo:
+            raise IdempotencyMismatchError(new.name)
         if request.is_cancelled_for_good:
             return request
         if request.state in ("cancelled", "expired"):
             return None  # the same budgets can use the id again
         if request.amounts != new.amounts:
-            raise IdempotencyMismatchError(new.name)
-        self.count("a repetition with another buyer", is_buyer and new.memo != request.memo)
-        self.count("a repetition with another memo", not is_buyer and new.memo != request.memo)
-        if is_buyer and new.memo != request.memo:
             raise IdempotencyMismatchError(new.name)
         return request
 
@@ -339,11 +342,17 @@ class BudgetModel(BalanceModel):
             return missing(self.outcome(budget, request_id).state)
         if min(request.amounts.values()) < 0:
             raise IdempotencyMismatchError(request_id)
+        if isinstance(budget, Mapping) and not request.has_amounts(budget):
+            raise ValueError("the dict is not that of the charge")
         if idempotency_key in request.refunds:
             first, result = request.refunds[idempotency_key]
             if asked != first:
                 raise IdempotencyMismatchError(idempotency_key)
             return replace(result, replayed=True)
+        return self.refund_once(request, amount, asked, idempotency_key, memo)
+
+    def refund_once(self, request, amount, asked, idempotency_key, memo):
+        """`asked` contains `amount` for each budget."""
         is_full = idempotency_key is not None and len(request.refunds.keys() - {None}) == MAX_REFUND_KEYS
         self.count("too many keys of refunds", is_full)
         if is_full:
@@ -355,7 +364,7 @@ class BudgetModel(BalanceModel):
         if refusals := {each.name: "insufficient" for each, part in parts.items() if part > each.left}:
             return Result("insufficient", balances=UNKNOWN, refused_by=refusals, state=request.state)
         result = self.refund_parts(request, parts)
-        self.log(result.amounts, "refund", request_id, memo or request.memo)
+        self.log(result.amounts, "refund", request.name, memo or request.memo)
         request.refunds[idempotency_key], request.kept_until = (asked, result), math.inf
         return result
 
@@ -379,16 +388,3 @@ class BudgetModel(BalanceModel):
             request.state = "refunded"
         balances, status = self.balances_of(request), "partial" if shortfalls else "ok"
         return Result(status, balances=balances, amounts=amounts, shortfalls=shortfalls, state=request.state)
-
-    def refund_source(self, source, amount):
-        """Return what an account or quota gets. Usage stays at least 0, also after reservations return."""
-        self.count("a refund after the period", amount and source.period and not self.exists(source))
-        if not self.exists(source):
-            return 0
-        if source.period is not None:
-            reserved = sum(each.reserved for _, each in self.find_reserved(source.name, source.period))
-            charged = self.used[source.name, source.period] - reserved
-            self.count("a refund after a reset, with reservations", amount > charged and reserved)
-            amount = min(amount, charged)
-        self.credit(source, amount)
-        return amount

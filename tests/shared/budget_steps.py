@@ -261,7 +261,7 @@ class Steps(Machine):
     def confirm(self, chosen=None):
         budget, name, request = chosen or self.choose_request(["reserved", "expired"])
         amount = self.make_parts(request, lambda each: each.amount + self.pick([0, 0, 0, 0, 5]))
-        self.start(self.send_settlement, {}, name, "confirm", budget, amount, {})
+        self.start(self.send_settlement, {}, name, "confirm", budget, request, amount, {})
 
     def refund(self, chosen=None):
         budget, name, request = chosen or self.choose_request(
@@ -270,14 +270,20 @@ class Steps(Machine):
         amount = self.make_parts(request, lambda each: each.left)
         keys = [None] * (1 if amount is not None else 30) + ["k", "l", "m", "n /;="] * 4
         self.start(
-            self.send_settlement, {}, name, "refund", budget, amount, {"idempotency_key": self.pick(keys)}
+            self.send_settlement,
+            {},
+            name,
+            "refund",
+            budget,
+            request,
+            amount,
+            {"idempotency_key": self.pick(keys)},
         )
 
-    def send_settlement(self, _, name, method, budget, amount, options):
-        request = self.model.find(budget, name)
-        if isinstance(budget, dict) and any(self.model.find(each, name) is not request for each in budget):
-            return  # it was forgotten, and the id was used for other budgets
-        self.settle(method, budget, name, amount, memo=self.pick(MEMOS), **options)
+    def send_settlement(self, _, name, method, budget, request, amount, options):
+        found = {self.model.find(each, name) for each in (budget if isinstance(budget, dict) else [budget])}
+        if found <= {request, None}:  # otherwise, another request has this id now
+            self.settle(method, budget, name, amount, memo=self.pick(MEMOS), **options)
 
     def refund_often(self):
         """Use all keys of a charge. A refund without a key does not count, and is possible afterwards."""
@@ -313,7 +319,7 @@ class Steps(Machine):
     def refund_tuple(self):
         """Charge two members of a tuple, and refund in parts."""
         budget = tuple(self.choose.sample([*self.accounts, self.make_quota()], 2))
-        name, cost = self.make_id(), self.make_cost(budget)
+        name, cost = f"tuple {len(self.calls)}", self.make_cost(budget)
         self.start(self.send_move, {budget: -cost}, name, None, self.floor)
         for key in "xy":
             self.settle("refund", budget, name, self.pick([1, 2, 3]), idempotency_key=key)
