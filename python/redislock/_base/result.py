@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, final
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.status import Status
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 
 class Source(NamedTuple):
     """A stock, or a quota in one period, as the native core reads it."""
@@ -46,6 +49,13 @@ class BudgetName:
 
     def __hash__(self) -> int:
         return hash((self._source.name, self._source.kind))
+
+    def __str__(self) -> str:
+        if self.kind == "stock":
+            return f"stock of {self.name}"
+        _, per, *buyer = self.kind.split(":", 2)
+        name = " for ".join([*(f"limit of {each}" for each in buyer), self.name])
+        return name if per == "ever" else f"{name} per {per}"
 
     def __repr__(self) -> str:
         return f"BudgetName({self.name!r}, {self.kind!r})"
@@ -115,28 +125,40 @@ class Result:
         return sum(self.shortfalls.values())
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the fields as a new dict. A `BudgetName` stands for each stock and quota."""
-        return {each.name: _without_clients(getattr(self, each.name)) for each in dataclasses.fields(self)}
+        """Return the fields as a new dict for JSON. Budgets become texts, such as ``stock of tee``."""
+        return self._fields(_to_text)
+
+    def _fields(self, convert: Callable[[Any], Any]) -> dict[str, Any]:
+        """Return the fields, with each budget replaced by what `convert` returns for it."""
+        fields = {each.name: getattr(self, each.name) for each in dataclasses.fields(self)}
+        for name, value in fields.items():
+            if isinstance(value, dict):
+                fields[name] = {convert(budget): number for budget, number in value.items()}
+        return fields | {"refused_by": None if self.refused_by is None else convert(self.refused_by)}
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return functools.partial(Result, **self.as_dict()), ()
+        return functools.partial(Result, **self._fields(_without_client)), ()
 
     def __repr__(self) -> str:
         always = ("status", "balance", "attempts", "elapsed", "replayed")
-        shown = {name: value for name, value in self.as_dict().items() if value or name in always}
+        shown = {
+            name: value for name, value in self._fields(_without_client).items() if value or name in always
+        }
         for several, one in (("balances", self.balance), ("amounts", self.amount)):
             if list(shown.get(several, {}).values()) == [one]:  # both fields say the same
                 del shown[several]
         return f"Result({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
 
 
-def _without_clients(value: Any) -> Any:
-    """Return a copy that can be pickled: stocks and quotas refer to their client."""
-    if isinstance(value, dict):
-        return {_without_clients(key): each for key, each in value.items()}
-    if isinstance(value, tuple):
-        return tuple(map(_without_clients, value))
-    return BudgetName(value.name, value.kind) if isinstance(value, BudgetName) else value
+def _to_text(budget: Any) -> str:
+    return ", ".join(map(str, budget)) if isinstance(budget, tuple) else str(budget)
+
+
+def _without_client(budget: Any) -> Any:
+    """Return a budget that can be pickled: stocks and quotas refer to their client."""
+    if isinstance(budget, tuple):
+        return tuple(map(_without_client, budget))
+    return BudgetName(budget.name, budget.kind) if isinstance(budget, BudgetName) else budget
 
 
 def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[str | int, int]:

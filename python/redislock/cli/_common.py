@@ -398,30 +398,14 @@ class Output:
             raise typer.Exit(self.code)
 
 
-def budget_name(budget: object) -> str:
-    """Return the name of an account, a stock, a quota or a buyer's limit, for texts and JSON."""
-    if not isinstance(budget, redislock.BudgetName):
-        return str(budget)
-    if budget.kind == "stock":
-        return f"stock of {budget.name}"
-    _, per, *buyer = budget.kind.split(":", 2)
-    name = " for ".join([*(f"limit of {each}" for each in buyer), budget.name])
-    return name if per == "ever" else f"{name} per {per}"
-
-
 def list_amounts(amounts: Mapping[Any, int], template: str) -> str:
     """Return a text with the `name` and the `amount` of each budget."""
-    return ", ".join(template.format(name=budget_name(each), amount=amounts[each]) for each in amounts)
+    return ", ".join(template.format(name=each, amount=amounts[each]) for each in amounts)
 
 
 def show_result(result: redislock.Result, text: str, **more: object) -> Output:
     """Return the output for a result; `more` is added to the JSON. Exit code 1 if the request was refused."""
     data = {**more, **result.as_dict()}
-    for name, value in data.items():
-        if isinstance(value, dict):  # with a value for each budget
-            data[name] = {budget_name(budget): each for budget, each in value.items()}
-        elif isinstance(value, redislock.BudgetName):
-            data[name] = budget_name(value)
     return Output(data, f"{result.status}: {text}", code=OK if result else REFUSED)
 
 

@@ -17,7 +17,6 @@ from redislock.cli._common import (
     Output,
     StrategyName,
     argument,
-    budget_name,
     duration,
     flag,
     integer,
@@ -268,8 +267,8 @@ def refund(
         **refusals_of(result),
         "ok": refunded,
         "partial": f"{refunded}; {lost}",
-        "insufficient": f"less is left of what {budget_name(result.refused_by)} has paid",
-        "missing": why_missing(budget_name(budget), request_id, result.state),
+        "insufficient": f"less is left of what {result.refused_by} has paid",
+        "missing": why_missing(str(budget), request_id, result.state),
     }
     return show_outcome(result, texts)
 
@@ -289,13 +288,13 @@ def outcome(client: redislock.Client, name: Name, request_id: RequestId, stock: 
     budget = client.stock(name) if stock else name
     found = client.outcome(budget, request_id)
     if found is None:
-        error = f"no result is stored for the request {request_id} of {budget_name(budget)}"
+        error = f"no result is stored for the request {request_id} of {budget}"
         return Output({"status": None}, "", error)
     return show_result(found, f"{request_id} {_describe_outcome(found, budget)}")
 
 
 def _describe_outcome(found: redislock.Result, budget: object) -> str:
-    name, balance = budget_name(budget), f"{found.balance or 0:,}"
+    name, balance = str(budget), f"{found.balance or 0:,}"
     if found.state is None:
         return f"changed nothing; the balance of {name} was {balance}"
     if found.state == "reserved":
@@ -336,7 +335,7 @@ def no_account(user: str) -> str:
 def refusals_of(result: redislock.Result, named: object = "") -> dict[str, str]:
     """Return why a change was refused, by status. `named` is the budget that the command names."""
     budget = named if result.refused_by is None else result.refused_by
-    user, balance = budget_name(budget), result.balances.get(budget)
+    user, balance = str(budget), result.balances.get(budget)
     return {
         "insufficient": "the order is cancelled" if balance is None else f"{user} has only {balance:,}",
         "refunded": "the request was charged earlier, and then refunded",

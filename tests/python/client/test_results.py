@@ -172,7 +172,10 @@ def test_results_with_stocks_and_quotas_are_values(client, user):
     client.init(user, 100)
     moved = client.move({stock: -1, stock.limit("ann", 1): -1, (quota, user): -7}, idempotency_key="o1")
     refused = stock.order(1, "o2", user="ann", limit=1)
-    assert refused.as_dict()["refused_by"] == BudgetName(user, "limit:ever:ann")
+    assert refused.refused_by == BudgetName(user, "limit:ever:ann")
+    assert refused.as_dict()["refused_by"] == f"limit of ann for {user}"
+    balances = {f"stock of {user}": 4, f"limit of ann for {user}": 0, f"{user} per month, {user}": 98}
+    assert json.loads(json.dumps(moved.as_dict()))["balances"] == balances
     for result in (moved, refused, client.outcome(user, "o1"), client.refund(stock, "o1")):
         for same in (*copies_of(result), eval(repr(result))):
             assert (same, hash(same)) == (result, hash(result))
