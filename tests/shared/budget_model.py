@@ -247,12 +247,14 @@ class BudgetModel(BalanceModel):
             return request.replay(request.settlement)
         if state == "cancelled":
             return missing(state)
-        if request.is_order:
-            if refusals := self.refuse_order(request, prices):
-                self.end(request, "insufficient", refused_by=refusals)
-                return request.settlement
-        elif not any(each.period or each.reserved or self.exists(each) for each in request.sources):
-            return missing()  # all accounts were deleted
+        if not request.is_order and not any(each.period or self.exists(each) for each in request.sources):
+            self.count("an expired account pays what is reserved", state == "reserved")
+            self.count("no account is left to pay", state == "expired")
+            if state == "expired":
+                return missing()
+        if request.is_order and (refusals := self.refuse_order(request, prices)):
+            self.end(request, "insufficient", refused_by=refusals)
+            return request.settlement
         return self.charge_all(request, prices, memo)
 
     def charge_all(self, request, prices, memo):

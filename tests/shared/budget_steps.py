@@ -9,6 +9,7 @@ import contextlib
 import functools
 import os
 import random
+from datetime import UTC, datetime
 
 from balance_model import HISTORY_LIMIT, owner
 from budget_machine import BUYERS, HOLDS, HOUR, SHORT_HOLD, START, Machine
@@ -41,6 +42,7 @@ WEIGHTS = {
     "extend": 2,
     "refund": 12,
     "confirm_late": 12,
+    "settle_removed": 2,
     "refund_late": 5,
     "refund_tuple": 1,
     "reuse_id": 8,
@@ -315,6 +317,17 @@ class Steps(Machine):
                     self.compare("init", "init", source.name, 12)
                 else:
                     self.reset(source.name)
+
+    def settle_removed(self):
+        """Confirm or cancel after the only account or stock was deleted, or has expired."""
+        holder, name = self.pick(self.holders), f"removed {len(self.calls)}"
+        self.send_reserve({holder: 1}, name, None, self.floor)
+        if self.pick([True, False, False]):
+            self.delete(holder)
+        else:
+            self.compare("expire", "expire", holder, datetime.fromtimestamp(START - HOUR, UTC))
+        self.settle(self.pick(["confirm", "confirm", "confirm", "cancel"]), holder, name)
+        self.compare("init", "init", holder, 12)
 
     def refund_tuple(self):
         """Charge two members of a tuple, and refund in parts."""
