@@ -109,6 +109,20 @@ def test_refused_write_of_an_order_a_refund_or_an_expiry_undoes_the_others(start
             assert refused, command
 
 
+def test_refused_write_of_the_fast_path_undoes_the_others(start_server, connect):
+    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
+    owner, stock = connect(server.url), connect(server.url, username="u", password="pw").stock("mug")
+    owner.stock("mug").set(10)
+    assert stock.order(1, "first")
+    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
+        before = contents(raw)
+        for rules in ("-set", "-set -ltrim", "-lpush", "-incrby"):
+            raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split())
+            with pytest.raises(redislock.PermissionDeniedError):
+                stock.order(1, "second")
+            assert contents(raw) == before, rules
+
+
 def test_full_server_applies_a_call_completely_or_not_at_all(start_server, connect):
     url = start_server(port=0).url
     client = connect(url, change_stream=True)

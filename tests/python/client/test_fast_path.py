@@ -105,8 +105,9 @@ def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(start_se
     url = start_server(port=0).url
     with redis.Redis.from_url(url) as raw, redislock.Client(url, timeout=60) as client:
         stock = client.stock(NAME)
-        stock.set(2)
+        stock.set(3)
         before = count_general_calls(raw)
+        assert stock.order(1, "with the lock", strategy="lock", lease=60)
         assert [bool(stock.order(1, each, user=MEMOS[each % 2])) for each in range(4)] == [True] * 2 + [
             False
         ] * 2

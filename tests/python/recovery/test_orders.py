@@ -62,7 +62,11 @@ def test_view_has_one_row_for_each_item_of_each_order(shop, database):
     ]
     assert all(abs(at / 1000 - time.time()) < 60 for (at,) in orders("created_at"))
     refunds = "SELECT memo FROM redislock_account_changes WHERE action = 'refund' AND amount > 0"
-    assert query(database, f"{refunds} AND kind = 'stock' ORDER BY entry_id") == [("broken",), ("eve",), ("bob",)]
+    assert query(database, f"{refunds} AND kind = 'stock' ORDER BY entry_id") == [
+        ("broken",),
+        ("eve",),
+        ("bob",),
+    ]
 
 
 @on_both_databases
@@ -110,7 +114,9 @@ def test_stock_limits_and_refunds_are_restored(own_server, cli, database, stock_
         assert (mugs.limit("ann", 3).peek().used, mugs.limit("bob", 2).peek().used) == (2, 2)
         assert client.cancel(mugs, "open").balance == 7
     assert "agree" in cli("reconcile", "--database", database, *pattern)
-    other = cli("reconcile", "--trust", "redis", "--database", database, "--stock-key", "x:{sku}", code=REFUSED)
+    other = cli(
+        "reconcile", "--trust", "redis", "--database", database, "--stock-key", "x:{sku}", code=REFUSED
+    )
     assert "--stock-key" in other
 
 
