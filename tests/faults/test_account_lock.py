@@ -52,10 +52,10 @@ def client(keys, connect, proxy):
 def acquire_reply_size(client, proxy, user):
     """Return the size of the replies to the first request of `withdraw_lock`, which acquires the lock.
 
-    The second one commits the change; its reply is `status=ok balances=98`.
+    The second one commits the change; its reply is `status=ok balances=98 amounts=-1`.
     """
     size = count_bytes(client, proxy, "lock", user, None)["reply"]
-    return size - len("$21\r\nstatus=ok balances=98\r\n")
+    return size - len("$32\r\nstatus=ok balances=98 amounts=-1\r\n")
 
 
 @pytest.fixture
