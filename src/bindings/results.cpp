@@ -32,7 +32,7 @@ using accounts::health_report;
 using accounts::history_entry;
 using accounts::receipt;
 
-// A field of `redislock.Result`. Its descriptor sets it, although the class is frozen.
+// A field of `redislock.Result`. Its descriptor sets it, although the class forbids changes.
 class result_field {
 public:
     result_field(py::handle type, const char* name) : descriptor_(py::object(type.attr(name)).release()) {}

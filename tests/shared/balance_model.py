@@ -10,6 +10,8 @@ from datetime import UTC, datetime, timedelta
 
 from redislock import Result
 
+replace = Result._replace
+
 HISTORY_LIMIT = 3  # of the compared clients
 
 
@@ -196,7 +198,7 @@ class BalanceModel:
 
     def delete(self, account):
         """For a stock, this is `Stock.delete`. Limits whose periods are over do not exist any more."""
-        result = dataclasses.replace(self.report(account), balances={})
+        result = replace(self.report(account), balances={})
         limits = [
             (name, period)
             for name, period in self.used

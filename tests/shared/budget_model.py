@@ -7,9 +7,8 @@ In its results, `refused_by` contains the status of each budget that may refuse.
 import dataclasses
 import math
 from collections.abc import Mapping
-from dataclasses import replace
 
-from balance_model import BalanceModel, is_limit_of, kind_of, members, owner
+from balance_model import BalanceModel, is_limit_of, kind_of, members, owner, replace
 
 from redislock import IdempotencyMismatchError, Result
 

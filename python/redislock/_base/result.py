@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import operator
-from dataclasses import KW_ONLY, field
-from typing import TYPE_CHECKING, Any, NamedTuple, final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, final
 
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.status import Status
@@ -61,10 +59,21 @@ class BudgetName:
         return f"BudgetName({self.name!r}, {self.kind!r})"
 
 
-# src/bindings/results.cpp also creates results, and sets each field.
+# The fields of a result. src/bindings/results.cpp also creates results, and sets each field.
+_DEFAULTS: Final[dict[str, Any]] = {
+    **dict.fromkeys(("status", "balance", "amount", "state", "refused_by")),
+    **{name: {} for name in ("balances", "amounts", "shortfalls", "paid", "refunded")},
+    "expires_in": 0.0,
+    "created": False,
+    "attempts": 1,
+    "elapsed": 0.0,
+    "replayed": False,
+}
+_COMPARED: Final = _DEFAULTS.keys() - {"elapsed", "expires_in"}
+
+
 @final
-@dataclasses.dataclass(frozen=True, slots=True, repr=False)
-class Result:
+class Result:  # not a dataclass, because importing that module takes long
     """The result of a request. True if its status is ``ok``.
 
     The keys of its dicts are budgets as the caller has named them: accounts, stocks, quotas and tuples.
@@ -72,49 +81,62 @@ class Result:
     can construct them: ``Result("conflict", balance=5)``.
     """
 
+    __slots__ = tuple(_DEFAULTS)
+
     status: Status
     """How the request has ended, e.g. ``insufficient``."""
-    balance: int | None = None
+    balance: int | None
     """The entry of `balances` for the budget of the call. None if it was not read, or if the call has named
     several budgets; limits of buyers do not count."""
-    _: KW_ONLY
-    amount: int | None = None
+    amount: int | None
     """The same for `amounts`. For a tuple, the sum of its members."""
-    state: str | None = None
+    state: str | None
     """Of a reservation or a refunded charge, and from `outcome` of every request that was not refused:
     ``reserved``, ``confirmed``, ``cancelled``, ``expired`` or ``refunded``."""
-    refused_by: Any = None
+    refused_by: Any
     """One of the budgets that have refused the request."""
-    balances: dict[Any, int] = field(default_factory=dict, hash=False)
+    balances: dict[Any, int]
     """The balance of each budget after the request; of a quota or a tuple, what it can still pay."""
-    amounts: dict[Any, int] = field(default_factory=dict, hash=False)
+    amounts: dict[Any, int]
     """For each account, stock and quota, also inside tuples: what it has reserved, paid for `confirm`, or got
     back. For all other requests, its change, which is negative for a payment."""
-    shortfalls: dict[Any, int] = field(default_factory=dict, hash=False)
+    shortfalls: dict[Any, int]
     """With the status ``partial``: what budgets could not pay, or could not get back."""
-    paid: dict[Any, int] = field(default_factory=dict, hash=False)
+    paid: dict[Any, int]
     """From `outcome` of a charge: what each account, stock and quota has paid."""
-    refunded: dict[Any, int] = field(default_factory=dict, hash=False)
+    refunded: dict[Any, int]
     """From `outcome` of a charge: how much of `paid` was refunded."""
-    expires_in: float = field(default=0.0, compare=False)
+    expires_in: float
     """From `outcome` of an open reservation: seconds until it expires."""
-    created: bool = False
+    created: bool
     """Whether `init` has created the account."""
-    attempts: int = 1
+    attempts: int
     """How often the transaction or the request for the lock was tried."""
-    elapsed: float = field(default=0.0, compare=False)
+    elapsed: float
     """Seconds from the call to its outcome."""
-    replayed: bool = False
+    replayed: bool
     """Whether this is the stored result of an earlier request with the same idempotency key or id."""
 
-    if TYPE_CHECKING:  # the status can also be given as text
+    def __init__(self, status: str, balance: int | None = None, **fields: Any) -> None:
+        if status not in Status.__members__:
+            raise ValueError(f"status must be a redislock.Status, not {status!r}")
+        if unknown := fields.keys() - _DEFAULTS.keys():
+            raise TypeError(f"a Result has no field {min(unknown)!r}")
+        for name, value in (_DEFAULTS | fields | {"status": Status[status], "balance": balance}).items():
+            object.__setattr__(self, name, dict(value) if isinstance(value, dict) else value)
 
-        def __init__(self, status: str, balance: int | None = None, **fields: Any) -> None: ...
+    def __setattr__(self, name: str, value: object = None) -> NoReturn:
+        raise AttributeError("a Result cannot be changed")
 
-    def __post_init__(self) -> None:
-        if self.status not in Status.__members__:
-            raise ValueError(f"status must be a redislock.Status, not {self.status!r}")
-        object.__setattr__(self, "status", Status[self.status])
+    __delattr__ = __setattr__
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Result):
+            return NotImplemented
+        return all(getattr(self, name) == getattr(other, name) for name in _COMPARED)
+
+    def __hash__(self) -> int:
+        return hash((self.status, self.balance, self.amount))
 
     def __bool__(self) -> bool:
         return self.status == "ok"
@@ -128,9 +150,12 @@ class Result:
         """Return the fields as a new dict for JSON. Budgets become texts, such as ``stock of tee``."""
         return self._fields(_to_text)
 
+    def _replace(self, **fields: Any) -> Result:
+        return Result(**{name: getattr(self, name) for name in _DEFAULTS} | fields)
+
     def _fields(self, convert: Callable[[Any], Any]) -> dict[str, Any]:
         """Return the fields, with each budget replaced by what `convert` returns for it."""
-        fields = {each.name: getattr(self, each.name) for each in dataclasses.fields(self)}
+        fields = {name: getattr(self, name) for name in _DEFAULTS}
         for name, value in fields.items():
             if isinstance(value, dict):
                 fields[name] = {convert(budget): number for budget, number in value.items()}
@@ -141,9 +166,8 @@ class Result:
 
     def __repr__(self) -> str:
         always = ("status", "balance", "attempts", "elapsed", "replayed")
-        shown = {
-            name: value for name, value in self._fields(_without_client).items() if value or name in always
-        }
+        fields = self._fields(_without_client)
+        shown = {name: value for name, value in fields.items() if value or name in always}
         for several, one in (("balances", self.balance), ("amounts", self.amount)):
             if list(shown.get(several, {}).values()) == [one]:  # both fields say the same
                 del shown[several]

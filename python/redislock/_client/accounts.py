@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import operator
 import os
@@ -475,7 +474,7 @@ class AccountMethods:
         deadline, attempts = started + total, 0
 
         def finish(result: Result) -> Result:
-            return dataclasses.replace(result, attempts=max(1, attempts), elapsed=time.monotonic() - started)
+            return result._replace(attempts=max(1, attempts), elapsed=time.monotonic() - started)
 
         def run(token: bytes) -> Result:
             nonlocal attempts

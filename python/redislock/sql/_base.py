@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import operator
 import os
@@ -337,7 +336,7 @@ def to_stored_result(operation: Operation, outcome: Outcome, elapsed: int) -> Re
     result = to_result(operation, outcome, elapsed)
     paid = {user: max(0, -change) for user, change in result.amounts.items()}
     state = "confirmed" if result else None
-    return dataclasses.replace(result, state=state, paid=paid, refunded=dict.fromkeys(paid, 0))
+    return result._replace(state=state, paid=paid, refunded=dict.fromkeys(paid, 0))
 
 
 def to_entries(rows: list[tuple[Any, ...]]) -> list[HistoryEntry]:

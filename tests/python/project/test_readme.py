@@ -207,7 +207,7 @@ def test_shell_commands_work_twice(server):
             result = invoke(*shlex.split(arguments), REDISLOCK_URL=server.url)
             assert result.exit_code == 0, (arguments, result.output)
         output = invoke("balance", "erin", "--json", REDISLOCK_URL=server.url).stdout
-        assert json.loads(output)["balance"] == 100 - 3 - 3 - 31 - 20 - 5
+        assert json.loads(output)["balance"] == 100 - 3 - 3 - 20 - 5  # the confirmed 31 are refunded
 
 
 # --- the other pages ------------------------------------------------------------------------------
