@@ -18,7 +18,7 @@ from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import TemporaryServer
 from redislock._servers.sentinel import TemporarySentinel
 
-pytest.register_assert_rewrite("account_model", "account_machine", "reservation_machine")
+pytest.register_assert_rewrite("account_model", "account_machine", "reservation_machine", "budget_machine")
 
 _watchdog = Watchdog()
 _numbers = itertools.count(1)

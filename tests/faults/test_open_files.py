@@ -8,7 +8,7 @@ from changes import others_in_ci
 
 # Calls a new client with 0, 1, 2 ... descriptors, so that each place that needs one fails once.
 PROGRAM = """
-    import asyncio, os, resource, sys
+    import asyncio, gc, os, resource, sys
     import redislock.asyncio
     url, api, name = sys.argv[1:]
     calls = {
@@ -41,6 +41,7 @@ PROGRAM = """
         global wait
         wait = 0.05 if free > 3 else 5  # long enough for the expected error
         client = (redislock.asyncio if api == "asyncio" else redislock).Client(url)
+        gc.collect()  # otherwise, it could close descriptors of earlier clients during the call
         opened = open_all()
         for _ in range(free): os.close(opened.pop())
         try: result = call_once(client)
