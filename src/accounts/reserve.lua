@@ -28,8 +28,9 @@ local function answer_repetition(request)
   end
   if record.state == 'reserved' and record.budgets ~= request.names then return require_record(request) end
   local is_in_use = is_charged(record.state) or is_open(request)
+  -- An order keeps its amounts even after its end. Otherwise a late webhook for the old amounts would confirm the new ones.
+  if record.requested ~= request.amounts and (is_in_use or is_order(request)) then return {status = 'mismatch'} end
   if not is_in_use then return nil end  -- it was cancelled or has expired
-  if record.requested ~= request.amounts then return {status = 'mismatch'} end
   if record.state == 'reserved' then return repeat_open_reservation(request) end
   request.is_replayed = true
   return {status = record.state == 'refunded' and 'refunded' or 'ok', state = record.state, budgets = record.budgets,

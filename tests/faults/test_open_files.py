@@ -8,7 +8,7 @@ from changes import others_in_ci
 
 # Calls a new client with 0, 1, 2 ... descriptors, so that each place that needs one fails once.
 PROGRAM = """
-    import asyncio, gc, os, resource, sys
+    import asyncio, gc, os, resource, sys, time
     import redislock.asyncio
     url, api, name = sys.argv[1:]
     calls = {
@@ -33,6 +33,8 @@ PROGRAM = """
             while True: opened.append(os.dup(0))
         except OSError: return opened
 
+    def count_free(): return len([os.close(each) for each in open_all()])
+
     async def attempt(client): return await calls[call](client)
 
     def call_once(client): return run(attempt(client)) if api == "asyncio" else calls[call](client)
@@ -41,7 +43,9 @@ PROGRAM = """
         global wait
         wait = 0.05 if free > 3 else 5  # long enough for the expected error
         client = (redislock.asyncio if api == "asyncio" else redislock).Client(url)
-        gc.collect()  # otherwise, it could close descriptors of earlier clients during the call
+        # Descriptors of earlier clients must not be closed during the call. The background thread keeps three.
+        gc.collect()
+        while count_free() < at_first - 3: time.sleep(0.001)
         opened = open_all()
         for _ in range(free): os.close(opened.pop())
         try: result = call_once(client)
@@ -61,6 +65,7 @@ PROGRAM = """
         run(client.aclose() if api == "asyncio" else client.close())
         return type(result).__name__
 
+    at_first = count_free()
     outcomes = [outcome_with(free) for free in range(16)]
     assert outcomes[:4] == ["ConnectionError"] * 4, outcomes
     assert outcomes[-1] != "ConnectionError", outcomes

@@ -173,11 +173,10 @@ class BudgetModel(BalanceModel):
             raise IdempotencyMismatchError(new.name)
         if request.is_cancelled_for_good:
             return request
-        if request.state in ("cancelled", "expired"):
-            return None  # the same budgets can use the id again
-        if request.amounts != new.amounts:
+        has_ended = request.state in ("cancelled", "expired")
+        if request.amounts != new.amounts and (new.is_order or not has_ended):
             raise IdempotencyMismatchError(new.name)
-        return request
+        return None if has_ended else request  # the same budgets can use the id again
 
     def change(self, method, changes, key, *, action, floor=0, memo=None, is_buyer=False, ttl=None):
         """Change all budgets or none, for `withdraw`, `deposit`, `move` and `add`."""

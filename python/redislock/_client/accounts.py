@@ -110,8 +110,8 @@ class AccountMethods:
                 dict.
             reservation_id: names the request for each of its budgets, like an idempotency key. After a
                 refusal, you can use it for any request. After a cancellation or the end of `hold`, only
-                `reserve` with the same budgets can use it. Otherwise a repetition returns the first result,
-                with ``replayed=True``.
+                `reserve` with the same budgets can use it, for an order also with the same amounts. Otherwise
+                a repetition returns the first result, with ``replayed=True``.
             hold: seconds after which the reservation expires and its money returns.
             floor: lowest balance that may be left, also by `confirm`. The members of a tuple never fall below
                 0. Default: the client's `floor`.

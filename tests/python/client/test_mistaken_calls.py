@@ -40,10 +40,11 @@ def test_dict_with_a_budget_of_another_request_changes_nothing(client, shop):
     assert client.outcome(shop, "order").state == "reserved"
 
 
-def test_another_buyer_cannot_use_the_id_of_an_order_that_has_ended(shop):
+def test_id_of_an_order_that_has_ended_is_not_for_another_buyer_or_quantity(shop):
     assert shop.reserve(1, "order", user="ann", hold=600).cancel()
-    with pytest.raises(redislock.IdempotencyMismatchError):
-        shop.reserve(5, "order", user="bob")
+    for qty, user in ((1, "bob"), (5, "ann")):
+        with pytest.raises(redislock.IdempotencyMismatchError):
+            shop.reserve(qty, "order", user=user)
     assert shop.reserve(1, "order", user="ann")
 
 
