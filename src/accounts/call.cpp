@@ -42,9 +42,9 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
     const auto first_foreign = static_cast<std::ptrdiff_t>(keys.size());
     for (const auto& budget : request.budgets) {
         for (const auto& each : budget.sources) {
-            for (auto& key : foreign_keys(ctx, settings, each.keys)) {
+            for (const auto key : foreign_keys(ctx, settings, each.keys)) {
                 if (std::find(keys.begin() + first_foreign, keys.end(), key) == keys.end())
-                    keys.push_back(std::move(key));
+                    keys.emplace_back(key);
             }
         }
     }
@@ -93,12 +93,12 @@ result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::
     return client;
 }
 
-std::vector<std::string> foreign_keys(const engine::context& ctx, const settings& settings,
-                                      const account_keys& keys) {
+std::vector<std::string_view> foreign_keys(const engine::context& ctx, const settings& settings,
+                                           const account_keys& keys) {
     const client_state& client = *settings.client;
-    std::vector<std::string> found;
+    std::vector<std::string_view> found;
     const auto add = [&](const std::string& key) {
-        if (!key.empty() && key != client.recovery_key) found.push_back(key);
+        if (!key.empty() && key != client.recovery_key) found.emplace_back(key);
     };
     if (!client.has_shards && !ctx.server().has_slots()) add(client.default_recovery_key);
     add(keys.recovery);

@@ -36,8 +36,9 @@ engine::execute_wait run_call(engine::context& ctx, const settings& settings, co
 /// The call of change.lua. Only with an idempotency key may it be sent again after a lost connection.
 call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key);
 
-/// The recovery hashes of other clients. If one exists, this client must not use the account.
-std::vector<std::string> foreign_keys(const engine::context& ctx, const settings& settings,
-                                      const account_keys& keys);
+/// The recovery hashes of other clients. If one exists, this client must not use the account. They refer to
+/// the arguments.
+std::vector<std::string_view> foreign_keys(const engine::context& ctx, const settings& settings,
+                                           const account_keys& keys);
 
 }  // namespace redislock::accounts

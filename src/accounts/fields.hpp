@@ -15,9 +15,11 @@ inline void add_field(std::string& text, std::string_view name, std::string_view
 
 /// The value of a field; empty if there is none.
 inline std::string_view field(std::string_view text, std::string_view name) noexcept {
-    while (!text.empty()) {
-        std::string_view value = take_until(' ', text);
-        if (take_until('=', value) == name) return value;
+    for (auto at = text.find(name); at != std::string_view::npos; at = text.find(name, at + 1)) {
+        std::string_view rest = text.substr(at + name.size());
+        if ((at > 0 && text[at - 1] != ' ') || !rest.starts_with('=')) continue;
+        rest.remove_prefix(1);
+        return take_until(' ', rest);
     }
     return {};
 }

@@ -43,7 +43,7 @@ PROGRAM = """
         global wait
         wait = 0.05 if free > 3 else 5  # long enough for the expected error
         client = (redislock.asyncio if api == "asyncio" else redislock).Client(url)
-        # Descriptors of earlier clients must not be closed during the call. The background thread keeps three.
+        # Earlier clients must not close descriptors during the call. The background thread keeps three.
         gc.collect()
         while count_free() < at_first - 3: time.sleep(0.001)
         opened = open_all()
