@@ -5,10 +5,8 @@
 #include <memory>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "accounts/ledger.hpp"
-#include "accounts/naive.hpp"
 #include "engine/reactor.hpp"
 #include "long_limit.hpp"
 #include "memory/memory_backend.hpp"
@@ -112,10 +110,6 @@ public:
         return run(
             [&, request = change(value, id)](auto& ctx) { return accounts::deposit(ctx, rules, request); });
     }
-    std::string deposit_naive(amount value) {
-        return run(
-            [&, request = change(value)](auto& ctx) { return accounts::deposit_naive(ctx, rules, request); });
-    }
     std::string remove() {
         return run([&, request = accounts::request_of(keys_)](auto& ctx) {
             return accounts::remove(ctx, rules, request);
@@ -124,12 +118,6 @@ public:
     result<std::optional<amount>> balance() {
         return driver_.run<std::optional<amount>>(
             [&](auto& ctx) { return accounts::balance(ctx, rules, keys_); });
-    }
-    result<std::vector<accounts::history_entry>> history(std::uint32_t limit = 1000) {
-        auto limited = rules;
-        limited.history_limit = limit;
-        return driver_.run<std::vector<accounts::history_entry>>(
-            [&](auto& ctx) { return accounts::history(ctx, limited, keys_); });
     }
     std::string find(const std::string& id) {
         const auto request = accounts::request_of(keys_, 0, id);

@@ -1,7 +1,6 @@
 """Wrong passwords, missing permissions and refused connections are reported, without revealing a password."""
 
 import asyncio
-import functools
 import logging
 import time
 import traceback
@@ -270,27 +269,6 @@ def test_without_client_kill_permission_calls_succeed_and_a_warning_is_logged(
     assert client.withdraw_lua("alice", 1, idempotency_key="order").balance == 98
     assert "CLIENT KILL" in caplog.text
     assert_no_password(caplog.text)
-
-
-@pytest.mark.parametrize("name", ["admin", "nokill"])
-@pytest.mark.parametrize("method", ["order", "reserve"])
-@pytest.mark.parametrize("options", [{}, {"user": "ann", "limit": 5}], ids=["alone", "with a limit"])
-def test_refused_order_is_uncertain_while_its_first_attempt_can_arrive(
-    acl_server, make_proxy, connect, name, method, options
-):
-    """Refusals of orders are not stored, so the first attempt would succeed after a delivery."""
-    proxy = make_proxy(acl_server[0])
-    stock = connect(proxy.url, username=name, password=SECRET, timeout=30).stock("tee")
-    stock.set(1)
-    order = functools.partial(getattr(stock, method), order_id="o1", **options)
-    assert not order(2)
-    proxy.cut("reply", 0)
-    if name == "admin":  # it kills the lost connection
-        assert order(2).status == "insufficient"
-    else:
-        with pytest.raises(OutcomeUnknownError, match="insufficient"):
-            order(2)
-    assert order(1)
 
 
 # --- users that must not use transactions

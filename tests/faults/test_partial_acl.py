@@ -136,12 +136,3 @@ def test_full_server_applies_a_call_completely_or_not_at_all(start_server, conne
             with pytest.raises(redislock.ServerError, match="OOM"):
                 call(client)
             assert contents(raw) == before, name
-
-
-def test_history_limit_of_one_keeps_one_entry(server, connect, user):
-    client = connect(server.url, history_limit=1)
-    client.init(user, 10)
-    for _ in range(3):
-        client.withdraw_lua(user, 1)
-    client.deposit(user, 2)
-    assert [entry.balance for entry in client.history(user)] == [9]

@@ -1,34 +1,13 @@
-"""What an idempotency key guarantees, and when a call with a key is refused."""
+"""Idempotency keys with many clients, and with a record that expires during the call."""
 
-import asyncio
 import concurrent.futures
 import threading
 
 import pytest
-from changes import CHANGES, WITHDRAWALS, change, count_bytes, expected_balance, others_in_ci, warm_up
+from changes import CHANGES, change, count_bytes, expected_balance, others_in_ci, warm_up
 from waiting import in_background, wait_until
 
-import redislock.asyncio
-from redislock import IdempotencyMismatchError, OutcomeUnknownError
-
-
-@pytest.mark.parametrize("strategy", WITHDRAWALS)
-def test_key_used_with_another_amount_or_operation_is_refused(strategy, server, connect, user):
-    client = connect(server.url)
-    client.init(user, 100)
-    assert client.withdraw(user, 3, strategy=strategy, idempotency_key="order").status == "ok"
-    for other_strategy in WITHDRAWALS:
-        with pytest.raises(IdempotencyMismatchError, match="'order'"):
-            client.withdraw(user, 4, strategy=other_strategy, idempotency_key="order")
-    with pytest.raises(IdempotencyMismatchError):
-        client.deposit(user, 3, idempotency_key="order")
-    assert client.balance(user) == 97
-    client.deposit(user, 5, idempotency_key="refund")
-    with pytest.raises(IdempotencyMismatchError):
-        client.withdraw(user, 5, strategy=strategy, idempotency_key="refund")
-    assert client.balance(user) == 102
-    assert client.init(user + "-other", 10)
-    assert client.withdraw(user + "-other", 4, strategy=strategy, idempotency_key="order").status == "ok"
+from redislock import OutcomeUnknownError
 
 
 @pytest.mark.threads
@@ -50,38 +29,6 @@ def test_fifty_clients_with_one_key_change_the_balance_once(operation, server, c
     assert sum(not each.replayed for each in results) == 1
     assert clients[0].balance(user) == expected
     assert len(clients[0].history(user)) == 1
-
-
-def test_fifty_tasks_with_one_key_withdraw_once_by_watch(server, user):
-    async def run():
-        async with redislock.asyncio.Client(server.url) as client:
-            await client.init(user, 100)
-            results = await asyncio.gather(
-                *(
-                    client.withdraw_watch(user, 3, idempotency_key="order", max_retries=1000)
-                    for _ in range(50)
-                )
-            )
-            assert {each.status for each in results} == {"ok"}
-            assert sum(not each.replayed for each in results) == 1
-            assert await client.balance(user) == 97
-
-    asyncio.run(run())
-
-
-@pytest.mark.parametrize("strategy", WITHDRAWALS)
-def test_repeated_request_returns_the_recorded_insufficient(strategy, server, connect, user):
-    client = connect(server.url)
-    client.init(user, 2)
-    first = client.withdraw(user, 3, strategy=strategy, idempotency_key="order")
-    assert (first.status, first.replayed) == ("insufficient", False)
-    client.deposit(user, 100)
-    for other_strategy in WITHDRAWALS:
-        again = client.withdraw(user, 3, strategy=other_strategy, idempotency_key="order")
-        assert (again.status, again.replayed) == ("insufficient", True)
-    assert client.outcome(user, "order").status == "insufficient"
-    assert client.balance(user) == 102
-    assert client.withdraw(user, 3, strategy=strategy).status == "ok"
 
 
 @pytest.mark.parametrize("operation", others_in_ci(CHANGES, "lua"))

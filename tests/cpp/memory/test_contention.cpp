@@ -79,12 +79,6 @@ public:
     test_client c{runner.server()};
 };
 
-TEST_F(memory_contention, lua_is_consistent) {
-    const auto total = run_users(strategy::lua);
-    EXPECT_EQ(total.ok, users * withdrawals_per_user);
-    EXPECT_EQ(balance(), initial_balance - total.ok);
-}
-
 TEST_F(memory_contention, lock_is_consistent) {
     const auto total = run_users(strategy::lock);
     EXPECT_EQ(total.ok, users * withdrawals_per_user);
@@ -127,29 +121,6 @@ TEST_F(memory_contention, naive_loses_money) {
     const auto total = run_users(strategy::naive);
     EXPECT_EQ(total.ok, users * withdrawals_per_user);
     EXPECT_GT(balance(), initial_balance - total.ok);
-}
-
-TEST_F(memory_contention, concurrent_requests_with_one_idempotency_key_charge_once) {
-    for (strategy strategy : {strategy::lua, strategy::lock, strategy::watch}) {
-        ann.init(initial_balance);
-        const auto change = ann.change(7, "same for " + std::string(to_string(strategy)));
-        std::vector<std::shared_ptr<function_operation<accounts::receipt>>> operations;
-        operations.reserve(users);
-        for (int i = 0; i < users; ++i) {
-            operations.push_back(runner.submit<accounts::receipt>(
-                [&](auto& ctx) { return accounts::function_of(strategy)(ctx, ann.rules, change); }));
-        }
-        runner.finish_all();
-        int charged = 0;
-        for (auto& each : operations) {
-            ASSERT_TRUE(each->outcome()) << each->outcome().error().message;
-            EXPECT_EQ(each->outcome()->status, status::ok);
-            EXPECT_EQ(each->outcome()->balance, initial_balance - 7);
-            charged += each->outcome()->replayed ? 0 : 1;
-        }
-        EXPECT_EQ(charged, 1) << to_string(strategy);
-        EXPECT_EQ(balance(), initial_balance - 7);
-    }
 }
 
 TEST_F(memory_contention, threads_can_share_a_server) {

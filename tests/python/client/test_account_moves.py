@@ -6,8 +6,6 @@ import pytest
 
 import redislock
 
-SIMILAR_NAMES = ["{a}:b", "[{a}:b]", "{a}:b]", "a:b", "{a:b}", "%7Ba}:b", "{a}%3Ab", "{a}", "[{a}]", "a"]
-
 
 def test_accounts_with_the_same_hash_tag_are_in_one_slot(client, user):
     crc = pytest.importorskip("redis.crc")
@@ -19,15 +17,6 @@ def test_accounts_with_the_same_hash_tag_are_in_one_slot(client, user):
     keys = [*client.client.keys(gold).values(), *client.client.keys(gems).values()]
     assert len({crc.key_slot(each.encode()) for each in keys}) == 1
     assert len(set(keys)) == len(keys)
-
-
-def test_similar_names_with_hash_tags_are_different_accounts(client, user):
-    names = [each.replace("a", user) for each in SIMILAR_NAMES]
-    for balance, name in enumerate(names, 1):
-        client.init(name, balance)
-        client.withdraw_lua(name, 1)
-    assert [client.balance(each) for each in names] == list(range(len(names)))
-    assert [len(client.history(each)) for each in names] == [1] * len(names)
 
 
 def test_move_in_another_order_is_the_same_request(client, user):

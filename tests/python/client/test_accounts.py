@@ -58,34 +58,34 @@ def test_withdraw_from_a_missing_account(client, strategy, user):
 
 
 @with_strategies
-def test_large_balances_are_exact(client, strategy, user):
+def test_large_balances_are_exact(shop, strategy, user):
     for balance in EDGE_BALANCES:
-        assert client.init(user, balance).balance == balance
-        assert client.balance(user) == balance
-        result = client.withdraw_by(strategy, user, 1)
+        assert shop.init(user, balance).balance == balance
+        assert shop.balance(user) == balance
+        result = shop.withdraw(user, 1, strategy=strategy)
         assert result.balance == balance - 1
-        assert client.balance(user) == balance - 1
-        assert client.history(user)[0].balance == balance - 1
+        assert shop.balance(user) == balance - 1
+        assert shop.history(user)[0].balance == balance - 1
 
 
 @with_strategies
-def test_large_amounts_are_exact(client, strategy, user):
+def test_large_amounts_are_exact(shop, strategy, user):
     for amount in EDGE_AMOUNTS:
-        client.init(user, amount - 1)
-        assert client.withdraw_by(strategy, user, amount).status == "insufficient"
-        client.init(user, amount)
-        assert client.withdraw_by(strategy, user, amount).balance == 0
-        assert client.history(user)[0].amount == -amount
+        shop.init(user, amount - 1)
+        assert shop.withdraw(user, amount, strategy=strategy).status == "insufficient"
+        shop.init(user, amount)
+        assert shop.withdraw(user, amount, strategy=strategy).balance == 0
+        assert shop.history(user)[0].amount == -amount
 
 
 @with_deposits
-def test_large_deposits_are_exact(client, deposit, user):
+def test_large_deposits_are_exact(shop, deposit, user):
     for amount in EDGE_AMOUNTS:
-        client.init(user, 0)
-        result = getattr(client, deposit)(user, amount)
+        shop.init(user, 0)
+        result = getattr(shop, deposit)(user, amount)
         assert (result.status, result.balance) == ("ok", amount)
-        assert client.balance(user) == amount
-        assert client.history(user)[0].amount == amount
+        assert shop.balance(user) == amount
+        assert shop.history(user)[0].amount == amount
 
 
 def test_balance_beyond_the_limits_is_refused(client, user):
@@ -114,7 +114,7 @@ def test_deposit_to_a_missing_account(client, deposit, user):
 
 
 @with_deposits
-def test_deposit_does_not_overflow(client, deposit, user):
+def test_deposit_does_not_overflow(shop, deposit, user):
     for balance, amount, status in [
         (MAX_BALANCE, 1, "overflow"),
         (MAX_BALANCE, MAX_AMOUNT, "overflow"),
@@ -122,12 +122,12 @@ def test_deposit_does_not_overflow(client, deposit, user):
         (MAX_BALANCE - 1, 1, "ok"),
         (MAX_BALANCE - MAX_AMOUNT, MAX_AMOUNT, "ok"),
     ]:
-        client.init(user, balance)
-        result = getattr(client, deposit)(user, amount)
+        shop.init(user, balance)
+        result = getattr(shop, deposit)(user, amount)
         assert result.status == status
         new_balance = balance + amount if status == "ok" else balance
         assert result.balance == new_balance
-        assert client.balance(user) == new_balance
+        assert shop.balance(user) == new_balance
 
 
 # ---- Init and delete
@@ -198,23 +198,16 @@ def test_history_with_a_limit(client, user):
 
 
 @with_strategies
-def test_history_limit_of_the_client(connect, strategy, user):
-    client = connect(history_limit=3)
-    client.init(user, 10)
-    for _ in range(5):
-        client.withdraw_by(strategy, user, 1)
-    client.deposit(user, 2)
-    assert [e.amount for e in client.history(user, 100)] == [2, -1, -1]
-
-
-@with_strategies
-def test_history_can_be_disabled(connect, strategy, user):
-    client = connect(history_limit=0)
-    client.init(user, 10)
-    assert client.withdraw_by(strategy, user, 1).balance == 9
-    client.deposit(user, 1)
-    client.deposit_naive(user, 1)
-    assert client.history(user, 100) == []
+@pytest.mark.parametrize("limit", [0, 1, 3])
+def test_history_limit_of_the_client(connect, client, strategy, limit, user):
+    limited = connect(history_limit=limit)
+    limited.init(user, 10)
+    for balance in range(9, 4, -1):
+        assert limited.withdraw_by(strategy, user, 1).balance == balance
+    assert [e.balance for e in client.history(user)] == [5, 6, 7][:limit]
+    limited.deposit(user, 2)
+    limited.deposit_naive(user, 3)
+    assert [e.amount for e in client.history(user)] == [3, 2, -1][:limit]
 
 
 # ---- Users and keys
@@ -240,11 +233,17 @@ def test_user_names_may_contain_any_characters(client, strategy, user):
         assert [e.balance for e in client.history(name)] == [5]
 
 
+SIMILAR_NAMES = ["a", "a{", "a%7B", "a%257B", "a}", "a%", "a%25", "a:b"]
+SIMILAR_NAMES += ["{a}:b", "[{a}:b]", "{a}:b]", "{a:b}", "%7Ba}:b", "{a}%3Ab", "{a}", "[{a}]"]  # hash tags
+
+
 def test_similar_user_names_are_different_accounts(client, user):
-    names = [f"{user}{end}" for end in ["{", "%7B", "%257B", "}", "%", "%25", ""]]
-    for balance, name in enumerate(names):
+    names = [each.replace("a", user) for each in SIMILAR_NAMES]
+    for balance, name in enumerate(names, 1):
         client.init(name, balance)
-    assert [client.balance(name) for name in names] == list(range(len(names)))
+        client.withdraw_lua(name, 1)
+    assert [client.balance(each) for each in names] == list(range(len(names)))
+    assert [len(client.history(each)) for each in names] == [1] * len(names)
 
 
 def test_keys_with_a_prefix(connect, user):

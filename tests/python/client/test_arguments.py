@@ -29,7 +29,7 @@ NOT_INTEGERS += [fractions.Fraction(5), object(), *NUMPY_BOOLS, Five]  # the cla
 
 AMOUNTS = [(each, TypeError) for each in NOT_INTEGERS]
 AMOUNTS += [(0, ValueError), (-1, ValueError), (-(2**63) - 1, ValueError), (-(10**30), ValueError)]
-AMOUNTS += [(2**53, OverflowError), (2**63, OverflowError), (10**30, OverflowError)]
+AMOUNTS += [(2**53, OverflowError), (2**63, OverflowError), (10**400, OverflowError)]
 
 USERS = [(each, TypeError) for each in [None, True, 1.0, b"alice", ["alice"], object(), *NUMPY_BOOLS, Five]]
 USERS += [("", ValueError), (LONE_SURROGATE, ValueError)]
@@ -74,9 +74,10 @@ def check_errors(name, cases, function):
 
 
 @on_server
-@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("change", [*CHANGES, "withdraw"])
 def test_invalid_amounts(client, nothing_sent, change):
-    check_errors("amount", AMOUNTS, lambda amount: getattr(client, change)("alice", amount))
+    amounts = [*AMOUNTS, (10**15, OverflowError)]  # a balance can be that large
+    check_errors("amount", amounts, lambda amount: getattr(client, change)("alice", amount))
 
 
 @on_server

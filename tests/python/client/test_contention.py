@@ -58,7 +58,9 @@ def test_strategies_and_deposits_can_be_mixed(client, user):
     check_history(client, user, 500, results)
 
 
-def test_withdrawals_from_different_accounts_do_not_conflict(client, user):
+@pytest.mark.parametrize("max_connections", [32, 2])  # with 2, callers wait for a connection
+def test_withdrawals_from_different_accounts_do_not_conflict(connect, max_connections, user):
+    client = connect(max_connections=max_connections, timeout=30)
     users = [f"{user}-{i}" for i in range(32)]
     for each in users:
         client.init(each, 10)
@@ -70,29 +72,18 @@ def test_withdrawals_from_different_accounts_do_not_conflict(client, user):
 
 # A client that ran its callers one after the other would never see a conflict.
 @pytest.mark.timing
-def test_watch_reports_conflicts(client, user):
-    client.init(user, 10_000)
-    statuses = collections.Counter()
+@pytest.mark.parametrize("retries", [0, 1])
+def test_watch_reports_conflicts(client, retries, user):
     for _ in range(100):
-        results = client.run_concurrently([[call("withdraw_watch", user, 1, max_retries=0)] * 2] * 32)
-        statuses += count_statuses(results)
-        assert all(each.attempts == 1 for each in results)
+        client.init(user, 1000)
+        results = client.run_concurrently([[call("withdraw_watch", user, 1, max_retries=retries)] * 2] * 64)
+        statuses = count_statuses(results)
+        assert client.balance(user) == 1000 - statuses["ok"]
+        assert max(each.attempts for each in results) <= retries + 1
         if statuses["conflict"]:
             break
     assert set(statuses) == {"ok", "conflict"}
-    assert client.balance(user) == 10_000 - statuses["ok"]
-
-
-@pytest.mark.timing
-def test_conflict_reports_the_number_of_attempts(client, user):
-    client.init(user, 10_000)
-    for _ in range(100):
-        results = client.run_concurrently([[call("withdraw_watch", user, 1, max_retries=1)] * 2] * 64)
-        conflicts = [each for each in results if each.status == "conflict"]
-        assert all(each.attempts == 2 and each.balance is None for each in conflicts)
-        if conflicts:
-            return
-    pytest.fail("no conflict occurred")
+    assert {(each.attempts, each.balance) for each in results if not each} == {(retries + 1, None)}
 
 
 @pytest.mark.timing
@@ -112,12 +103,3 @@ def test_too_short_lease_loses_no_money(client, user):
     results = client.run_concurrently([[call("withdraw_lock", user, 1, lease=0.001)] * 2] * 32)
     assert set(count_statuses(results)) <= {"ok", "lock_busy", "lock_lost"}
     check_history(client, user, 1000, results)
-
-
-def test_callers_wait_for_exclusive_connections(connect, user):
-    client = connect(max_connections=2, timeout=30)
-    users = [f"{user}-{i}" for i in range(16)]
-    for each in users:
-        client.init(each, 10)
-    results = client.run_concurrently([[call("withdraw_watch", each, 1)] * 3 for each in users])
-    assert count_statuses(results) == {"ok": 48}

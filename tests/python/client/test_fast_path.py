@@ -8,12 +8,11 @@ import re
 
 import pytest
 import redis
+from account_model import MAX_AMOUNT, MAX_BALANCE
 from matrix import LONG
 
 import redislock
 
-MAX_AMOUNT = 10**15 - 1
-MAX_BALANCE = 2**53 - 1
 BALANCES = (0, 0, 1, 5, 100, -1, -5, 2**31 - 1, 2**31, 10**14, MAX_AMOUNT, MAX_AMOUNT + 1, MAX_BALANCE - 1)
 AMOUNTS = (1, 1, 2, 5, 100, 2**31, 10**14, MAX_AMOUNT)
 FLOORS = (0, 0, -1, -100, -MAX_AMOUNT)

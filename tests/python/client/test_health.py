@@ -23,10 +23,10 @@ def test_report_of_each_backend(client, api_and_backend):
     assert 0 < report.latency < 5
     assert report.version
     assert report.error == ""
-    assert report.server
-    if api_and_backend[1] == "server":
-        assert report.server in ("redis", "valkey")
-        assert report.role == "master"
+    assert report.server in (["redis", "valkey"] if api_and_backend[1] == "server" else ["memory"])
+    assert report.role == "master"
+    [warning] = report.warnings
+    assert "no persistence" in warning
     fields = report.as_dict()
     assert json.loads(json.dumps(fields)) == fields
     assert set(fields) == {
@@ -40,11 +40,6 @@ def test_report_of_each_backend(client, api_and_backend):
         "details",
     }
     assert repr(report).startswith("Health(reachable=True, ")
-
-
-def test_server_without_persistence_gets_a_warning(server):
-    [warning] = check_health(server.url).warnings
-    assert "persistence" in warning
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """Idempotency keys: repeated calls charge once and return the recorded result."""
 
 import pytest
+from account_model import EDGE_AMOUNTS, MAX_BALANCE
 from client_adapters import call, on_server
 
 import redislock
@@ -20,7 +21,7 @@ def change(client, method, user, amount, key):
 def test_key_charges_once(client, method, user):
     client.init(user, 100)
     first = change(client, method, user, 3, "k")
-    assert not first.replayed
+    assert (abs(first.amount), first.replayed) == (3, False)
     for _ in range(3):
         again = change(client, method, user, 3, "k")
         assert again.replayed
@@ -45,6 +46,8 @@ def test_key_is_shared_by_all_strategies(client, strategy, second_strategy, user
     first = client.withdraw_by(strategy, user, 3, idempotency_key="k")
     replay = client.withdraw_by(second_strategy, user, 3, idempotency_key="k")
     assert replay.replayed
+    with pytest.raises(redislock.IdempotencyMismatchError, match="'k'"):
+        client.withdraw_by(second_strategy, user, 4, idempotency_key="k")
     assert replay.balance == first.balance == client.balance(user) == 97
 
 
@@ -83,17 +86,28 @@ def test_insufficient_is_replayed(client, strategy, user):
     client.init(user, 2)
     assert client.withdraw_by(strategy, user, 3, idempotency_key="k").status == "insufficient"
     client.deposit(user, 100)
-    again = client.withdraw_by(strategy, user, 3, idempotency_key="k")
-    assert (again.status, again.balance, again.replayed) == ("insufficient", 2, True)
-    assert client.balance(user) == 102
+    repetitions = [client.withdraw_by(each, user, 3, idempotency_key="k") for each in SAFE_STRATEGIES]
+    for again in (*repetitions, client.outcome(user, "k")):
+        assert (again.status, again.balance, again.replayed) == ("insufficient", 2, True)
+    assert client.withdraw_by(strategy, user, 3).balance == 99
+
+
+def test_large_amounts_are_recorded_exactly(shop, strategy):
+    for amount in EDGE_AMOUNTS:
+        shop.init("ann", MAX_BALANCE)
+        for replayed in (False, True):
+            result = shop.withdraw("ann", amount, strategy=strategy, idempotency_key=amount)
+            assert (result.balance, result.replayed) == (MAX_BALANCE - amount, replayed)
+        with pytest.raises(redislock.IdempotencyMismatchError):
+            shop.withdraw("ann", amount - 1, strategy=strategy, idempotency_key=amount)
 
 
 def test_overflow_is_replayed(client, user):
-    client.init(user, 2**53 - 1)
+    client.init(user, MAX_BALANCE)
     assert client.deposit(user, 1, idempotency_key="k").status == "overflow"
     client.withdraw_lua(user, 100)
     again = client.deposit(user, 1, idempotency_key="k")
-    assert (again.status, again.balance, again.replayed) == ("overflow", 2**53 - 1, True)
+    assert (again.status, again.balance, again.replayed) == ("overflow", MAX_BALANCE, True)
 
 
 @with_keyed_methods

@@ -2,6 +2,7 @@
 
 import pytest
 from client_adapters import on_server
+from waiting import wait_until
 
 import redislock
 
@@ -12,22 +13,9 @@ with_keyed_changes = pytest.mark.parametrize(
     "change", ["withdraw_lua", "withdraw_lock", "withdraw_watch", "deposit"]
 )
 
-INVALID_BALANCES = [
-    "12.5",
-    "abc",
-    "",
-    str(-(2**53)),
-    "-0",
-    "007",
-    "00",
-    "+5",
-    " 5",
-    "5 ",
-    "1e3",
-    str(2**53),
-    "9" * 30,
-    "5\n",
-]
+MALFORMED = ["12.5", "abc", "", " 5", "5 ", "+5", "-05", "007", "00", "-0", "1e3", "0x10", "٣", "5\n"]
+OUT_OF_RANGE = [2**53, 2**53 + 1, -(2**53), 2**63 - 1, 2**63, 2**64, 10**400 - 1]
+INVALID_BALANCES = [*MALFORMED, *map(str, OUT_OF_RANGE)]
 
 
 def overwrite(raw, key, key_type):
@@ -43,18 +31,26 @@ def overwrite(raw, key, key_type):
 
 
 @pytest.fixture
+def client(connect):
+    """A client whose locks do not expire during a test."""
+    return connect(lock_lease=600)
+
+
+@pytest.fixture
 def check_error(client, raw, user):
     """Check that a method raises the error for the account and changes no key; return the message."""
     keys = client.client.keys(user)
 
     def snapshot():
-        return [raw.dump(each) for each in (keys["balance"], keys["history"], keys["once"] + "k")]
+        return [
+            raw.dump(each) for each in (keys["balance"], keys["history"], keys["once"] + "k", keys["lock"])
+        ]
 
     def check(error, method, *arguments, **options):
         before = snapshot()
         with pytest.raises(error) as caught:
             getattr(client, method)(user, *arguments, **options)
-        assert snapshot() == before
+        wait_until(lambda: snapshot() == before)  # a lock can be released after the call has returned
         return str(caught.value)
 
     return check
@@ -65,10 +61,11 @@ def test_invalid_balance_is_reported_and_left_unchanged(client, raw, user, check
     key = client.client.keys(user)["balance"]
     for text in INVALID_BALANCES:
         raw.set(key, text)
-        message = check_error(redislock.CorruptBalanceError, change, 1)
-        assert key in message
-        message = check_error(redislock.CorruptBalanceError, "balance")
-        assert key in message
+        assert key in check_error(redislock.CorruptBalanceError, change, 1)
+        if "naive" not in change:
+            assert key in check_error(redislock.CorruptBalanceError, change, 1, idempotency_key="k")
+        assert key in check_error(redislock.CorruptBalanceError, "balance")
+        check_error(redislock.CorruptBalanceError, "init", 5, if_missing=True)
     for key_type in ["list", "hash", "set", "zset", "stream"]:
         overwrite(raw, key, key_type)
         check_error(redislock.CorruptBalanceError, change, 1)
@@ -91,8 +88,9 @@ def test_init_replaces_and_delete_removes_an_invalid_balance(client, raw, user, 
 def test_history_of_another_type_prevents_changes(client, raw, user, check_error, change, key_type):
     client.init(user, 10)
     overwrite(raw, client.client.keys(user)["history"], key_type)
-    message = check_error(redislock.WrongTypeError, change, 1)
-    assert client.client.keys(user)["history"] in message
+    for key in (None, "k"):
+        message = check_error(redislock.WrongTypeError, change, 1, idempotency_key=key)
+        assert client.client.keys(user)["history"] in message
     assert client.balance(user) == 10
     check_error(redislock.WrongTypeError, "history")
 
@@ -107,6 +105,13 @@ def test_idempotency_record_of_another_type_prevents_changes(
     check_error(redislock.WrongTypeError, change, 1, idempotency_key="k")
     assert client.balance(user) == 10
     check_error(redislock.WrongTypeError, "outcome", "k")
+
+
+def test_lock_of_another_type_prevents_withdrawals_with_the_lock(client, raw, user, check_error):
+    client.init(user, 10)
+    for key_type in ["list", "hash", "set", "zset", "stream"]:
+        overwrite(raw, client.client.keys(user)["lock"], key_type)
+        assert "type" in check_error(redislock.WrongTypeError, "withdraw_lock", 1)
 
 
 @with_keyed_changes

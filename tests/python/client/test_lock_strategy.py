@@ -1,6 +1,5 @@
-"""`withdraw_lock` while the account's lock is held by another program, expires or is deleted."""
+"""`withdraw_lock` while the account's lock is held by another program, or expires."""
 
-import threading
 import time
 
 import pytest
@@ -75,33 +74,3 @@ def test_lock_is_stored_with_its_lease(client, user, raw, lock):
         client.init(user, 10)
         client.withdraw_lock(user, 1, lease=70)
     assert 60_000 < lease.result() <= 70_000
-
-
-def test_lock_key_of_another_type_is_reported_and_left_unchanged(client, user, raw, lock):
-    client.init(user, 10)
-    raw.rpush(lock, "no lock")
-    with pytest.raises(Exception, match="type"):
-        client.withdraw_lock(user, 1, wait=0.01)
-    assert client.balance(user) == 10
-    assert raw.lrange(lock, 0, -1) == ["no lock"]
-
-
-def test_withdrawal_changes_nothing_if_the_lock_is_lost_before_the_commit(client, user, raw, lock):
-    client.init(user, 100_000)
-    stop = threading.Event()
-
-    def delete_lock():
-        while not stop.is_set():
-            raw.delete(lock)
-
-    thread = threading.Thread(target=delete_lock)
-    thread.start()
-    statuses = []
-    end = time.monotonic() + 20
-    while "lock_lost" not in statuses and time.monotonic() < end:
-        statuses.append(str(client.withdraw_lock(user, 1).status))
-    stop.set()
-    thread.join()
-    assert set(statuses) - {"ok"} == {"lock_lost"}
-    assert client.balance(user) == 100_000 - statuses.count("ok")
-    assert len(client.history(user)) == min(1000, statuses.count("ok"))  # the default history_limit

@@ -14,7 +14,6 @@ TOP = Path(__file__).parents[3]
 DEPLOY = TOP / "deploy"
 DOCKERFILE = DEPLOY / "Dockerfile"
 MANIFESTS = sorted(each for each in (DEPLOY / "kubernetes").glob("*.yaml") if each.stem != "kustomization")
-SERVERS = {"valkey/valkey": "valkey", "postgres": "postgres"}
 
 
 def read(path):
