@@ -21,7 +21,7 @@ def stocks_of(items: dict[str, int]) -> dict[Stock, int]:
 def check_out(order: str, items: dict[str, int]) -> Result:
     """Reserve all items while the customer pays, or none. A changed cart or a new attempt needs a new id."""
     earlier = client.outcome(stocks_of(items), order)
-    if earlier is not None and earlier.state == "cancelled":
+    if earlier is not None and not earlier:  # it has ended without a sale, or was refunded
         return earlier  # `reserve` would open the order again, although its money may have been returned
     return client.reserve(stocks_of(items), order, hold=TIME_TO_PAY).result
 

@@ -162,12 +162,14 @@ def test_webhook_of_a_sold_order_is_unknown_after_a_day(recipes, client, webhook
     assert levels(client) == (1, 0)
 
 
-@pytest.mark.parametrize("reason", ["sold to others", "cancelled"])
+@pytest.mark.parametrize("reason", ["sold to others", "cancelled", "cancelled too late"])
 def test_webhook_cannot_succeed_after_the_money_was_returned(recipes, client, webhook, reason):
     recipes.run(CHECK_OUT)
     if reason == "cancelled":
         assert webhook(paid=False) == "cancelled"
     recipes.pass_time(3600)
+    if reason == "cancelled too late":
+        assert webhook(paid=False) == "cancelled"
     assert client.stock("cap").order(1, "other order")
     assert webhook() == "return the money"
     assert client.refund(client.stock("cap"), "other order")
