@@ -12,7 +12,7 @@ _MODULES: Final = {
     "locust_run": ("redis", "locust"),
     "memory": ("redis",),
     "recovery": ("redis", "sqlalchemy"),
-    "server_cost": ("redis", "hiredis"),
+    "server_cost": ("redis",),
 }
 
 
@@ -169,7 +169,10 @@ def _server_cost() -> Row:
         "minimal script: GET, compare, DECRBY": "script",
         "`INCREX` alone": "increx",
     }
-    clients += [Client(name, "server_cost", "command", {"command": each}) for name, each in commands.items()]
+    clients += [
+        Client(name, "server_cost", "command", {"command": each}, ("hiredis",))
+        for name, each in commands.items()
+    ]
     return Row("a withdrawal", tuple(clients), users=1)
 
 
@@ -233,7 +236,7 @@ ROWS: Final = {
         "a withdrawal (redis-py: with a minimal script)",
         (
             Client("redislock", "server_cost", "client", {"strategy": "lua", "client": {}, "keyed": False}),
-            Client("redis-py", "server_cost", "command", {"command": "script"}),
+            Client("redis-py", "server_cost", "command", {"command": "script"}, ("hiredis",)),
         ),
         users=1,
     ),

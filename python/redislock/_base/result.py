@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import functools
 import operator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, TypeVar, dataclass_transform, final
 
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.status import Status
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+T = TypeVar("T")
 
 
 class Source(NamedTuple):
@@ -72,7 +74,14 @@ _DEFAULTS: Final[dict[str, Any]] = {
 _COMPARED: Final = _DEFAULTS.keys() - {"elapsed", "expires_in"}
 
 
+@dataclass_transform(frozen_default=True)
+def _read_only(cls: type[T]) -> type[T]:
+    """Tell type checkers that the fields of a class cannot be changed."""
+    return cls
+
+
 @final
+@_read_only
 class Result:  # not a dataclass, because importing that module takes long
     """The result of a request. True if its status is ``ok``.
 

@@ -1,6 +1,5 @@
 """The SQL strategies behave like those of Redis: statuses, history, idempotency keys, correct balances."""
 
-import dataclasses
 import functools
 import threading
 import time
@@ -144,7 +143,7 @@ def test_strategies_share_idempotency_keys(client, strategies, user):
                 client.withdraw(user, 4, strategy=other_strategy, idempotency_key=strategy)
         with pytest.raises(redislock.IdempotencyMismatchError):
             client.deposit(user, 3, idempotency_key=strategy)
-        stored = dataclasses.replace(replay, state="confirmed", paid={user: 3}, refunded={user: 0})
+        stored = replay._replace(state="confirmed", paid={user: 3}, refunded={user: 0})
         assert client.outcome(user, strategy) == stored
     assert client.balance(user) == 100 - 3 * len(strategies)
     client.delete(user)
