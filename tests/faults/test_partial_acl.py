@@ -85,6 +85,7 @@ def prepare_orders(owner):
         "expire": lambda client: client.expire("ann", datetime.now(UTC) + timedelta(hours=9)),
         "expire later": lambda client: client.expire("ann", datetime.now(UTC) + timedelta(hours=12)),
         "expire at once": lambda client: client.expire(mugs, datetime(2020, 1, 1, tzinfo=UTC)),
+        "extend": lambda client: client.extend("ann", "keeps the sorted set", 30 * 86_400),
         "confirm": lambda client: client.confirm("ann", "open"),
         "cancel for good": lambda client: client.confirm("ann", "late"),
     }

@@ -183,3 +183,13 @@ def test_budgets_of_two_requests_with_the_same_id_are_refused(client, user, meth
     with pytest.raises(redislock.IdempotencyMismatchError):
         getattr(client, method)(amounts, "x")
     assert [client.outcome(name, "x").state for name in amounts] == ["reserved", "reserved"]
+
+
+def test_tuples_that_share_a_member_can_use_the_same_id(client, user):
+    free, ann, bob = (f"{user}-{each}" for each in ("free", "ann", "bob"))
+    for each in (free, ann, bob):
+        client.init(each, 10)
+    assert client.reserve((free, ann), 5, "r", hold=600)
+    assert client.reserve((free, bob), 5, "r", hold=600)
+    assert client.cancel((free, ann), "r")
+    assert (client.balance(free), client.reservations(free).total) == (5, 5)

@@ -1,5 +1,6 @@
 """The ledger logs all that it writes, acknowledges only what the database has, and refuses other clients."""
 
+import itertools
 import json
 import time
 from datetime import UTC, datetime
@@ -28,6 +29,17 @@ def crash_and_restore(own_server, relay):
         finish(relay)
 
     return run
+
+
+def test_history_has_a_limit_and_the_stream_shows_quotas(bank, raw):
+    bank.init("ann", 100)
+    for amount in (1, 2, 3):
+        assert bank.move({"ann": -amount, bank.quota("calls", 10): -amount})
+    assert [each.amount for each in bank.history("ann", 2)] == [-3, -2]
+    [(_, fields)] = raw.xrevrange(STREAM, count=1)
+    assert {"calls", "quota:month"} <= {
+        each if isinstance(each, str) else each.decode() for each in fields.values()
+    }
 
 
 # ---- What is restored
@@ -222,6 +234,19 @@ def test_other_keys_are_refused(bank, connect, raw, option, key):
         with pytest.raises(redislock.ConfigurationError, match=option):
             call()
     assert contents(raw) == before
+
+
+def test_waiting_call_repeats_only_the_check(bank, relay, raw):
+    bank.init("ann", 100)
+    finish(relay)
+    raw.delete(HASH)
+    with raw.monitor() as monitor:
+        call = in_background(lambda: bank.withdraw("ann", 1, timeout=120))
+        commands = (each["command"] for each in monitor.listen())
+        scripts = list(itertools.islice((each for each in commands if each.startswith("EVALSHA")), 8))
+    finish(relay)
+    assert call.result(120).balance == 99
+    assert sum("{ann}" in each for each in scripts) <= 2  # twice if the server did not know the script
 
 
 def test_calls_wait_until_recovery_is_switched_on(connect, make_relay, raw):
