@@ -151,9 +151,6 @@ py::str decode(const std::string& text);
 /// Returns a `redislock.Result`. `budget` is the account or stock as the caller has named it; it may be null.
 py::object result_as_object(const accounts::receipt& receipt, py::handle budget);
 
-/// Converts a reply to None, int, str, list or, for an error, {"error": str}.
-py::object reply_as_object(const wire::reply& reply);
-
 /// Passes log records to the Python logger "redislock". If a filter or handler raises, the error is only
 /// reported. Needs the GIL.
 void emit_log(const std::vector<engine::log_record>& records);
@@ -209,7 +206,6 @@ void register_loop_driver(py::module_& m);
 void register_asyncio_driver(py::module_& m);
 void register_histogram(py::module_& m);
 void register_load(py::module_& m);
-void register_race(py::module_& m);
 void register_memory(py::module_& m);
 void register_held_lock(py::module_& m);
 void register_locks(py::module_& m);

@@ -42,7 +42,6 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     register_asyncio_driver(m);
     register_histogram(m);
     register_load(m);
-    register_race(m);
     register_memory(m);
     register_held_lock(m);
     register_locks(m);

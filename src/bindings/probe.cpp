@@ -8,6 +8,23 @@
 namespace redislock::bindings {
 namespace {
 
+// Converts a reply to None, int, str, list or, for an error, {"error": str}.
+py::object reply_as_object(const wire::reply& reply) {
+    using kind = wire::reply::kind;
+    switch (reply.type) {
+        case kind::nil: return py::none();
+        case kind::integer: return py::int_(reply.integer);
+        case kind::text:
+        case kind::status: return decode(reply.text);
+        case kind::failure: return py::dict("error"_a = decode(reply.text));
+        case kind::array:
+        case kind::push: break;
+    }
+    py::list items;
+    for (const auto& each : reply.items) items.append(reply_as_object(each));
+    return items;
+}
+
 class probe_factory : public operation_factory {
 public:
     explicit probe_factory(const client_options& options) : operation_factory(options) {}
@@ -24,22 +41,6 @@ public:
 };
 
 }  // namespace
-
-py::object reply_as_object(const wire::reply& reply) {
-    using kind = wire::reply::kind;
-    switch (reply.type) {
-        case kind::nil: return py::none();
-        case kind::integer: return py::int_(reply.integer);
-        case kind::text:
-        case kind::status: return decode(reply.text);
-        case kind::failure: return py::dict("error"_a = decode(reply.text));
-        case kind::array:
-        case kind::push: break;
-    }
-    py::list items;
-    for (const auto& each : reply.items) items.append(reply_as_object(each));
-    return items;
-}
 
 void register_probe(py::module_& m) {
     factory_class<probe_factory>(m, "Probe", "probe.",
