@@ -1,0 +1,212 @@
+"""A proxy in front of a Redis server that holds the requests of clients until it is told to forward them.
+
+    >>> with Proxy(("localhost", 6379)) as proxy:  # a client in another thread connects to proxy.port
+    ...     proxy.holding = True
+    ...     if proxy.wait(lambda: proxy.held, timeout=5):
+    ...         replies = proxy.forward(proxy.held[0])
+
+It sends no commands of its own, and does not decide on an order. Each connection of a client has its own
+connection to the server, and its own thread.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import socket
+import threading
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock.race.resp import Command, Message, Stream
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from typing import Self
+
+__all__ = ["Proxy", "Request", "connect"]
+
+HOST: Final = "127.0.0.1"
+# Clients send these when they connect, or to check a connection. They neither read nor change keys.
+_HANDSHAKE: Final = frozenset(
+    b"AUTH CLIENT COMMAND CONFIG ECHO HELLO INFO PING QUIT ROLE SCRIPT SELECT".split()
+)
+_SUBSCRIBE: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE".split())
+
+
+def connect(address: str | tuple[str, int], timeout: float | None) -> Stream:
+    """Connect to the path of a Unix socket, or to a host and a port. Raises OSError."""
+    if not isinstance(address, str):
+        return Stream(socket.create_connection(address, timeout))
+    with contextlib.ExitStack() as on_error:
+        connection = on_error.enter_context(socket.socket(socket.AF_UNIX))
+        connection.settimeout(timeout)
+        connection.connect(address)
+        on_error.pop_all()
+    return Stream(connection)
+
+
+@dataclasses.dataclass(eq=False)
+class Request:
+    """One round trip: the commands that a client has sent together."""
+
+    commands: list[Command]
+    client: Stream
+    server: Stream
+
+    def execute(self, commands: Sequence[Command] = ()) -> list[Message]:
+        """Send the commands, or others instead, and return the server's replies. Raises OSError."""
+        commands = commands or self.commands
+        self.server.send(commands)
+        return [self.server.read() for _ in commands]
+
+
+class Proxy:
+    """Listens on a free loopback port until the end of its `with` block.
+
+    It never holds handshakes, or the requests of a connection that has subscribed to a channel.
+
+    Args:
+        address: the server: the path of a Unix socket, or a host and a port.
+        timeout: seconds to wait for a connection to the server, and for each reply.
+    """
+
+    def __init__(self, address: str | tuple[str, int], *, timeout: float | None = None) -> None:
+        self.holding = False
+        """Whether new requests are held. Otherwise they are forwarded at once."""
+        self.held: list[Request] = []
+        """The requests without an answer, oldest first. Answer those of one connection in this order."""
+        self.changed = threading.Condition()
+        """Protects `held`, and is notified when a request is added."""
+        self.error: OSError | None = None
+        """Why the last connection to the server could not be opened."""
+        self._address, self._timeout = address, timeout
+        self._sockets: set[socket.socket] = set()
+        self._closed = False
+        self._listener = socket.create_server((HOST, 0))
+        self.port: int = self._listener.getsockname()[1]
+        self._acceptor = _start(self._accept)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._closed = True
+        socket.create_connection((HOST, self.port)).close()  # only this ends accept() on all systems
+        self._acceptor.join()
+        self._listener.close()
+        _shut_down(*self._sockets)
+
+    def wait(self, condition: Callable[[], object], timeout: float) -> bool:
+        """Wait at most `timeout` seconds until the condition is true, and return whether it is."""
+        with self.changed:
+            return bool(self.changed.wait_for(condition, timeout))
+
+    def notify(self) -> None:
+        """Let `wait` check its condition again, e.g. because a caller has ended."""
+        with self.changed:
+            self.changed.notify_all()
+
+    def forward(self, request: Request, *, lose_reply: bool = False) -> list[Any]:
+        """Execute a held request, answer it or lose the answer, and return the replies. Raises OSError."""
+        replies = request.execute()
+        if lose_reply:
+            self.disconnect(request)
+        else:
+            self.answer(request, replies)
+        return [each.value for each in replies]
+
+    def answer(self, request: Request, replies: Sequence[Message]) -> None:
+        """Send the replies of a held request to its client, which may have left."""
+        with self.changed, contextlib.suppress(OSError):
+            self.held = [each for each in self.held if each is not request]
+            request.client.socket.sendall(b"".join(each.raw for each in replies))
+
+    def disconnect(self, request: Request) -> None:
+        """Close the connection of a request. None of its held requests gets an answer."""
+        with self.changed:
+            self.held = [each for each in self.held if each.client is not request.client]
+            _shut_down(request.client.socket)
+
+    def _accept(self) -> None:
+        while True:
+            client, _ = self._listener.accept()
+            if self._closed:
+                return client.close()
+            self._sockets.add(client)
+            _start(self._serve, client)
+
+    def _serve(self, client: socket.socket) -> None:
+        with client:
+            try:
+                server = connect(self._address, self._timeout)
+            except OSError as error:
+                self.error = error
+            else:
+                self._sockets.add(server.socket)
+                with server.socket, contextlib.suppress(OSError):
+                    self._read_requests(Stream(client), server)
+                self._sockets.discard(server.socket)
+        self._sockets.discard(client)
+
+    def _read_requests(self, client: Stream, server: Stream) -> None:
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        request = Request([], client, server)
+        try:
+            while True:
+                request = Request(_read_commands(client), client, server)
+                names = {name.upper() for name, *_ in request.commands}
+                if names & _SUBSCRIBE:
+                    _pass_all(request)
+                elif not self._hold(request, is_handshake=names <= _HANDSHAKE):
+                    self.forward(request)
+        finally:
+            self.disconnect(request)
+            _shut_down(server.socket)
+
+    def _hold(self, request: Request, *, is_handshake: bool) -> bool:
+        """Hold a request if it is to be held, or if its reply must follow that of a held one."""
+        with self.changed:
+            if (self.holding and not is_handshake) or any(
+                each.client is request.client for each in self.held
+            ):
+                self.held = [*self.held, request]
+                self.changed.notify_all()
+                return True
+        return False
+
+
+def _read_commands(client: Stream) -> list[Command]:
+    commands: list[Command] = []
+    while not commands or client.has_more:
+        if not (isinstance(words := client.read().value, list) and words):
+            raise ConnectionError("the client has not sent a command")
+        commands.append(tuple(words))
+    return commands
+
+
+def _pass_all(request: Request) -> None:
+    """Forward everything on a connection that subscribes, as the server now sends messages at any time."""
+    request.server.socket.settimeout(None)
+    request.server.send(request.commands)
+    _start(_copy, request.server, request.client)
+    _copy(request.client, request.server)
+
+
+def _copy(source: Stream, target: Stream) -> None:
+    with contextlib.suppress(OSError):
+        while True:
+            target.socket.sendall(source.read().raw)
+    _shut_down(source.socket, target.socket)
+
+
+def _shut_down(*sockets: socket.socket) -> None:
+    """End the connections. The threads that read from them close the sockets."""
+    for each in sockets:
+        with contextlib.suppress(OSError):
+            each.shutdown(socket.SHUT_RDWR)
+
+
+def _start(function: Callable[..., object], *arguments: object) -> threading.Thread:
+    thread = threading.Thread(target=function, args=arguments, name="redislock-proxy", daemon=True)
+    thread.start()
+    return thread
