@@ -30,6 +30,8 @@ HOST: Final = "127.0.0.1"
 _HANDSHAKE: Final = frozenset(
     b"AUTH CLIENT COMMAND CONFIG ECHO HELLO INFO PING QUIT ROLE SCRIPT SELECT".split()
 )
+# redislock ends the handshake of a connection for WATCH with this, to check the permissions.
+_EMPTY_TRANSACTION: Final = [(b"MULTI",), (b"EXEC",)]
 _SUBSCRIBE: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE".split())
 
 
@@ -68,9 +70,12 @@ class Proxy:
     Args:
         address: the server: the path of a Unix socket, or a host and a port.
         timeout: seconds to wait for a connection to the server, and for each reply.
+        path: listen on this Unix socket instead of a port.
     """
 
-    def __init__(self, address: str | tuple[str, int], *, timeout: float | None = None) -> None:
+    def __init__(
+        self, address: str | tuple[str, int], *, timeout: float | None = None, path: str = ""
+    ) -> None:
         self.holding = False
         """Whether new requests are held. Otherwise they are forwarded at once."""
         self.held: list[Request] = []
@@ -82,8 +87,10 @@ class Proxy:
         self._address, self._timeout = address, timeout
         self._sockets: set[socket.socket] = set()
         self._closed = False
-        self._listener = socket.create_server((HOST, 0))
-        self.port: int = self._listener.getsockname()[1]
+        self._listener = socket.create_server(
+            path or (HOST, 0), family=socket.AF_UNIX if path else socket.AF_INET
+        )
+        self.port: int = 0 if path else self._listener.getsockname()[1]
         self._acceptor = _start(self._accept)
 
     def __enter__(self) -> Self:
@@ -91,7 +98,7 @@ class Proxy:
 
     def __exit__(self, *_: object) -> None:
         self._closed = True
-        socket.create_connection((HOST, self.port)).close()  # only this ends accept() on all systems
+        connect(self._listener.getsockname(), None).socket.close()  # only this ends accept() on all systems
         self._acceptor.join()
         self._listener.close()
         _shut_down(*self._sockets)
@@ -149,12 +156,15 @@ class Proxy:
         self._sockets.discard(client)
 
     def _read_requests(self, client: Stream, server: Stream) -> None:
-        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self.port:
+            client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         request = Request([], client, server)
         try:
             while True:
                 request = Request(_read_commands(client), client, server)
                 names = {name.upper() for name, *_ in request.commands}
+                if request.commands[-2:] == _EMPTY_TRANSACTION:
+                    names -= {b"MULTI", b"EXEC"}
                 if names & _SUBSCRIBE:
                     _pass_all(request)
                 elif not self._hold(request, is_handshake=names <= _HANDSHAKE):
