@@ -1,8 +1,8 @@
 """Finds or starts the server for `compare`, `race` and the scenarios.
 
 The Redis server is that of `--url`, ``REDISLOCK_URL`` or ``REDIS_CONN``. Otherwise a temporary server is
-started for the run, or ``memory://`` is used if no server program is installed. ``REDIS_URL`` is ignored,
-because other programs set it for servers that should not be used for tests.
+started for the run. If no server program is installed, all commands except `race` use ``memory://``.
+``REDIS_URL`` is ignored, because other programs set it for servers that should not be used for tests.
 """
 
 from __future__ import annotations
@@ -104,6 +104,7 @@ def open_target(
     *,
     sql: bool = False,
     sqlite: bool = False,
+    memory: bool = True,
     keep: bool = False,
     existing: bool = False,
 ) -> Iterator[Target]:
@@ -114,6 +115,7 @@ def open_target(
         timeout: timeout of each request in seconds.
         sql: use a SQL database, and create its tables.
         sqlite: if PostgreSQL is not installed, use a temporary SQLite file instead of a temporary PostgreSQL.
+        memory: if Redis is not installed, use ``memory://`` instead of a temporary Redis.
         keep: leave a temporary server running.
         existing: never start a server. Without a URL, use the Redis server of the commands for accounts.
     """
@@ -124,10 +126,12 @@ def open_target(
             variable, found = read_default("url")
             yield _connect(found, variable or "the default", timeout)
         else:
-            yield _open_redis(stack, url, timeout, keep=keep)
+            yield _open_redis(stack, url, timeout, memory=memory, keep=keep)
 
 
-def _open_redis(stack: contextlib.ExitStack, url: str | None, timeout: float, *, keep: bool) -> Target:
+def _open_redis(
+    stack: contextlib.ExitStack, url: str | None, timeout: float, *, memory: bool, keep: bool
+) -> Target:
     if url is not None:
         return _connect(url, "--url", timeout)
     if (named := server_from_environment()) is not None:
@@ -137,6 +141,8 @@ def _open_redis(stack: contextlib.ExitStack, url: str | None, timeout: float, *,
         server = stack.enter_context(TemporaryServer(outlives=keep))
         url, description = server.url, f"{server.name}, temporary, at {server.url}"
     except ServerNotFoundError as error:
+        if not memory:
+            fail(f"{error}; or pass the URL of an existing server with --url", FAULT)
         url, description = "memory://", f"memory://, inside this process: {error}"
     target = _connect(url, "", timeout)
     return dataclasses.replace(target, temporary=True, description=description, server=server)

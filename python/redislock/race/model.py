@@ -5,8 +5,9 @@ from __future__ import annotations
 import dataclasses
 import logging
 import string
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
+from redislock._base.strategies import UNSAFE
 from redislock.load.consistency import AccountRecord, Consistency, check_account, combine
 from redislock.load.settings import check_integer
 
@@ -17,11 +18,13 @@ if TYPE_CHECKING:
     from redislock.load.consistency import Entry
     from redislock.race.steps import Step
 
-__all__ = ["MAX_BUYERS", "Race", "describe_lost_update", "logger", "name_buyers"]
+__all__ = ["MAX_BUYERS", "LostReply", "Race", "describe_lost_update", "logger", "name_buyers"]
 
 MAX_BUYERS: Final = len(string.ascii_uppercase)
 HISTORY_LIMIT: Final = 1000
 USER: Final = "stock"
+
+LostReply = Literal["repeat", "idempotency_key"]
 
 logger = logging.getLogger("redislock.race")
 
@@ -45,6 +48,20 @@ class Race:
     """Whether money was lost; None if the server could not be read any more."""
     interrupted_by: str = ""
     """Why the race ended early: "Ctrl-C", or an error message."""
+    lost_reply: LostReply | None = None
+    """If the first reply to A is lost: whether A simply repeats its script, or has an idempotency key."""
+
+    @property
+    def is_unsafe(self) -> bool:
+        """Whether this race is a counter-example, so that its consistency check may fail."""
+        return self.strategy in UNSAFE or self.lost_reply == "repeat"
+
+    @property
+    def title(self) -> str:
+        """The strategy, and what happens after a lost reply."""
+        if self.lost_reply is None:
+            return self.strategy
+        return f"{self.strategy} {'without' if self.lost_reply == 'repeat' else 'with'} an idempotency key"
 
     @property
     def sold(self) -> int:

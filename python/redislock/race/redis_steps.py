@@ -2,12 +2,29 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from redislock.race.model import describe_lost_update
-from redislock.race.steps import StepText
+from redislock.race.resp import ErrorReply
+from redislock.race.steps import NO_REPLY, StepText
 
-__all__ = ["StepDescriber"]
+__all__ = ["RoundTrip", "StepDescriber"]
+
+_SCRIPT_CALLS: Final = frozenset({"EVALSHA", "EVAL"})
+
+
+class RoundTrip(NamedTuple):
+    """The commands that a buyer has sent together, and the server's replies."""
+
+    commands: list[list[str]]
+    replies: list[Any]
+    is_lost: bool
+    """Whether the replies did not reach the buyer."""
+
+    @property
+    def is_script_missing(self) -> bool:
+        """Whether the server did not know the script."""
+        return any(isinstance(each, ErrorReply) and each.startswith("NOSCRIPT") for each in self.replies)
 
 
 def _shorten(reply: str) -> str:
@@ -29,15 +46,15 @@ class StepDescriber:
         self._read: dict[str, int] = {}  # the balance that each buyer read last
         self._writer = ""  # the buyer that changed the balance last
         self._lock_holder = ""
+        self._paid_without_reply = ""  # the buyer whose script was applied, but whose reply was lost
 
-    def describe(
-        self, buyer: str, exchange: dict[str, Any], before: int | None, after: int | None
-    ) -> StepText:
+    def describe(self, buyer: str, trip: RoundTrip, before: int | None, after: int | None) -> StepText:
         """Describe a round trip. `before` and `after` are the balances on the server."""
-        commands: list[list[str]] = exchange["commands"]
-        replies: list[Any] = exchange["replies"]
+        commands, replies = trip.commands, trip.replies
         names = [command[0] for command in commands]
-        if exchange["script"]:
+        if buyer == self._paid_without_reply:
+            text = self._describe_repetition(buyer, _shorten(str(replies[0])), before, after)
+        elif names[0] in _SCRIPT_CALLS:
             text = self._describe_script(buyer, _shorten(str(replies[0])), before)
         elif "EXEC" in names:
             text = self._describe_exec(buyer, replies[-1], before, after)
@@ -49,22 +66,24 @@ class StepDescriber:
             text = self._describe_read(buyer, replies[names.index("GET")], watching="WATCH" in names)
         if before != after:
             self._writer = buyer
+        if trip.is_lost:
+            self._paid_without_reply = buyer if before != after else ""
+            return text._replace(action=f"{text.action}, reply lost", reply=NO_REPLY)
         return text
 
-    def can_change_balance(self, exchange: dict[str, Any]) -> bool:
+    def can_change_balance(self, commands: list[list[str]]) -> bool:
         """Return whether a round trip may change the balance."""
-        commands: list[list[str]] = exchange["commands"]
-        return bool(exchange["script"]) or any(
-            name in {"SET", "DECRBY"} and self._names.get(key) == "balance"
+        return any(
+            name in _SCRIPT_CALLS or (name in {"SET", "DECRBY"} and self._names.get(key) == "balance")
             for name, key in (command[:2] for command in commands if len(command) > 1)
         )
 
-    def command(self, command: list[str], script: str) -> str:
+    def command(self, command: list[str]) -> str:
         """Return a readable command, without parts that differ between runs."""
         name, *rest = command
-        if name in {"EVALSHA", "EVAL"}:
+        if name in _SCRIPT_CALLS:
             keys = self._name_keys(rest[2 : 2 + int(rest[1])])
-            return " ".join([name, script, *keys])
+            return " ".join([name, "change", *keys])  # withdrawals use only this script
         if name == "LPUSH":
             return "LPUSH history entry"
         arguments = self._name_keys(rest)
@@ -74,9 +93,9 @@ class StepDescriber:
 
     def reply(self, command: list[str], reply: Any) -> str:
         """Return a reply without parts that differ between runs."""
-        if isinstance(reply, dict):
-            return f"error: {reply['error']}"
-        if command[0] in {"EVALSHA", "EVAL"}:
+        if isinstance(reply, ErrorReply):
+            return f"error: {reply}"
+        if command[0] in _SCRIPT_CALLS:
             return _shorten(str(reply))
         if command[0] == "TIME":
             return "the time"
@@ -115,6 +134,21 @@ class StepDescriber:
         return StepText(
             action + ", lock released" * under_lock, "EVALSHA withdraw", reply, prevented=prevented
         )
+
+    def _describe_repetition(self, buyer: str, reply: str, before: int | None, after: int | None) -> StepText:
+        status, _, _ = reply.partition(" ")
+        request, unknown = (
+            "EVALSHA withdraw, again",
+            "the server cannot tell the repetition from a new request",
+        )
+        if before != after:
+            action = f"script again: {before} - {self._amount} = {after}"
+            return StepText(action, request, reply, lost=f"{unknown}: {buyer} is charged twice")
+        if status != "ok":
+            lost = f"{unknown}: {buyer} is refused, although it was charged"
+            return StepText(f"script again: {status}", request, reply, lost=lost)
+        prevented = f"the script finds the idempotency key, and returns its result: {buyer} is charged once"
+        return StepText("script again: stored result", request, reply, prevented=prevented)
 
     def _describe_lock(self, buyer: str, token: str, replies: list[Any]) -> StepText:
         request = "SET lock NX, GET balance"  # between them, GET lock tells whether SET succeeded

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-__all__ = ["BaseStep", "Step", "StepText", "describe_steps", "show_balance"]
+__all__ = ["NO_REPLY", "BaseStep", "Step", "StepText", "describe_steps", "show_balance"]
+
+NO_REPLY: Final = "reply lost"
+"""`StepText.reply` of a step whose reply did not arrive."""
 
 
 class StepText(NamedTuple):

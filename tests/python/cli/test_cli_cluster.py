@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from command_line import FAULT, OK, USAGE, invoke
+from command_line import FAULT, OK, USAGE, error_message, invoke
 
 import redislock
 
@@ -53,12 +53,9 @@ def test_compare_with_two_processes(cli):
     assert "lua: consistency check passed" in output
 
 
-@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
-def test_race(cli, strategy):
-    output = cli("race", strategy)
-    assert "SAVED" in output
-    assert "consistency check: passed" in output
-    assert "[EXISTS" not in output  # how `watch` finds the server of the account is not a step
+def test_race_refuses_a_node_of_a_cluster(cluster):
+    result = invoke("race", "--url", f"redis://127.0.0.1:{cluster.nodes[0].port}")
+    assert "cannot use a cluster" in error_message(result)
 
 
 def test_bank(cli):

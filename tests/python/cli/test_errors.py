@@ -195,6 +195,7 @@ USAGE_ERRORS = [
     ("race naive --svg -", "must be a file"),
     ("race naive --prefix a{b", "prefix"),
     ("race naive --url http://x", "scheme must be redis"),
+    *((f"race {each} --lose-reply", "--lose-reply", "strategy lua") for each in ("", "lock", "atomic")),
     ("race --svg race.svg", "name its strategy"),
     (f"race for_update --url {NOWHERE}", "for_update", "not run on Redis"),
     ("race lua --url postgresql://x/y", "lua", "not run on PostgreSQL"),

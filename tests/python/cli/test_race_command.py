@@ -13,10 +13,11 @@ from xml.etree import ElementTree as ET
 
 import pytest
 import redis
-from command_line import FAULT, INTERRUPTED, invoke
+from command_line import FAULT, INTERRUPTED, error_message, invoke
 from rich.console import Console
 from waiting import in_background, wait_until
 
+from redislock._servers import redis as redis_server
 from redislock.cli.race import timeline
 from redislock.cli.race.diagram import draw
 from redislock.race import redis as redis_race
@@ -70,8 +71,8 @@ def test_safe_strategies_do_not_oversell(server, raw, user, strategy, expected):
     assert raw.keys(f"{user}*") == []
 
 
-def test_race_in_memory():
-    result = race("watch", "--url", "memory://", "--buyers", "4")
+def test_race_with_four_buyers(server):
+    result = race("watch", "--url", server.url, "--buyers", "4")
     assert result.exit_code == 0, result.output
     assert "D: ok after 4 attempts, balance 1" in result.stdout
 
@@ -89,7 +90,7 @@ def test_json_output(server):
     assert (report["sold"], report["end"], report["consistency"]["summary"]) == (4, 5, "passed")
 
 
-def test_loss_by_a_safe_strategy_fails_the_command(monkeypatch):
+def test_loss_by_a_safe_strategy_fails_the_command(server, monkeypatch):
     run = redis_race.run
 
     def run_naive(url, **options):
@@ -98,26 +99,98 @@ def test_loss_by_a_safe_strategy_fails_the_command(monkeypatch):
         return type(report)(**{**vars(report), "strategy": "lua"})
 
     monkeypatch.setattr(redis_race, "run", run_naive)
-    result = race("lua", "--url", "memory://")
+    result = race("lua", "--url", server.url)
     assert result.exit_code == 1
     assert "consistency check: account stock: lost 1: balance is 4, expected 3" in result.stdout
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
-def test_failed_diagram_does_not_affect_the_output(user):
-    result = race("naive", "--url", "memory://", "--svg", "/dev/full")
+def test_failed_diagram_does_not_affect_the_output(server):
+    result = race("naive", "--url", server.url, "--svg", "/dev/full")
     assert "consistency check: lost 1 (expected)" in result.stdout
     assert result.stderr == "redislock: /dev/full: No space left on device\n"
     assert result.exit_code == 2
 
 
-def test_without_a_strategy_naive_comes_first():
-    result = race("--url", "memory://", "--json")
+def test_without_a_strategy_naive_comes_first(server):
+    result = race("--url", server.url, "--json")
     assert result.exit_code == 0, result.output
     assert [(each["strategy"], each["sold"]) for each in json.loads(result.stdout)] == [
         ("naive", 2),
         ("lua", 2),
     ]
+
+
+def test_lost_reply_charges_twice_unless_there_is_an_idempotency_key(server):
+    result = race("lua", "--lose-reply", "--url", server.url)
+    assert result.exit_code == 0, result.output
+    without_key, with_key = result.stdout.split("lua with an idempotency key")
+    assert "lua without an idempotency key" in without_key
+    assert "A: script: 5 - 1 = 4, reply lost" in without_key
+    assert "A is charged twice" in without_key
+    assert "sold 2 of 5; balance 2\nconsistency check: lost 1 (expected)\n" in without_key
+    assert "A: script: 5 - 1 = 4, reply lost" in with_key
+    assert "LOST" not in with_key
+    assert with_key.endswith("sold 2 of 5; balance 3\nconsistency check: passed\n")
+
+
+def test_lost_reply_as_json_and_diagram(server, tmp_path):
+    diagram = tmp_path / "race.svg"
+    result = race("lua", "--lose-reply", "--url", server.url, "--json", "--svg", diagram)
+    reports = [(each["lost_reply"], each["end"]) for each in json.loads(result.stdout)]
+    assert reports == [("repeat", 2), ("idempotency_key", 3)]
+    root = ET.parse(diagram).getroot()
+    upper, lower = root.findall(f"{SVG}g/{SVG}svg")
+    assert "charged twice" in " ".join(upper.itertext())
+    assert "with an idempotency key" in lower.get("aria-label")
+    assert int(root.get("height")) == int(upper.get("height")) + int(lower.get("height"))
+
+
+# --- servers
+
+
+def test_password_and_database_work_and_the_password_is_never_shown(start_server, tmp_path):
+    server, diagram = start_server(port=0), tmp_path / "race.svg"
+    with redis.Redis.from_url(server.url) as admin:
+        admin.execute_command("ACL", "SETUSER", "shop", "on", ">s3@same/", "~*", "+@all")
+        admin.config_set("requirepass", "s3@same/")
+    for url in (
+        f"redis://:s3@same%2F@127.0.0.1:{server.port}/3",
+        f"valkey://shop:s3%40same%2F@127.0.0.1:{server.port}/3?cluster=no",
+        f"127.0.0.1:{server.port}?db=3&username=shop&password=s3%40same%2F",
+        f"unix://shop:s3%40same%2F@{server.socket}?db=3",
+    ):
+        for arguments in (("watch", "--svg", diagram), ("lua", "--lose-reply", "--json")):
+            result = race(*arguments, "--url", url)
+            assert result.exit_code == 0, result.output
+            assert re.search('sold 2 of 5|"sold": 2', result.stdout)
+            assert "same" not in result.output + diagram.read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize(
+    ("url", "reason"),
+    [
+        ("memory://", "memory://"),
+        ("rediss://:s3same@127.0.0.1:1", "TLS"),
+        ("valkeys://127.0.0.1:1", "TLS"),
+        ("redis+cluster://:s3same@127.0.0.1:1", "a cluster"),
+        ("redis+sentinel://127.0.0.1:1/shop", "Sentinels"),
+    ],
+)
+def test_unsupported_server_is_refused_with_advice(url, reason):
+    for result in (race("lua", "--url", url), invoke("race", REDISLOCK_URL=url)):
+        message = error_message(result)
+        assert f"cannot use {reason}" in message
+        assert "temporary server" in message
+        assert "s3same" not in message
+
+
+def test_without_an_installed_server_the_command_says_how_to_install_one(monkeypatch):
+    def find_no_server():
+        raise redis_server.ServerNotFoundError("redis")
+
+    monkeypatch.setattr(redis_server, "find_server", find_no_server)
+    assert re.search("redis is not installed; install it .* --url", error_message(race(), FAULT))
 
 
 # --- interrupted races
@@ -208,8 +281,8 @@ def print_timeline(monkeypatch, report, width, **settings):
 
 @pytest.mark.parametrize("strategy", STRATEGIES)
 @pytest.mark.parametrize("width", [40, 66, 80, 120, 200])
-def test_timeline_fits_the_terminal(monkeypatch, user, strategy, width):
-    report = redis_race.run(f"memory://{user}", strategy=strategy)
+def test_timeline_fits_the_terminal(monkeypatch, server, strategy, width):
+    report = redis_race.run(server.url, strategy=strategy)
     text = print_timeline(monkeypatch, report, width, no_color=True, color_system=None)
     assert "\x1b" not in text
     assert all(len(line) <= width for line in text.splitlines())
@@ -222,8 +295,8 @@ def test_timeline_fits_the_terminal(monkeypatch, user, strategy, width):
     assert columns == (width >= 66)  # 14, and 26 for each buyer
 
 
-def test_colours_are_optional(monkeypatch, user):
-    report = redis_race.run(f"memory://{user}", strategy="naive")
+def test_colours_are_optional(monkeypatch, server):
+    report = redis_race.run(server.url, strategy="naive")
     assert "\x1b[31m" in print_timeline(monkeypatch, report, 100, color_system="standard", no_color=False)
     monkeypatch.setenv("NO_COLOR", "1")
     assert "\x1b[31m" not in print_timeline(monkeypatch, report, 100, color_system="standard")
@@ -258,9 +331,9 @@ def test_diagram_in_the_documentation_is_up_to_date(server):
 
 
 @pytest.mark.parametrize("buyers", [2, 3, 7])
-def test_diagram_elements_stay_inside_the_image(user, buyers):
+def test_diagram_elements_stay_inside_the_image(server, buyers):
     for strategy in STRATEGIES:
-        report = redis_race.run(f"memory://{user}", strategy=strategy, buyers=buyers, balance=2**53 - 1)
+        report = redis_race.run(server.url, strategy=strategy, buyers=buyers, balance=2**53 - 1)
         root = ET.fromstring(draw(report))
         _, _, width, height = map(float, root.get("viewBox").split())
         for each in root.iter(f"{SVG}text"):

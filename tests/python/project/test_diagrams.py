@@ -95,8 +95,8 @@ def commands_drawn(source, relevant=None):
 
 
 @pytest.mark.parametrize("strategy", ["naive", "lua", "lock", "watch"])
-def test_diagram_shows_the_commands_on_the_wire(strategy):
-    race = redis_race.run("memory://", strategy=strategy, balance=5, amount=3, buyers=2)
+def test_diagram_shows_the_commands_on_the_wire(server, strategy):
+    race = redis_race.run(server.url, strategy=strategy, balance=5, amount=3, buyers=2)
     sent = [(step.racer, tuple(each.split()[0] for each in step.commands)) for step in race.steps]
     assert commands_drawn(DIAGRAMS / f"{strategy}.puml") == sent
 

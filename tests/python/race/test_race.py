@@ -1,10 +1,12 @@
-"""Races on a server and on memory://: the interleaving is always the same."""
+"""Races on Redis: the interleaving is always the same."""
 
 import os
+import re
 import signal
+from pathlib import Path
 
 import pytest
-from programs import run_python
+import redis
 
 import redislock
 from redislock.race import redis as redis_race
@@ -53,11 +55,9 @@ PREVENTED_LOSSES = {
 }
 
 
-@pytest.fixture(params=["server", "memory"])
-def url(request, user):
-    if request.param == "server":
-        return request.getfixturevalue("server").url
-    return f"memory://{user}"
+@pytest.fixture
+def url(server):
+    return server.url
 
 
 @pytest.mark.parametrize("strategy", TIMELINES)
@@ -151,6 +151,8 @@ def test_server_not_reachable(user):
         ({"buyers": True}, TypeError, "buyers must be an int, not bool"),
         ({"amount": 0}, ValueError, "amount"),
         ({"balance": -1}, ValueError, "balance"),
+        ({"strategy": "lock", "lost_reply": "repeat"}, ValueError, "lost_reply needs the strategy lua"),
+        ({}, redislock.ConfigurationError, "cannot use memory://"),
     ],
 )
 def test_invalid_arguments(user, options, error, expected):
@@ -158,66 +160,95 @@ def test_invalid_arguments(user, options, error, expected):
         redis_race.run(f"memory://{user}", prefix=user, **options)
 
 
-# --- the native stepper, which runs the commands of each buyer step by step
+# --- lost replies
 
 
-def make_stepper(user, **changes):
-    client = redislock.Client(f"memory://{user}")
-    settings = {
-        "prefix": user,
-        "account": "a",
-        "strategy": "naive",
-        "buyers": 2,
-        "amount": 1,
-        "history_limit": 10,
-        "max_retries": 3,
-        "lock_wait": 1,
-        "lock_lease": 1,
-        **changes,
-    }
-    return redislock._core.Stepper(client._options, **settings)
+@pytest.mark.parametrize(
+    ("lost_reply", "balance", "action", "note", "end", "summary"),
+    [
+        ("repeat", 5, "script again: 3 - 1 = 2", "LOST: .* A is charged twice", 2, "lost 1"),
+        ("repeat", 1, "script again: insufficient", "LOST: .* refused, although it was charged", 0, "lost 1"),
+        ("repeat", 0, "script: insufficient", "", 0, "passed"),
+        ("idempotency_key", 5, "script again: stored result", "SAVED: .* A is charged once", 3, "passed"),
+        ("idempotency_key", 1, "script again: stored result", "SAVED: .* A is charged once", 0, "passed"),
+    ],
+)
+def test_lost_reply(url, raw, user, lost_reply, balance, action, note, end, summary):
+    race = redis_race.run(url, strategy="lua", lost_reply=lost_reply, balance=balance, prefix=user)
+    first, _, last = race.steps
+    assert (first.racer, first.status, first.text.reply) == ("A", "", "reply lost")
+    assert (last.racer, last.text.action) == ("A", action)
+    assert re.fullmatch(note, "".join(last.text.notes))
+    assert (race.end, race.consistency.summary) == (end, summary)
+    assert raw.keys(f"{user}*") == []
 
 
-def test_stepper_refuses_unknown_buyers_and_calls_after_close(user):
-    stepper = make_stepper(user)
-    assert stepper.settle(0, 30.0)
-    assert stepper.next(0)["commands"] == [
-        ["GET", f"{user}:{{a}}:balance"],
-        ["TIME"],
-        ["EXISTS", f"{user}:{{a}}:reservations", f"{user}:changes:recovery"],
-    ]
-    assert stepper.last(0) is None
-    assert stepper.outcome(0) is None
-    assert stepper.paused(0) is False
-    for call in (stepper.next, stepper.last, stepper.outcome, stepper.paused, stepper.release):
-        with pytest.raises(IndexError, match="no such buyer"):
-            call(2)
-    stepper.close(0.1)
-    stepper.close(0.1)
-    with pytest.raises(ValueError, match="closed"):
-        stepper.next(0)
-    assert stepper.settle(0, 30.0)  # returns at once
+def before_step(monkeypatch, number, action):
+    """Call `action` with the runner, once, when the race has recorded this number of steps."""
+    step, actions = redis_race._Runner._step, [action]
+
+    def act_and_step(runner, buyer):
+        if len(runner._steps) == number and actions:
+            actions.pop()(runner)
+        return step(runner, buyer)
+
+    monkeypatch.setattr(redis_race._Runner, "_step", act_and_step)
 
 
-@pytest.mark.parametrize("changes", [{"buyers": 0}, {"buyers": 1001}, {"lock_lease": 0.0001}, {"amount": 0}])
-def test_stepper_refuses_invalid_settings(user, changes):
-    with pytest.raises(ValueError, match="must be"):
-        make_stepper(user, **changes)
+def test_interruption_after_a_lost_reply_is_no_loss_of_money(url, user, monkeypatch):
+    before_step(monkeypatch, 2, lambda _: signal.raise_signal(signal.SIGINT))
+    races = []
+    with pytest.raises(KeyboardInterrupt):
+        redis_race.run(url, strategy="lua", lost_reply="repeat", prefix=user, on_interrupted=races.append)
+    assert [(each.end, each.consistency.summary) for each in races] == [(3, "passed, 1 unknown")]
 
 
-def test_stepper_survives_a_fork():
-    run_python("""
-        import os, redislock
-        client = redislock.Client("memory://x")
-        stepper = redislock._core.Stepper(
-            client._options, prefix="p", account="a", strategy="lock", buyers=2, amount=1,
-            history_limit=1, max_retries=1, lock_wait=60, lock_lease=60,
-        )
-        stepper.settle(0, 30.0)
-        if os.fork() == 0:
-            del stepper
-            os._exit(0)
-        assert os.wait()[1] == 0
-        stepper.release(0)
-        assert stepper.settle(0, 30.0)
-    """)
+# --- servers that others use, too
+
+
+def test_race_needs_only_its_own_keys_and_harmless_commands(start_server):
+    server = start_server(port=0)
+    with redis.Redis.from_url(server.url) as admin:
+        # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
+        rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
+        admin.execute_command("ACL", "SETUSER", "shop", *rules.split())
+        admin.set("shop:{stock}:balance", 7)
+        url = server.url.replace("://", "://shop:secret@")
+        for strategy in TIMELINES:
+            assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
+        for lost_reply in ("repeat", "idempotency_key"):
+            assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").sold == 2
+        assert admin.acl_log() == []
+        assert admin.keys() == [b"shop:{stock}:balance"]
+        assert admin.get("shop:{stock}:balance") == b"7"
+
+
+def test_scripts_may_be_flushed_during_a_race(start_server, monkeypatch):
+    server = start_server()
+    with redis.Redis.from_url(server.url) as admin:
+        before_step(monkeypatch, 1, lambda _: admin.script_flush())
+        race = redis_race.run(server.url, strategy="lua")
+    assert [each.text.action for each in race.steps] == ["script: 5 - 1 = 4", "script: 4 - 1 = 3"]
+
+
+def test_only_this_user_can_reach_the_proxies(url, user, monkeypatch):
+    folders = []
+
+    def check(runner):
+        folders.extend(Path(each._proxy._listener.getsockname()).parent for each in runner._buyers)
+        assert [each.stat().st_mode & 0o777 for each in folders] == [0o700] * 2
+
+    before_step(monkeypatch, 0, check)
+    redis_race.run(url, prefix=user)
+    assert [each.exists() for each in folders] == [False] * 2
+
+
+@pytest.mark.ci
+def test_liveness_check_of_a_waiting_buyer_is_no_step(url, user, monkeypatch):
+    def wait_for_check(runner):
+        _, waiting = runner._buyers
+        assert waiting._proxy.wait(lambda: len(waiting._proxy.held) == 2, 60)
+
+    before_step(monkeypatch, 1, wait_for_check)
+    race = redis_race.run(url, prefix=user)
+    assert [each.commands for each in race.steps] == [READ, READ, WRITE, WRITE]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from redislock._base.strategies import STRATEGIES
 from redislock.cli.race.timeline import describe_interruption
-from redislock.race.steps import show_balance
+from redislock.race.steps import NO_REPLY, show_balance
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -44,9 +44,17 @@ _STYLE: Final = """
 """
 
 
-def draw(race: Race) -> str:
-    """Return the SVG. It depends only on the race, so equal races give equal files."""
-    return _Diagram(race).svg()
+def draw(*races: Race) -> str:
+    """Return the SVG, with one race below the other. Equal races give equal files."""
+    parts, width, height = [], 0, 0
+    for race in races:
+        diagram = _Diagram(race)
+        svg = diagram.svg()
+        if len(races) == 1:
+            return svg
+        parts.append(f'<g transform="translate(0 {height})">\n{svg}</g>\n')
+        width, height = max(width, diagram.width), height + diagram.height
+    return f"<svg {_size(width, height)}>\n{''.join(parts)}</svg>\n"
 
 
 class _Diagram:
@@ -55,20 +63,24 @@ class _Diagram:
         middle = (len(race.buyers) + 1) // 2
         order = [*race.buyers[:middle], "", *race.buyers[middle:]]  # the server is in the middle
         self._x = {name: _EDGE + _COLUMN * position for position, name in enumerate(order)}
-        self._width = 2 * _EDGE + _COLUMN * (len(order) - 1)
+        self.width = 2 * _EDGE + _COLUMN * (len(order) - 1)
         self._y = _TOP
 
+    @property
+    def height(self) -> int:
+        """The height of what `svg` has drawn."""
+        return self._y
+
     def svg(self) -> str:
-        race, width = self._race, self._width
-        title = escape(f"{race.strategy}: {len(race.buyers)} buyers, {race.balance:,} in stock", quote=False)
+        race, width = self._race, self.width
+        title = escape(f"{race.title}: {len(race.buyers)} buyers, {race.balance:,} in stock", quote=False)
         strategy = STRATEGIES[race.strategy]
         style = _STYLE.replace("LIGHT", strategy.colour).replace("DARK", strategy.dark_colour)
         steps = [line for step in race.steps for line in self._round_trip(step)]
         heads = list(self._heads(title))  # before the conclusion, because the lifelines end at the current _y
         steps += self._conclusion()
-        size = f'viewBox="0 0 {width} {self._y}" width="{width}" height="{self._y}"'
         lines = [
-            f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img" aria-label="{title}">',
+            f'<svg {_size(width, self._y)} role="img" aria-label="{title}">',
             f"<title>{title}</title>",
             f"<style>{style}</style>",
             f'<rect class="paper" width="{width}" height="{self._y}"/>',
@@ -99,7 +111,7 @@ class _Diagram:
         yield _text(label, y - 6, step.text.request, "ink code", "middle")
         yield _arrow(here, there, y)
         yield _text(label, y + 20, step.text.reply, "ink code", "middle")
-        yield _arrow(there, here, y + 26, dashed=True)
+        yield _arrow(there, label if step.text.reply == NO_REPLY else here, y + 26, dashed=True)
         balance = "-" if step.seen is None else str(step.seen)
         width = max(26, 9 * len(balance) + 12)
         yield _rect("balance", there - width / 2, y + 1, width, 24, radius=12)
@@ -117,9 +129,9 @@ class _Diagram:
     def _note(self, text: str, kind: str, label: str) -> Iterator[str]:
         if not text:
             return
-        lines = textwrap.wrap(label + text, int((self._width - 72) / _CHARACTER))
+        lines = textwrap.wrap(label + text, int((self.width - 72) / _CHARACTER))
         height = _LINE * len(lines) + 12
-        yield _rect(kind, 24, self._y - 24, self._width - 48, height)
+        yield _rect(kind, 24, self._y - 24, self.width - 48, height)
         for line in lines:
             yield _text(36, self._y - 6, line, "ink note")
             self._y += _LINE
@@ -136,12 +148,18 @@ class _Diagram:
             yield from self._band(text, "saved" if check else "lost")
 
     def _band(self, text: str, kind: str) -> Iterator[str]:
-        lines = textwrap.wrap(text, int((self._width - 72) / _CHARACTER))
+        lines = textwrap.wrap(text, int((self.width - 72) / _CHARACTER))
         height = _LINE * (len(lines) - 1) + 32
-        yield _rect(kind, 24, self._y - 20, self._width - 48, height)
+        yield _rect(kind, 24, self._y - 20, self.width - 48, height)
         for number, line in enumerate(lines):
-            yield _text(self._width / 2, self._y + 1 + _LINE * number, line, "ink strong", "middle")
+            yield _text(self.width / 2, self._y + 1 + _LINE * number, line, "ink strong", "middle")
         self._y += height
+
+
+def _size(width: int, height: int) -> str:
+    return (
+        f'xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" height="{height}"'
+    )
 
 
 def _rect(kind: str, x: float, y: int, width: int, height: int, *, radius: int = 6) -> str:

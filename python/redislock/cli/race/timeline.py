@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 from rich.table import Table
 from rich.text import Text
 
-from redislock._base.strategies import UNSAFE
 from redislock.cli._common import make_console
 from redislock.race.steps import describe_steps, show_balance
 
@@ -31,7 +30,7 @@ class TimelinePrinter:
         """Print all steps, the results and the consistency check."""
         self._print(server)
         self._print(
-            f"{race.strategy}: {len(race.buyers)} buyers want {race.amount:,} each; {race.balance:,} in stock"
+            f"{race.title}: {len(race.buyers)} buyers want {race.amount:,} each; {race.balance:,} in stock"
         )
         self._print("")
         width = self._console.width
@@ -50,7 +49,7 @@ class TimelinePrinter:
         if (check := race.consistency) is not None:
             self._print(f"sold {race.sold:,} of {race.balance:,}; balance {show_balance(race.end)}")
             text, style = check.detail or check.summary, "green" if check else "bold red"
-            if race.strategy in UNSAFE and not check:
+            if race.is_unsafe and not check:
                 text, style = f"{check.summary} (expected)", "yellow"
             self._print(f"consistency check: {text}", style)
 
