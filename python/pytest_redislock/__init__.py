@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from redislock import Client
     from redislock.testing import (
         AsyncStrategyCheck,
+        Race,
         StrategyCheck,
         TemporaryCluster,
         TemporarySentinel,
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 __all__ = [
     "check_strategy",
     "check_strategy_async",
+    "race",
     "redislock_client",
     "redislock_cluster",
     "redislock_sentinel",
@@ -129,3 +131,18 @@ def check_strategy_async(redislock_client: Client) -> AsyncStrategyCheck:
     from redislock.testing import check_strategy_async
 
     return functools.partial(check_strategy_async, bank=redislock_client)
+
+
+@pytest.fixture
+def race(request: pytest.FixtureRequest) -> Iterator[Race]:
+    """Provide a `redislock.testing.Race`, which finds lost updates and double charges in your code.
+
+    During the test, functions such as `redislock.withdraw` and new clients without a URL use its proxy. Other
+    clients need `race.url`. It deletes all data, so it has its own server, even with ``--redislock-url``.
+    """
+    from redislock.testing import Race
+    from redislock.testing._redirect import redirect_test
+
+    with Race() as instance:
+        redirect_test(request, instance.url)
+        yield instance

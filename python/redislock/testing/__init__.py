@@ -5,8 +5,8 @@
     <lambda>: consistency check: passed; 8 users withdrew 3 at a time for 1.0 s: 24,310 ok, 3,040 refused, ...
 
 redislock's pytest plugin provides the fixtures `redislock_server`, `redislock_cluster`, `redislock_sentinel`,
-`redislock_client`, `check_strategy` and `check_strategy_async`. Each name of this module is imported when it
-is first used.
+`redislock_client`, `check_strategy`, `check_strategy_async` and `race`. Each name of this module is imported
+when it is first used.
 """
 
 from __future__ import annotations
@@ -23,24 +23,20 @@ if TYPE_CHECKING:
     from redislock.scenarios.bank.report import BankReport
     from redislock.testing._bank import BankFailedError, check_bank, check_bank_async
     from redislock.testing._check import check_strategy, check_strategy_async
-    from redislock.testing._race import AsyncStep, Outcome, RaceReport, RaceStep, Step, race
+    from redislock.testing._race.race import Race
     from redislock.testing._report import LostMoneyError, StrategyReport
     from redislock.testing._types import AsyncStrategyCheck, Bank, StrategyCheck
 
 __all__ = [
-    "AsyncStep",
     "AsyncStrategyCheck",
     "Bank",
     "BankFailedError",
     "BankReport",
     "Batch",
     "LostMoneyError",
-    "Outcome",
     "Plan",
     "PlannedUser",
-    "RaceReport",
-    "RaceStep",
-    "Step",
+    "Race",
     "StrategyCheck",
     "StrategyReport",
     "TemporaryCluster",
@@ -51,7 +47,6 @@ __all__ = [
     "check_bank_async",
     "check_strategy",
     "check_strategy_async",
-    "race",
     "read_plan",
 ]
 
@@ -64,7 +59,7 @@ _NAMES: Final = {
     "redislock.scenarios.bank.report": ["BankReport"],
     "redislock.testing._bank": ["BankFailedError", "check_bank", "check_bank_async"],
     "redislock.testing._check": ["check_strategy", "check_strategy_async"],
-    "redislock.testing._race": ["AsyncStep", "Outcome", "RaceReport", "RaceStep", "Step", "race"],
+    "redislock.testing._race.race": ["Race"],
     "redislock.testing._report": ["LostMoneyError", "StrategyReport"],
     "redislock.testing._types": ["AsyncStrategyCheck", "Bank", "StrategyCheck"],
 }

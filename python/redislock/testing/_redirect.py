@@ -13,19 +13,26 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
 _PLUGIN: Final = "redislock-redirect"
+# If a test uses several fixtures, the first one with the highest rank decides.
+_RANKS: Final[dict[str | None, int]] = {"race": 2, "redislock_server": 1}
 
 
-def redirect_tests(request: pytest.FixtureRequest, get_url: Callable[[], str]) -> None:
-    """Redirect the current test, and each later one that requests the session fixture of `request`."""
+def redirect_test(request: pytest.FixtureRequest, url: str) -> None:
+    """Redirect the current test to the server of the fixture of `request`."""
     plugins = request.config.pluginmanager
     redirector = plugins.get_plugin(_PLUGIN)
     if redirector is None:
         redirector = _Redirector()
         plugins.register(redirector, _PLUGIN)
         request.config.add_cleanup(redirector.restore)  # Ctrl-C skips the teardown hook
+    redirector.redirect(url, _RANKS.get(request.fixturename, 0))
+
+
+def redirect_tests(request: pytest.FixtureRequest, get_url: Callable[[], str]) -> None:
+    """Redirect the current test, and each later one that requests the session fixture of `request`."""
 
     def redirect() -> None:
-        redirector.redirect(get_url(), replace=request.fixturename == "redislock_server")
+        redirect_test(request, get_url())
 
     # pytest has no hook for a request of a cached fixture, but it calls `execute` once in each test. Unlike
     # the test's `fixturenames`, this includes requests with `getfixturevalue`.
@@ -47,12 +54,13 @@ class _Redirector:
 
     def __init__(self) -> None:
         self._url: str | None = None
+        self._rank = 0
         self._changes = contextlib.ExitStack()
 
-    def redirect(self, url: str, *, replace: bool) -> None:
-        """Change the default server. If this test has already changed it, do so only with `replace`."""
-        if replace or self._url is None:
-            self._url = url
+    def redirect(self, url: str, rank: int) -> None:
+        """Change the default server. If this test has already changed it, do so only with a higher rank."""
+        if self._url is None or rank > self._rank:
+            self._url, self._rank = url, rank
             self._changes.enter_context(default_server(url))
 
     def restore(self) -> None:

@@ -1,0 +1,4 @@
+"""`Race`: searches the orders of commands, and the faults, for which the user's code is wrong.
+
+`search` chooses the runs, `scheduler` executes one, `verdict` judges it, and `report` describes it.
+"""

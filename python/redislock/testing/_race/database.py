@@ -1,0 +1,79 @@
+"""Reads and deletes the data of the private server, on a connection that does not pass the proxy."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock.testing._race.model import Entry
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from redislock.race.resp import Stream
+
+# For each type, the command that reads a key, and its arguments after the key.
+_READ: Final = {
+    b"string": b"GET",
+    b"list": b"LRANGE 0 -1",
+    b"set": b"SMEMBERS",
+    b"hash": b"HGETALL",
+    b"zset": b"ZRANGE 0 -1 WITHSCORES",
+    b"stream": b"XRANGE - +",
+}
+
+
+def to_text(value: Any) -> str:
+    """Return a key, an argument or a reply as text."""
+    if isinstance(value, list):
+        return f"[{', '.join(map(to_text, value))}]"
+    if isinstance(value, bytes):
+        return value.decode(errors="backslashreplace")
+    return "nil" if value is None else str(value)
+
+
+class Database:
+    """Database 0 of a server that `Race` has started."""
+
+    def __init__(self, server: Stream) -> None:
+        self._server = server
+
+    def flush(self) -> None:
+        """Delete all data."""
+        self._call(b"FLUSHALL")
+
+    def delete(self, keys: Iterable[bytes]) -> None:
+        """Delete these keys."""
+        for key in keys:
+            self._call(b"DEL", key)
+
+    def count_changes(self) -> int:
+        """Return a number that grows with each write, also in a script."""
+        _, _, rest = self._call(b"INFO", b"persistence").partition(b"rdb_changes_since_last_save:")
+        return int(rest.partition(b"\r")[0])
+
+    def expiring_strings(self) -> set[bytes]:
+        """Return the keys that could be locks."""
+        keys = self._call(b"KEYS", b"*")
+        return {key for key in keys if self._expires(key) and self._call(b"TYPE", key) == b"string"}
+
+    def read(self) -> list[Entry]:
+        """Return all data."""
+        return sorted(entry for key in self._call(b"KEYS", b"*") for entry in self._entries(key))
+
+    def _entries(self, key: bytes) -> Iterator[Entry]:
+        kind = self._call(b"TYPE", key)
+        command, *arguments = _READ.get(kind, b"DUMP").split()
+        value = self._call(command, key, *arguments)
+        if kind in {b"hash", b"zset"}:
+            members = [f"{to_text(a)}: {to_text(b)}" for a, b in zip(value[::2], value[1::2], strict=True)]
+        else:
+            members = value if kind == b"set" else [value]
+        expires = self._expires(key)
+        return (Entry(to_text(key), to_text(each), expires) for each in members)
+
+    def _expires(self, key: bytes) -> bool:
+        return bool(self._call(b"PTTL", key) != -1)
+
+    def _call(self, *command: bytes) -> Any:
+        self._server.send([command])
+        return self._server.read().value

@@ -1,0 +1,115 @@
+"""The records of a run, and the notation of its order."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from redislock.race.resp import Command
+
+LOST_REPLY: Final = "?"
+CRASH: Final = "!"
+PAUSE: Final = "~"
+FAULTS: Final = {"crash": CRASH, "pause": PAUSE, "lost_reply": LOST_REPLY}
+
+# Parts of a repr that differ between equal results: three fields of `Result`, and addresses of objects.
+_IGNORED: Final = re.compile(r", attempts=\d+, elapsed=[^,]+, replayed=\w+| at 0x[0-9a-f]+")
+
+
+class Move(NamedTuple):
+    """One item of an order. Without a fault, it starts a caller or answers its next request."""
+
+    caller: str
+    fault: str = ""
+
+
+Plan = tuple[Move, ...]
+
+
+def parse_order(order: str, names: str) -> Plan:
+    """Return the moves of an order such as ``AAB?B``."""
+    if not isinstance(order, str) or not re.fullmatch(f"(?:[{names}][?!~]?)*", order):
+        raise ValueError(
+            f"order must consist of the letters {names}, each with an optional ?, ! or ~: {order!r}"
+        )
+    return tuple(Move(*each) for each in re.findall(r"(\w)(\W?)", order))
+
+
+class Entry(NamedTuple):
+    """A string or a list, or one member of another type."""
+
+    key: str
+    value: str
+    expires: bool
+
+    def __str__(self) -> str:
+        return f"{self.key} = {self.value}{' (expires)' * self.expires}"
+
+
+@dataclasses.dataclass(frozen=True)
+class Outcome:
+    """How a caller has ended."""
+
+    value: Any = None
+    """What it has returned or raised."""
+    raised: bool = False
+    crashed: bool = False
+
+    def __str__(self) -> str:
+        return "crashed" if self.crashed else "raised " * self.raised + _IGNORED.sub("", repr(self.value))
+
+
+@dataclasses.dataclass
+class Step:
+    """A move, and what has happened in it."""
+
+    move: Move
+    others: list[str]
+    """The other callers that could have continued instead."""
+    after_wait: bool
+    """Whether a caller has had to wait earlier in the run."""
+    holds_lock: bool
+    commands: list[Command] = dataclasses.field(default_factory=list)
+    replies: list[Any] = dataclasses.field(default_factory=list)
+    wrote: bool = False
+    shares_connection: bool = False
+    """Whether another request has waited on the same connection."""
+
+
+class Event(NamedTuple):
+    """Something that the report shows between the steps."""
+
+    caller: str
+    text: str
+
+
+@dataclasses.dataclass
+class Run:
+    """One execution of the callers. It follows its plan, and then lets each caller continue while it can."""
+
+    plan: Plan
+    timeline: list[Step | Event] = dataclasses.field(default_factory=list)
+    outcomes: dict[str, Outcome] = dataclasses.field(default_factory=dict)
+    hanging: list[str] = dataclasses.field(default_factory=list)
+    data: list[Entry] = dataclasses.field(default_factory=list)
+    left_plan: bool = False
+
+    @property
+    def steps(self) -> list[Step]:
+        """The timeline without its events."""
+        return [each for each in self.timeline if isinstance(each, Step)]
+
+    @property
+    def fault(self) -> Step | None:
+        """The first step with a fault."""
+        return next((each for each in self.steps if each.move.fault), None)
+
+    @property
+    def order(self) -> str:
+        """The order that repeats this run. It ends at the first wait, as the number of polls can vary."""
+        steps = [
+            each for index, each in enumerate(self.steps) if index < len(self.plan) or not each.after_wait
+        ]
+        return "".join("".join(each.move) for each in steps)

@@ -1,0 +1,167 @@
+"""The class `Race`: it owns the server, the proxy and an event loop, and checks the arguments."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import inspect
+import math
+import threading
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock._servers.redis import TemporaryServer
+from redislock.race.proxy import HOST, Proxy, connect
+from redislock.testing._race.database import Database
+from redislock.testing._race.model import FAULTS, parse_order
+from redislock.testing._race.scheduler import Scheduler
+from redislock.testing._race.search import Search
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection
+    from typing import Self
+
+    from redislock.testing._race.model import Plan, Run
+    from redislock.testing._race.scheduler import Habits
+
+_NAMES: Final = "ABC"
+_SERVER_TIMEOUT: Final = 30.0
+# The event loop of the test, during `search_async`.
+_test_loop: contextvars.ContextVar[asyncio.AbstractEventLoop] = contextvars.ContextVar("test_loop")
+
+
+class Race:
+    """Finds lost updates and double charges in unchanged code, with any Redis client.
+
+    Use it in a `with` block, or through the pytest fixture `race`. It starts a private server, and a proxy on
+    a free loopback port. Connect your code to `url`, and call this object. If no server is installed, the
+    constructor raises an error that says how to install one. Only one thread may use it at a time.
+    """
+
+    def __init__(self) -> None:
+        with contextlib.ExitStack() as resources:
+            address = str(resources.enter_context(TemporaryServer()).socket)
+            self._proxy = resources.enter_context(Proxy(address, timeout=_SERVER_TIMEOUT))
+            connection = connect(address, _SERVER_TIMEOUT)
+            resources.enter_context(connection.socket)
+            self._database = Database(connection)
+            self._loop = _start_loop(resources)
+            self._resources = resources.pop_all()
+        self.port: int = self._proxy.port
+        """The port of the proxy on 127.0.0.1."""
+        self.url: str = f"redis://{HOST}:{self.port}"
+        """The address of the proxy. Outside of a search, it forwards all commands at once."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._resources.close()
+
+    def __call__(
+        self,
+        *callers: Callable[[], object],
+        setup: Callable[[], object] | None = None,
+        check: Callable[..., object] | None = None,
+        faults: Collection[str] = ("lost_reply", "crash", "pause"),
+        order: str | None = None,
+        depth: int = 2,
+        timeout: float = 5.0,
+        max_runs: int = 2000,
+    ) -> int:
+        """Run the callers in many orders and with faults, and return the number of runs.
+
+        Raises AssertionError with the simplest run whose results and data no serial order gives. It also
+        does so if a caller hangs, always raises, raises AssertionError or TypeError, or sends no command.
+
+        All functions may be coroutine functions. These run in an event loop of this object, in another thread.
+
+        Args:
+            callers: two or three functions without arguments. The report calls them A, B and C.
+            setup: creates the data. Before each run, all data is deleted and this is called.
+            check: replaces the comparison with serial orders. After each run, it gets the result of each
+                caller: its value, its exception, or None if it has crashed. It fails by an exception or by a
+                false value other than None.
+            faults: which faults to try, at most one per run.
+            order: makes only this run and the serial ones. Copy it from a report.
+            depth: how many switches between callers and faults a run combines.
+            timeout: seconds after which a run counts as hanging.
+            max_runs: the search fails as incomplete if it needs more runs.
+        """
+        __tracebackhide__ = True
+        _check_arguments(callers, faults, setup=setup, check=check)
+        _check_limits(depth=depth, timeout=timeout, max_runs=max_runs)
+        call = functools.partial(_call, _test_loop.get(self._loop))
+        functions = {name: functools.partial(call, each) for name, each in zip(_NAMES, callers, strict=False)}
+
+        def execute(names: str, plan: Plan, habits: Habits) -> Run:
+            self._database.flush()
+            if setup:
+                call(setup)
+            scheduler = Scheduler(self._proxy, self._database, habits, timeout)
+            return scheduler.execute({name: functions[name] for name in names}, plan)
+
+        names = "".join(functions)
+        search = Search(names, execute, functools.partial(call, check) if check else None, faults, max_runs)
+        try:
+            return (
+                search.explore((), depth) if order is None else search.explore(parse_order(order, names), 0)
+            )
+        except AssertionError as error:
+            raise error.with_traceback(None) from error.__cause__  # the frames of the search explain nothing
+
+    async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
+        """Do the same as a call, but run coroutines in the running event loop, whose clients they can use."""
+        context = contextvars.copy_context()
+        context.run(_test_loop.set, asyncio.get_running_loop())
+        return await asyncio.to_thread(context.run, functools.partial(self, *callers, **options))
+
+    def run(self, function: Callable[[], object]) -> Any:
+        """Call a function as `setup` is called, and return its value. Example: ``race.run(client.aclose)``."""
+        return _call(self._loop, function)
+
+
+def _call(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *arguments: object) -> Any:
+    async def wait_for(awaitable: Awaitable[object]) -> object:
+        return await awaitable
+
+    value = function(*arguments)
+    return (
+        asyncio.run_coroutine_threadsafe(wait_for(value), loop).result()
+        if inspect.isawaitable(value)
+        else value
+    )
+
+
+def _start_loop(resources: contextlib.ExitStack) -> asyncio.AbstractEventLoop:
+    """Run an event loop in a daemon thread, which a coroutine that hangs cannot keep alive."""
+    loop, closed = asyncio.new_event_loop(), asyncio.Event()
+
+    def run() -> None:
+        with asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.run(closed.wait())
+
+    thread = threading.Thread(target=run, name="redislock-race-loop", daemon=True)
+    thread.start()
+    resources.callback(thread.join, 1.0)
+    resources.callback(loop.call_soon_threadsafe, closed.set)
+    return loop
+
+
+def _check_arguments(callers: Collection[object], faults: Collection[str], **optional: object) -> None:
+    if len(callers) not in {2, 3}:
+        raise ValueError(f"race needs two or three callers, not {len(callers)}")
+    given = [("each caller", each) for each in callers]
+    for name, value in given + [(name, each) for name, each in optional.items() if each is not None]:
+        if not callable(value):
+            raise TypeError(f"{name} must be a function, such as lambda: shop.buy(1), not {value!r}")
+    if isinstance(faults, str) or not set(faults) <= set(FAULTS):
+        raise ValueError(f"faults must be a list with some of {', '.join(FAULTS)}, not {faults!r}")
+
+
+def _check_limits(**limits: object) -> None:
+    for name, value in limits.items():
+        kinds, text = ((int, float), "number of seconds") if name == "timeout" else ((int,), "integer")
+        if type(value) not in kinds or not 0 < value < math.inf:  # type: ignore[operator]
+            raise ValueError(f"{name} must be a positive {text}, not {value!r}")

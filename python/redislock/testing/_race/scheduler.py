@@ -1,0 +1,275 @@
+"""Executes one run: it lets one caller at a time continue, for one round trip.
+
+After each step, the scheduler waits until this caller sends its next request or ends. So each new request
+belongs to the caller that has moved last, whichever connection or process it comes from.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import threading
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock.race.resp import ErrorReply, Message
+from redislock.testing._race.database import to_text
+from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from redislock.race.proxy import Proxy, Request
+    from redislock.race.resp import Command
+    from redislock.testing._race.database import Database
+    from redislock.testing._race.model import Plan
+
+# The commands that block, and the position of their timeout.
+_BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
+_BLOCKING.update({b"BLMPOP": 1, b"BZMPOP": 1})
+_CRASHED: Final = Message(b"-ERR race: this caller has crashed\r\n", None)
+# Silence is counted in slices, so that a pause of the whole machine counts as only one of them.
+_SLICE: Final = 0.05
+
+
+def signature(commands: Sequence[Command]) -> tuple[Command, ...]:
+    """Return the names and first arguments of commands. They stay the same when a caller polls."""
+    return tuple(each[:2] for each in commands)
+
+
+@dataclasses.dataclass(frozen=True)
+class Habits:
+    """What the serial runs have shown about the callers. The defaults are for the serial runs themselves."""
+
+    repeats: Mapping[object, int] | None = None
+    """How often a caller sends a request with this signature. If it sends more, it polls."""
+    patience: float = 0.4
+    """Seconds of silence after which a caller counts as waiting for another one."""
+    is_left_behind: Callable[[str], bool] = dataclasses.field(default=lambda _: True)
+    """Whether a serial run leaves this key behind. Other strings that expire are locks."""
+
+
+@dataclasses.dataclass(eq=False)
+class _Caller:
+    name: str
+    function: Callable[[], Any]
+    outcome: Outcome | None = None
+    """Its thread sets this."""
+    last_step: int = -1
+    blocked: bool = False
+    """Whether its request is a blocking command that has found nothing."""
+    sent: collections.Counter[object] = dataclasses.field(default_factory=collections.Counter)
+    """The signatures of its requests since another caller has written."""
+    locks: set[bytes] = dataclasses.field(default_factory=set)
+
+    @property
+    def started(self) -> bool:
+        return self.last_step >= 0
+
+
+class Scheduler:
+    """Executes one run. `timeout` is its limit in seconds."""
+
+    def __init__(self, proxy: Proxy, database: Database, habits: Habits, timeout: float) -> None:
+        self._proxy, self._database, self._habits = proxy, database, habits
+        self._deadline = time.monotonic() + timeout
+        self._callers: list[_Caller] = []  # those that have not ended
+        self._owners: dict[Request, _Caller] = {}
+        self._current: _Caller | None = None
+        self._locks: set[bytes] = set()
+        self._has_waited = False
+        self._run = Run(())
+
+    def execute(self, functions: Mapping[str, Callable[[], Any]], plan: Plan) -> Run:
+        """Run the functions until all have ended, or the time is up."""
+        self._callers = [_Caller(*each) for each in functions.items()]
+        self._run.plan = plan
+        moves = collections.deque(plan)
+        self._proxy.holding = True
+        try:
+            while self._callers and time.monotonic() < self._deadline:
+                if moves and not self._await_planned(moves[0]):
+                    self._run.left_plan = True
+                    moves.clear()
+                if move := moves.popleft() if moves else self._choose():
+                    self._move(move)
+                self._note_ends()
+            self._run.left_plan |= bool(moves)
+            self._run.hanging = [each.name for each in self._callers if each.started]
+        finally:
+            for each in self._callers:
+                self._crash(each)
+            self._proxy.holding = False
+            while self._proxy.held:  # requests of background threads
+                self._proxy.forward(self._proxy.held[0])
+        self._run.data = self._database.read()
+        return self._run
+
+    # --- Who can continue ---
+
+    def _request_of(self, caller: _Caller) -> Request | None:
+        """Return the oldest request of a caller. Find an owner for the new ones first."""
+        held = self._proxy.held
+        for request in held:
+            if request not in self._owners or self._owners[request].outcome:
+                busy = {self._owners.get(each) for each in held}
+                alive = [each for each in self._callers if each.started and not each.outcome]
+                if alive:  # prefer a caller without a request: it may have been woken up
+                    self._owners[request] = min(alive, key=lambda each: (each in busy, -each.last_step))
+        return next((each for each in held if self._owners.get(each) is caller), None)
+
+    def _is_ready(self, caller: _Caller) -> bool:
+        """Return whether a caller can move. The requests of one connection must keep their order."""
+        if request := self._request_of(caller):
+            return request is next((each for each in self._proxy.held if each.client is request.client), None)
+        return not caller.started
+
+    def _polls(self, caller: _Caller) -> bool:
+        """Return whether a caller repeats a request although nobody else has written."""
+        request, repeats = self._request_of(caller), self._habits.repeats
+        if request is None or repeats is None:
+            return False
+        key = signature(request.commands)
+        return caller.blocked or caller.sent[key] >= repeats.get(key, 1)
+
+    def _await_planned(self, move: Move) -> bool:
+        """Return whether a move of the plan is possible."""
+        caller = next((each for each in self._callers if each.name == move.caller), None)
+        if caller is None or not caller.started:
+            return caller is not None and not move.fault
+        self._settle(caller)
+        return self._is_ready(caller)
+
+    def _choose(self) -> Move | None:
+        """Continue with the same caller if possible, else with the one that has not moved for longest."""
+        ready = [each for each in self._callers if self._is_ready(each)]
+        if active := [each for each in ready if not self._polls(each)]:
+            caller = (
+                self._current if self._current in active else min(active, key=lambda each: each.last_step)
+            )
+            return Move(caller.name)
+        # A poll on a shared connection can be all that delays another caller.
+        if self._run.fault and all(self._polls(each) or not self._request_of(each) for each in self._callers):
+            self._expire_locks()
+        if ready:
+            return Move(min(ready, key=lambda each: each.last_step).name)
+        self._proxy.wait(lambda: any(each.outcome or self._is_ready(each) for each in self._callers), _SLICE)
+        return None
+
+    def _settle(self, caller: _Caller) -> None:
+        """Wait until a caller sends or ends. If another one could be in its way, wait only for a while."""
+        can_wait = self._run.fault or any(each.started for each in self._callers if each is not caller)
+        seconds = self._habits.patience if can_wait else self._deadline - time.monotonic()
+        for _ in range(round(seconds / _SLICE) + 1):
+            if self._proxy.wait(lambda: caller.outcome or self._request_of(caller), _SLICE):
+                self._has_waited |= self._polls(caller)
+                return
+        self._has_waited = True
+
+    def _note_ends(self) -> None:
+        for caller in list(self._callers):
+            if outcome := caller.outcome:
+                self._callers.remove(caller)
+                self._run.outcomes[caller.name] = outcome
+                self._run.timeline.append(
+                    Event(caller.name, "returns " * (not outcome.raised) + str(outcome))
+                )
+
+    # --- Moves ---
+
+    def _move(self, move: Move) -> None:
+        (caller,) = (each for each in self._callers if each.name == move.caller)
+        others = [each for each in self._callers if each is not caller and self._is_ready(each)]
+        step = Step(move, [each.name for each in others], self._has_waited, holds_lock=bool(caller.locks))
+        self._run.timeline.append(step)
+        is_new = not caller.started
+        self._current, caller.last_step = caller, len(self._run.timeline)
+        if move.fault == CRASH:
+            self._crash(caller)
+            self._callers.remove(caller)
+            self._run.outcomes[caller.name] = Outcome(crashed=True)
+        elif move.fault == PAUSE:
+            self._expire_locks()
+        else:
+            if is_new:
+                threading.Thread(target=self._call, args=[caller], name="redislock-race", daemon=True).start()
+            else:
+                self._round_trip(caller, step)
+            self._settle(caller)
+
+    def _call(self, caller: _Caller) -> None:
+        try:
+            caller.outcome = Outcome(caller.function())
+        except BaseException as error:  # noqa: BLE001 - the verdict decides which errors are failures
+            caller.outcome = Outcome(error, raised=True)
+        self._proxy.notify()
+
+    def _round_trip(self, caller: _Caller, step: Step) -> None:
+        while request := self._request_of(caller):
+            changes = self._database.count_changes()
+            replies = self._execute(request, caller)
+            step.commands, step.replies = request.commands, [each.value for each in replies]
+            step.shares_connection = sum(each.client is request.client for each in self._proxy.held) > 1
+            step.wrote = self._database.count_changes() != changes
+            if step.wrote:
+                self._note_write(caller)
+            # Only the first run finds a script missing. Its steps must be those of the later runs.
+            if not step.wrote and any(_is_missing_script(each) for each in step.replies):
+                self._proxy.answer(request, replies)
+                self._settle(caller)
+                continue
+            caller.sent[signature(request.commands)] += 1
+            if step.move.fault == LOST_REPLY:
+                caller.sent.clear()  # a retry is no poll
+                self._proxy.disconnect(request)
+            elif replies:
+                self._proxy.answer(request, replies)
+            return
+
+    def _execute(self, request: Request, caller: _Caller) -> list[Message]:
+        """Return the replies, or none if the caller waits in a blocking command."""
+        command = request.commands[0]
+        position = _BLOCKING.get(command[0].upper())
+        if position is None or len(request.commands) > 1:
+            return request.execute()
+        *_, result = request.execute([(b"MULTI",), command, (b"EXEC",)])  # here it cannot block
+        if result.value != [None] or (caller.blocked and float(command[position])):  # found, or timed out
+            caller.blocked = False
+            return [Message(result.raw.removeprefix(b"*1\r\n"), result.value[0])]
+        time.sleep(_SLICE * caller.blocked)
+        caller.blocked = True
+        return []
+
+    def _note_write(self, writer: _Caller) -> None:
+        locks = {
+            key for key in self._database.expiring_strings() if not self._habits.is_left_behind(to_text(key))
+        }
+        writer.locks |= locks - self._locks
+        self._locks = locks
+        for each in self._callers:
+            each.locks &= locks
+            if each is not writer:
+                each.sent.clear()
+                each.blocked = False
+
+    def _expire_locks(self) -> None:
+        if self._locks:
+            self._database.delete(self._locks)
+            self._run.timeline.append(Event("", f"{', '.join(sorted(map(to_text, self._locks)))} expires"))
+            self._locks = set()
+            for each in self._callers:
+                each.locks.clear()
+
+    def _crash(self, caller: _Caller) -> None:
+        """Answer the requests of a caller with errors, so that it cannot clean up. It need not end."""
+        end = max(self._deadline, time.monotonic() + self._habits.patience)
+        for _ in range(round(self._habits.patience / _SLICE) * caller.started):
+            while self._proxy.wait(lambda: caller.outcome or self._is_ready(caller), _SLICE):
+                if caller.outcome or time.monotonic() > end or not (request := self._request_of(caller)):
+                    return
+                request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
+                self._proxy.answer(request, [_CRASHED] * len(request.commands))
+
+
+def _is_missing_script(reply: object) -> bool:
+    return isinstance(reply, ErrorReply) and reply.startswith("NOSCRIPT")
