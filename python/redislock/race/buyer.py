@@ -51,6 +51,7 @@ class Buyer:
             try:
                 self.result = purchase(self._client, self.name)
             except Exception as error:  # noqa: BLE001 - `wait` raises it
+                error.args = (str(error).replace(self._client.url, self._server),)  # not the proxy's address
                 self._error = error
             self._proxy.notify()
 

@@ -223,6 +223,15 @@ def test_race_needs_only_its_own_keys_and_harmless_commands(start_server):
         assert admin.get("shop:{stock}:balance") == b"7"
 
 
+def test_error_of_a_buyer_names_the_server(start_server):
+    server = start_server(port=0)
+    with redis.Redis.from_url(server.url) as admin:
+        admin.execute_command("ACL", "SETUSER", "default", "-multi")
+        with pytest.raises(redislock.PermissionDeniedError, match=f":{server.port}/0 refused MULTI"):
+            redis_race.run(server.url, strategy="watch")
+        assert admin.keys() == []
+
+
 def test_scripts_may_be_flushed_during_a_race(start_server, monkeypatch):
     server = start_server()
     with redis.Redis.from_url(server.url) as admin:
