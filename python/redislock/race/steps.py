@@ -1,14 +1,14 @@
-"""The steps of a race as records and as text, for `redislock race` and `redislock.testing.race`."""
+"""The steps of a race as records and as text, for the command `redislock race`."""
 
 from __future__ import annotations
 
 import dataclasses
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-__all__ = ["NO_REPLY", "BaseStep", "Step", "StepText", "describe_steps", "show_balance"]
+__all__ = ["NO_REPLY", "Step", "StepText", "describe_steps", "show_balance"]
 
 NO_REPLY: Final = "reply lost"
 """`StepText.reply` of a step whose reply did not arrive."""
@@ -35,26 +35,15 @@ class StepText(NamedTuple):
 
 
 @dataclasses.dataclass(frozen=True)
-class BaseStep:
-    """One step of one racer. `redislock race` and `redislock.testing.race` add details."""
+class Step:
+    """One round trip of one buyer."""
 
     number: int
     racer: str
     """The name: ``A``, ``B``, ..."""
     text: StepText
-    seen: Any
-    """What another client saw after the step, e.g. the balance."""
-
-    @property
-    def state(self) -> str:
-        """What another client saw, as text."""
-        return "" if self.seen is None else str(self.seen)
-
-
-@dataclasses.dataclass(frozen=True)
-class Step(BaseStep):
-    """One round trip of one buyer. `seen` is the balance."""
-
+    seen: int | None
+    """The balance that another client saw after the step."""
     commands: tuple[str, ...]
     """All commands that were sent together."""
     replies: tuple[str, ...]
@@ -67,7 +56,7 @@ class Step(BaseStep):
         return f"balance {show_balance(self.seen)}  [{' | '.join(self.commands)}]"
 
 
-def describe_steps(steps: Sequence[BaseStep]) -> Iterator[str]:
+def describe_steps(steps: Sequence[Step]) -> Iterator[str]:
     """Yield a line for each step, and one for each update that was lost or saved."""
     width = max((len(each.text.action) for each in steps), default=0)
     for each in steps:

@@ -4,13 +4,12 @@ import contextlib
 import re
 import runpy
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 import redis
 from doc_snippets import snippets
-
-from redislock.testing import race
 
 TOP = Path(__file__).parents[3]
 PAGE = (TOP / "docs" / "how-to" / "locks.md").read_text(encoding="utf-8")
@@ -75,23 +74,26 @@ class PausingDatabase:
 def test_inventory_loses_no_update_if_a_holder_is_paused_past_its_lease(redislock_server, redislock_client):
     """A reads and pauses, B reads and pauses, A writes, B writes."""
     (snippet,) = snippets(PAGE.split("\n### Inventory\n")[1].split("\n### ")[0])
-    names, steps = {"client": redislock_client}, threading.local()
+    names = {"client": redislock_client}
     exec(snippet, names)
+    a_has_read, b_has_read = threading.Event(), threading.Event()
 
     def pause():
-        if steps.here.racer == "A":
+        if a_has_read.is_set():
+            b_has_read.set()
+            a.exception(60)  # B waits until A has ended
+        else:
             with redis.Redis.from_url(redislock_server.url) as raw:
                 assert raw.delete("stock:lamp")  # as if its lease had ended
-        steps.here("before the write")
+            a_has_read.set()
+            assert b_has_read.wait(60)
 
-    def sell_one(step):
-        steps.here = step
-        return names["sell"]("lamp", 1)
-
-    with contextlib.closing(names["db"]) as db:
+    with contextlib.closing(names["db"]) as db, ThreadPoolExecutor() as pool:
         db.execute("UPDATE stock SET items = 3")
         names["db"] = paused = PausingDatabase(db, pause)
-        report = race(sell_one, sell_one, order="ABAB", step_timeout=20, timeout=60)
-        assert paused.written == 1, report
+        a = pool.submit(names["sell"], "lamp", 1)
+        assert a_has_read.wait(60)
+        b = pool.submit(names["sell"], "lamp", 1)
+        assert (a.result(), b.result()) == ("lost the lock", "2 left")
+        assert paused.written == 1
         assert db.execute("SELECT items FROM stock").fetchone() == (2,)
-    assert (report["A"].result(), report["B"].result()) == ("lost the lock", "2 left")

@@ -6,8 +6,6 @@ from pathlib import Path
 import pytest
 from doc_snippets import run_snippets, snippets
 
-from redislock.testing import race
-
 TOP = Path(__file__).parents[3]
 TEXTS = {
     str(page.relative_to(TOP)): text
@@ -19,7 +17,6 @@ TEXTS = {
 @pytest.mark.parametrize("backend", [pytest.param("server", marks=pytest.mark.ci), "memory"])
 def test_examples_work_twice_in_any_order(request, start_server, monkeypatch, tmp_path, backend):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setitem(race.__kwdefaults__, "step_timeout", 5.0)  # slow functions do not count as blocked
     if backend == "server":
         pages = list(TEXTS)
         monkeypatch.setenv("REDISLOCK_URL", start_server(port=0).url)

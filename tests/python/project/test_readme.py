@@ -123,10 +123,10 @@ def test_readme_command_compares_the_three_functions_with_locust(shell):
     [("withdraw_lua", "1 passed"), pytest.param("withdraw_naive", "check: lost", marks=pytest.mark.ci)],
 )
 def test_readme_pytest(shell, server, tmp_path, function, expected):
-    code = in_readme("pytest", "python").replace("withdraw_lua", function)
+    (call,) = re.findall(r"`(check_strategy\(.+?)`", README.replace("withdraw_lua", function))
+    code = f"import redislock\ndef test_pay(check_strategy): {call}"
     (tmp_path / "test_pay.py").write_text(code, encoding="utf-8")
-    (command,) = re.findall(r"`pip install pytest && (.+?)`", README)
-    assert expected in run(shlex.split(command), None, **shell).stdout
+    assert expected in run(["pytest", "test_pay.py"], None, **shell).stdout
     with redis.Redis.from_url(server.url) as server_of_the_environment:
         assert server_of_the_environment.dbsize() == 0
 

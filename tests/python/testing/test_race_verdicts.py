@@ -24,7 +24,7 @@ NOT_SERIAL = "no serial order gives these results and data"
 
 
 class Blocking:
-    """Gives redis-py's blocking client the interface of its asyncio client, so each program is written once."""
+    """Gives redis-py's blocking client the interface of its asyncio client, so programs exist once."""
 
     def __init__(self, client):
         self._client = client
@@ -166,7 +166,7 @@ def test_mistake_is_found_within_two_seconds(race, prepare, program, options, or
 def test_lock_without_expiry_is_found_within_ten_seconds(race, prepare):
     async def slowly(r):
         while not await r.set("lock", 1, nx=True):
-            time.sleep(0.05)
+            time.sleep(0.05)  # noqa: ASYNC251 - it also runs without an event loop
         try:
             return await check_then_decrby(r)
         finally:
@@ -301,7 +301,7 @@ def test_withdrawal_with_an_idempotency_key(race, strategy, api, keys):
     ]
     race(*callers, setup=lambda: redislock.init("alice", 7), timeout=LONG)
     for each in clients:
-        race.run(each.close)
+        race.run(each.close if api == "blocking" else each.aclose)
 
 
 def test_order_with_reserve_and_confirm(race):
@@ -334,15 +334,13 @@ FENCED_WRITE = "return redis.call('GET', 'fence') == ARGV[1] and redis.call('SET
 @pytest.mark.filterwarnings("ignore:race. a run could not follow")  # locks send requests in the background
 @pytest.mark.parametrize("fenced", [True, False])
 def test_lock_needs_a_fencing_token(race, r, fenced):
-    def buy(client):
+    def buy(client, amount):
         with client.lock("lock") as held:
-            stock = int(r.eval(FENCED_READ, 0, held.fence))
-            return bool(
-                r.eval(FENCED_WRITE, 0, held.fence, stock - 1) if fenced else r.set("stock", stock - 1)
-            )
+            left = int(r.eval(FENCED_READ, 0, held.fence)) - amount
+            return bool(r.eval(FENCED_WRITE, 0, held.fence, left) if fenced else r.set("stock", left))
 
     with redislock.Client() as a, redislock.Client() as b:
-        callers = (lambda: buy(a), lambda: buy(b))
+        callers = (lambda: buy(a, 1), lambda: buy(b, 2))
         options = {"setup": lambda: r.set("stock", 5), "timeout": LONG}
         if fenced:
             race(*callers, **options)

@@ -75,7 +75,7 @@ class Race:
         Raises AssertionError with the simplest run whose results and data no serial order gives. It also
         does so if a caller hangs, always raises, raises AssertionError or TypeError, or sends no command.
 
-        All functions may be coroutine functions. These run in an event loop of this object, in another thread.
+        All functions may be coroutine functions. These run in this object's event loop, in another thread.
 
         Args:
             callers: two or three functions without arguments. The report calls them A, B and C.
@@ -112,7 +112,7 @@ class Race:
             raise error.with_traceback(None) from error.__cause__  # the frames of the search explain nothing
 
     async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
-        """Do the same as a call, but run coroutines in the running event loop, whose clients they can use."""
+        """Do the same as a call, but run coroutines in the running event loop, with its clients."""
         context = contextvars.copy_context()
         context.run(_test_loop.set, asyncio.get_running_loop())
         return await asyncio.to_thread(context.run, functools.partial(self, *callers, **options))

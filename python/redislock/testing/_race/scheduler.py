@@ -12,7 +12,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock.race.resp import ErrorReply, Message
+from redislock.race.resp import Message
 from redislock.testing._race.database import to_text
 from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
 
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 _BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
 _BLOCKING.update({b"BLMPOP": 1, b"BZMPOP": 1})
 _CRASHED: Final = Message(b"-ERR race: this caller has crashed\r\n", None)
-# Silence is counted in slices, so that a pause of the whole machine counts as only one of them.
-_SLICE: Final = 0.05
+_MAX_ERRORS: Final = 20  # a caller that has crashed may retry forever
+_SLICE: Final = 0.05  # seconds
 
 
 def signature(commands: Sequence[Command]) -> tuple[Command, ...]:
@@ -82,12 +82,13 @@ class Scheduler:
 
     def execute(self, functions: Mapping[str, Callable[[], Any]], plan: Plan) -> Run:
         """Run the functions until all have ended, or the time is up."""
-        self._callers = [_Caller(*each) for each in functions.items()]
+        callers = [_Caller(*each) for each in functions.items()]
+        self._callers = list(callers)
         self._run.plan = plan
         moves = collections.deque(plan)
         self._proxy.holding = True
         try:
-            while self._callers and time.monotonic() < self._deadline:
+            while self._callers and not self._is_overdue():
                 if moves and not self._await_planned(moves[0]):
                     self._run.left_plan = True
                     moves.clear()
@@ -96,14 +97,23 @@ class Scheduler:
                 self._note_ends()
             self._run.left_plan |= bool(moves)
             self._run.hanging = [each.name for each in self._callers if each.started]
+            self._run.data = self._database.read()
         finally:
-            for each in self._callers:
-                self._crash(each)
-            self._proxy.holding = False
-            while self._proxy.held:  # requests of background threads
-                self._proxy.forward(self._proxy.held[0])
-        self._run.data = self._database.read()
+            self._end(callers)
         return self._run
+
+    def _is_overdue(self) -> bool:
+        return time.monotonic() > self._deadline and any(each.started for each in self._callers)
+
+    def _end(self, callers: Sequence[_Caller]) -> None:
+        """Let callers that hang or have crashed end if they can, so that they do not disturb the next run."""
+        for each in [each for each in self._callers if each.started]:
+            self._crash(each)
+        with self._proxy.changed:
+            self._proxy.holding = False
+        while self._proxy.held:
+            self._proxy.forward(self._proxy.held[0])
+        self._proxy.wait(lambda: all(each.outcome for each in callers if each.started), self._habits.patience)
 
     # --- Who can continue ---
 
@@ -144,10 +154,7 @@ class Scheduler:
         """Continue with the same caller if possible, else with the one that has not moved for longest."""
         ready = [each for each in self._callers if self._is_ready(each)]
         if active := [each for each in ready if not self._polls(each)]:
-            caller = (
-                self._current if self._current in active else min(active, key=lambda each: each.last_step)
-            )
-            return Move(caller.name)
+            return Move(min(active, key=lambda each: (each is not self._current, each.last_step)).name)
         # A poll on a shared connection can be all that delays another caller.
         if self._run.fault and all(self._polls(each) or not self._request_of(each) for each in self._callers):
             self._expire_locks()
@@ -160,20 +167,20 @@ class Scheduler:
         """Wait until a caller sends or ends. If another one could be in its way, wait only for a while."""
         can_wait = self._run.fault or any(each.started for each in self._callers if each is not caller)
         seconds = self._habits.patience if can_wait else self._deadline - time.monotonic()
-        for _ in range(round(seconds / _SLICE) + 1):
-            if self._proxy.wait(lambda: caller.outcome or self._request_of(caller), _SLICE):
-                self._has_waited |= self._polls(caller)
-                return
-        self._has_waited = True
+        has_moved = self._wait(lambda: caller.outcome or self._request_of(caller), seconds)
+        self._has_waited |= not has_moved or self._polls(caller)
+
+    def _wait(self, condition: Callable[[], object], seconds: float) -> bool:
+        """Wait in slices, so that a pause of the whole machine counts as only one of them."""
+        return any(self._proxy.wait(condition, _SLICE) for _ in range(max(1, round(seconds / _SLICE))))
 
     def _note_ends(self) -> None:
         for caller in list(self._callers):
             if outcome := caller.outcome:
                 self._callers.remove(caller)
                 self._run.outcomes[caller.name] = outcome
-                self._run.timeline.append(
-                    Event(caller.name, "returns " * (not outcome.raised) + str(outcome))
-                )
+                verb = "" if outcome.raised else "returns "
+                self._run.timeline.append(Event(caller.name, f"{verb}{outcome}"))
 
     # --- Moves ---
 
@@ -214,7 +221,7 @@ class Scheduler:
             if step.wrote:
                 self._note_write(caller)
             # Only the first run finds a script missing. Its steps must be those of the later runs.
-            if not step.wrote and any(_is_missing_script(each) for each in step.replies):
+            if not step.wrote and to_text(step.replies).startswith("[NOSCRIPT "):
                 self._proxy.answer(request, replies)
                 self._settle(caller)
                 continue
@@ -241,9 +248,8 @@ class Scheduler:
         return []
 
     def _note_write(self, writer: _Caller) -> None:
-        locks = {
-            key for key in self._database.expiring_strings() if not self._habits.is_left_behind(to_text(key))
-        }
+        keys = self._database.expiring_strings()
+        locks = {key for key in keys if not self._habits.is_left_behind(to_text(key))}
         writer.locks |= locks - self._locks
         self._locks = locks
         for each in self._callers:
@@ -262,14 +268,10 @@ class Scheduler:
 
     def _crash(self, caller: _Caller) -> None:
         """Answer the requests of a caller with errors, so that it cannot clean up. It need not end."""
-        end = max(self._deadline, time.monotonic() + self._habits.patience)
-        for _ in range(round(self._habits.patience / _SLICE) * caller.started):
-            while self._proxy.wait(lambda: caller.outcome or self._is_ready(caller), _SLICE):
-                if caller.outcome or time.monotonic() > end or not (request := self._request_of(caller)):
-                    return
-                request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
-                self._proxy.answer(request, [_CRASHED] * len(request.commands))
-
-
-def _is_missing_script(reply: object) -> bool:
-    return isinstance(reply, ErrorReply) and reply.startswith("NOSCRIPT")
+        for _ in range(_MAX_ERRORS):
+            self._wait(lambda: caller.outcome or self._is_ready(caller), self._habits.patience)
+            if not (self._is_ready(caller) and (request := self._request_of(caller))):
+                return
+            request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
+            self._proxy.answer(request, [_CRASHED] * len(request.commands))
+        self._settle(caller)  # its next request stays without an answer

@@ -52,7 +52,7 @@ class Search:
             runs = [self._try(plan) for fault in _SIMPLEST_FIRST for kind, plan in plans if kind == fault]
             left_plan |= any(each.left_plan for each in runs)
         if left_plan:
-            text = "race: a run could not follow its order, because the callers do not always send the same commands"
+            text = "race: a run could not follow its order, because the callers' commands vary"
             warnings.warn(text, RuntimeWarning, stacklevel=4)
         return self.runs
 
@@ -114,7 +114,7 @@ class Search:
         return run
 
     def _is_serial(self, run: Run) -> bool:
-        # A timestamp in seconds can have looked stable. If it changes during one more round, the next shows it.
+        # A timestamp in seconds can have looked stable. If it changes within a round, the next one shows it.
         for _ in range(2):
             if self._serial.explain(run):
                 return True

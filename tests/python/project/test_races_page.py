@@ -1,0 +1,51 @@
+"""docs/how-to/races.md and README: the reports are what `race` prints, and the corrections pass."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+TOP = Path(__file__).parents[3]
+PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
+CODE = "\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
+REPORTS = dict(re.findall(r"^def (test_\w+)[^`]*```\n\n```text\n([^`]*)```", PAGE, re.MULTILINE))
+CORRECT = [name for name in re.findall(r"^def (test_\w+)", CODE, re.MULTILINE) if name not in REPORTS]
+
+
+@pytest.fixture
+def names(race, monkeypatch):
+    monkeypatch.setitem(type(race).__call__.__kwdefaults__, "timeout", 60)  # for slow machines
+    names = {}
+    exec(CODE, names)
+    return names
+
+
+def test_five_mistakes_have_a_report_and_a_correction():
+    assert len(REPORTS) == 5
+    assert {f"{name}_corrected" for name in REPORTS} <= set(CORRECT)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("name", REPORTS)
+def test_report(race, names, name):
+    with pytest.raises(AssertionError) as failure:
+        names[name](race)
+    assert f"{failure.value}\n" == REPORTS[name]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("name", CORRECT)
+def test_correct_program_passes(race, names, name):
+    names[name](race)
+
+
+def test_readme(race, names):
+    section = (TOP / "README.md").read_text(encoding="utf-8").split("\n## pytest\n")[1]
+    code, report = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:2]
+    exec(code, names)
+    with pytest.raises(AssertionError) as failure:
+        names["test_last_ticket"](race)
+    start, end = report.split("  ...\n")
+    printed = f"{failure.value}\n".replace("\n\n", "\n")
+    assert printed.startswith(start)
+    assert printed.endswith(end)
