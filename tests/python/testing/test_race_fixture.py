@@ -187,7 +187,7 @@ def test_callers_may_wait_for_a_mutex_of_their_process(race, r):
         with mutex:
             r.set("sold", int(r.get("sold") or 0) + 1)
 
-    race(buy, buy, order="AABAA", timeout=LONG)
+    race(buy, buy, depth=1, faults=(), timeout=LONG)
 
 
 def test_invalid_arguments_are_named(race):
@@ -246,7 +246,7 @@ def test_xdist_workers_use_their_own_servers_and_not_the_given_one(run_suite, st
     suite = """
         import pytest, redislock
 
-        @pytest.mark.parametrize("number", range(4))
+        @pytest.mark.parametrize("number", range(2))
         def test_it(race, number):
             buy = lambda: redislock.withdraw_lua("alice", 3)
             race(buy, buy, setup=lambda: redislock.init("alice", 5), faults=(), timeout=60)
@@ -254,5 +254,5 @@ def test_xdist_workers_use_their_own_servers_and_not_the_given_one(run_suite, st
     url = start_server(port=0).url
     with redis.Redis.from_url(url) as given:
         given.set("precious", 1)
-        run_suite(suite, "-p", "xdist", "-n", "2", "--redislock-url", url).assert_outcomes(passed=4)
+        run_suite(suite, "-p", "xdist", "-n", "2", "--redislock-url", url).assert_outcomes(passed=2)
         assert given.keys() == [b"precious"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
+import copy
 import functools
 import inspect
 import math
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
     from redislock.testing._race.model import Plan, Run
     from redislock.testing._race.scheduler import Habits
 
+__tracebackhide__ = True  # pytest shows the report without these frames
+
 _NAMES: Final = "ABC"
 _SERVER_TIMEOUT: Final = 30.0
-# The event loop of the test, during `search_async`.
-_test_loop: contextvars.ContextVar[asyncio.AbstractEventLoop] = contextvars.ContextVar("test_loop")
 
 
 class Race:
@@ -89,10 +89,9 @@ class Race:
             timeout: seconds after which a run counts as hanging.
             max_runs: the search fails as incomplete if it needs more runs.
         """
-        __tracebackhide__ = True
         _check_arguments(callers, faults, setup=setup, check=check)
         _check_limits(depth=depth, timeout=timeout, max_runs=max_runs)
-        call = functools.partial(_call, _test_loop.get(self._loop))
+        call = functools.partial(_call, self._loop)
         functions = {name: functools.partial(call, each) for name, each in zip(_NAMES, callers, strict=False)}
 
         def execute(names: str, plan: Plan, habits: Habits) -> Run:
@@ -104,18 +103,13 @@ class Race:
 
         names = "".join(functions)
         search = Search(names, execute, functools.partial(call, check) if check else None, faults, max_runs)
-        try:
-            return (
-                search.explore((), depth) if order is None else search.explore(parse_order(order, names), 0)
-            )
-        except AssertionError as error:
-            raise error.with_traceback(None) from error.__cause__  # the frames of the search explain nothing
+        return search.explore((), depth) if order is None else search.explore(parse_order(order, names), 0)
 
     async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
         """Do the same as a call, but run coroutines in the running event loop, with its clients."""
-        context = contextvars.copy_context()
-        context.run(_test_loop.set, asyncio.get_running_loop())
-        return await asyncio.to_thread(context.run, functools.partial(self, *callers, **options))
+        in_this_loop = copy.copy(self)
+        in_this_loop._loop = asyncio.get_running_loop()  # noqa: SLF001 - an object of this class
+        return await asyncio.to_thread(in_this_loop, *callers, **options)
 
     def run(self, function: Callable[[], object]) -> Any:
         """Call a function as `setup` is called, and return its value. Example: ``race.run(client.aclose)``."""
@@ -126,12 +120,9 @@ def _call(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *arg
     async def wait_for(awaitable: Awaitable[object]) -> object:
         return await awaitable
 
-    value = function(*arguments)
-    return (
-        asyncio.run_coroutine_threadsafe(wait_for(value), loop).result()
-        if inspect.isawaitable(value)
-        else value
-    )
+    if inspect.isawaitable(value := function(*arguments)):
+        return asyncio.run_coroutine_threadsafe(wait_for(value), loop).result()
+    return value
 
 
 def _start_loop(resources: contextlib.ExitStack) -> asyncio.AbstractEventLoop:

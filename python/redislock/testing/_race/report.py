@@ -21,7 +21,7 @@ _WHAT_HAPPENED: Final = {
 _REMEDIES: Final = {
     LOST_REPLY: "an idempotency key that is stored in the same script or transaction as the change",
     CRASH: "one script or transaction for all writes, and an expiry for each lock",
-    PAUSE: "a script that writes and releases only if the caller still holds the lock, or a fencing token",
+    PAUSE: "a script that writes only if the caller still holds the lock, or a fencing token",
 }
 _MARKS: Final = {CRASH: "crashes", PAUSE: "is paused"}
 _MAX_LINES: Final = 60
@@ -51,9 +51,8 @@ def _line(item: Step | Event) -> str:
         caller, text = item
     else:
         caller, fault = item.move
-        commands = " | ".join(
-            " ".join(_shorten(to_text(word), 24) for word in each) for each in item.commands
-        )
+        words = [[_shorten(to_text(word), 24) for word in each] for each in item.commands]
+        commands = " | ".join(map(" ".join, words))
         replies = " | ".join(_shorten(to_text(each), 40) for each in item.replies) or "waits"
         text = _MARKS.get(fault) or f"{_shorten(commands, 160)} -> {replies}{' (reply lost)' * bool(fault)}"
     return f"{'    ' * 'ABC'.index(caller)}{caller or '-'}  {text}"

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
     from redislock.testing._race.model import Plan, Run
 
+__tracebackhide__ = True  # pytest shows the report without these frames
+
 _SIMPLEST_FIRST: Final = ("", CRASH, PAUSE, LOST_REPLY)
 
 
@@ -66,22 +68,18 @@ class Search:
                 self._fail(f"{name} raises an exception in every serial order", runs[0])
             sent = [[each.commands for each in run.steps if each.move.caller == name] for run in runs]
             if not any(map(any, sent)):
-                raise AssertionError(
-                    f"no command of {name} has passed the proxy: connect its client to race.url"
-                )
+                raise AssertionError(f"no command of {name} has passed the proxy: use race.url")
             for requests in sent:
                 counts |= collections.Counter(map(signature, requests))
         if not self.check and self._serial.has_changing_binary_data():
-            raise AssertionError(
-                "binary data differs between equal runs, so it cannot be compared: pass check="
-            )
+            raise AssertionError("binary data differs between equal runs and cannot be compared: pass check=")
         self._habits = Habits(counts, Habits.patience + 2 * slowest, self._serial.is_left_behind)
 
     def _run_serially(self) -> float:
         """Run each subset of the callers in each order. Return the seconds of the slowest single caller."""
         slowest = 0.0
         for size in range(len(self.names) + 1):
-            for order in map("".join, itertools.permutations(self.names, size)):
+            for order in _orders(self.names, size):
                 start = time.monotonic()
                 self._repetitions.setdefault(order, []).append(self._run(order, (), Habits()))
                 slowest = max(slowest, (time.monotonic() - start) * (size == 1))
@@ -105,12 +103,8 @@ class Search:
         if self.check:
             self._apply_check(self.check, run)
         elif not self._is_serial(run):
-            serial = {
-                order: runs[-1] for order, runs in self._repetitions.items() if len(order) == len(self.names)
-            }
-            raise AssertionError(
-                describe("no serial order gives these results and data", run, serial, self.faults)
-            )
+            serial = {each: self._repetitions[each][-1] for each in _orders(self.names, len(self.names))}
+            self._fail("no serial order gives these results and data", run, serial)
         return run
 
     def _is_serial(self, run: Run) -> bool:
@@ -129,9 +123,13 @@ class Search:
         if answer is not None and not answer:
             self._fail(f"check returned {answer!r}", run)
 
-    def _fail(self, problem: str, run: Run) -> NoReturn:
+    def _fail(self, problem: str, run: Run, serial: dict[str, Run] | None = None) -> NoReturn:
         cause = next((each.value for each in run.outcomes.values() if each.raised), None)
-        raise AssertionError(describe(problem, run, {}, self.faults)) from cause
+        raise AssertionError(describe(problem, run, serial or {}, self.faults)) from cause
+
+
+def _orders(names: str, size: int) -> Iterator[str]:
+    return map("".join, itertools.permutations(names, size))
 
 
 def _deviations(run: Run) -> Iterator[tuple[str, Plan]]:
