@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Proxy", "Request", "connect"]
 
+Address = str | tuple[str, int]
+
 HOST: Final = "127.0.0.1"
 # Clients send these when they connect, or to check a connection. They neither read nor change keys.
 _HANDSHAKE: Final = frozenset(
@@ -35,7 +37,7 @@ _EMPTY_TRANSACTION: Final = [(b"MULTI",), (b"EXEC",)]
 _SUBSCRIBE: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE".split())
 
 
-def connect(address: str | tuple[str, int], timeout: float | None) -> Stream:
+def connect(address: Address, timeout: float | None) -> Stream:
     """Connect to the path of a Unix socket, or to a host and a port. Raises OSError."""
     if not isinstance(address, str):
         return Stream(socket.create_connection(address, timeout))
@@ -73,9 +75,7 @@ class Proxy:
         path: listen on this Unix socket instead of a port.
     """
 
-    def __init__(
-        self, address: str | tuple[str, int], *, timeout: float | None = None, path: str = ""
-    ) -> None:
+    def __init__(self, address: Address, *, timeout: float | None = None, path: str = "") -> None:
         self.holding = False
         """Whether new requests are held. Otherwise they are forwarded at once."""
         self.held: list[Request] = []
@@ -87,9 +87,8 @@ class Proxy:
         self._address, self._timeout = address, timeout
         self._sockets: set[socket.socket] = set()
         self._closed = False
-        self._listener = socket.create_server(
-            path or (HOST, 0), family=socket.AF_UNIX if path else socket.AF_INET
-        )
+        family = socket.AF_UNIX if path else socket.AF_INET
+        self._listener = socket.create_server(path or (HOST, 0), family=family)
         self.port: int = 0 if path else self._listener.getsockname()[1]
         self._acceptor = _start(self._accept)
 
@@ -176,9 +175,8 @@ class Proxy:
     def _hold(self, request: Request, *, is_handshake: bool) -> bool:
         """Hold a request if it is to be held, or if its reply must follow that of a held one."""
         with self.changed:
-            if (self.holding and not is_handshake) or any(
-                each.client is request.client for each in self.held
-            ):
+            must_follow = any(each.client is request.client for each in self.held)
+            if must_follow or (self.holding and not is_handshake):
                 self.held = [*self.held, request]
                 self.changed.notify_all()
                 return True

@@ -30,10 +30,8 @@ Plan = tuple[Move, ...]
 
 def parse_order(order: str, names: str) -> Plan:
     """Return the moves of an order such as ``AAB?B``."""
-    if not isinstance(order, str) or not re.fullmatch(f"(?:[{names}][?!~]?)*", order):
-        raise ValueError(
-            f"order must consist of the letters {names}, each with an optional ?, ! or ~: {order!r}"
-        )
+    if not re.fullmatch(f"(?:[{names}][?!~]?)*", str(order)):
+        raise ValueError(f"order must consist of the letters {names}, each with an optional ?, ! or ~")
     return tuple(Move(*each) for each in re.findall(r"(\w)(\W?)", order))
 
 
@@ -109,7 +107,5 @@ class Run:
     @property
     def order(self) -> str:
         """The order that repeats this run. It ends at the first wait, as the number of polls can vary."""
-        steps = [
-            each for index, each in enumerate(self.steps) if index < len(self.plan) or not each.after_wait
-        ]
-        return "".join("".join(each.move) for each in steps)
+        later = [each.move for each in self.steps[len(self.plan) :] if not (each.after_wait or self.hanging)]
+        return "".join(map("".join, [*self.plan, *later]))

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from typing import Self
 
     from redislock.testing._race.model import Plan, Run
-    from redislock.testing._race.scheduler import Habits
+    from redislock.testing._race.scheduler import Baseline
 
 __tracebackhide__ = True  # pytest shows the report without these frames
 
@@ -94,11 +94,11 @@ class Race:
         call = functools.partial(_call, self._loop)
         functions = {name: functools.partial(call, each) for name, each in zip(_NAMES, callers, strict=False)}
 
-        def execute(names: str, plan: Plan, habits: Habits) -> Run:
+        def execute(names: str, plan: Plan, baseline: Baseline) -> Run:
             self._database.flush()
             if setup:
                 call(setup)
-            scheduler = Scheduler(self._proxy, self._database, habits, timeout)
+            scheduler = Scheduler(self._proxy, self._database, baseline, timeout)
             return scheduler.execute({name: functions[name] for name in names}, plan)
 
         names = "".join(functions)

@@ -36,8 +36,7 @@ def describe(problem: str, run: Run, serial: Mapping[str, Run], faults: Collecti
         f"{number:>3}  {line}{' (repeated)' * (len(group) > 1)}"
         for number, (line, group) in enumerate(groups, 1)
     ]
-    if len(lines) > _MAX_LINES:
-        lines[_MAX_LINES:] = ["  ..."]
+    lines[_MAX_LINES:] = ["  ..."] * (len(lines) > _MAX_LINES)
     ends = {"this run": run} | {" then ".join(order): each for order, each in serial.items()}
     parts = [problem, "\n".join(lines), "\n".join(f"  {name}: {_end(each)}" for name, each in ends.items())]
     if fault := run.fault:

@@ -38,12 +38,12 @@ def signature(commands: Sequence[Command]) -> tuple[Command, ...]:
 
 
 @dataclasses.dataclass(frozen=True)
-class Habits:
+class Baseline:
     """What the serial runs have shown about the callers. The defaults are for the serial runs themselves."""
 
     repeats: Mapping[object, int] | None = None
     """How often a caller sends a request with this signature. If it sends more, it polls."""
-    patience: float = 0.4
+    silence: float = 0.4
     """Seconds of silence after which a caller counts as waiting for another one."""
     is_left_behind: Callable[[str], bool] = dataclasses.field(default=lambda _: True)
     """Whether a serial run leaves this key behind. Other strings that expire are locks."""
@@ -70,8 +70,8 @@ class _Caller:
 class Scheduler:
     """Executes one run. `timeout` is its limit in seconds."""
 
-    def __init__(self, proxy: Proxy, database: Database, habits: Habits, timeout: float) -> None:
-        self._proxy, self._database, self._habits = proxy, database, habits
+    def __init__(self, proxy: Proxy, database: Database, baseline: Baseline, timeout: float) -> None:
+        self._proxy, self._database, self._baseline = proxy, database, baseline
         self._deadline = time.monotonic() + timeout
         self._callers: list[_Caller] = []  # those that have not ended
         self._owners: dict[Request, _Caller] = {}
@@ -84,8 +84,7 @@ class Scheduler:
         """Run the functions until all have ended, or the time is up."""
         callers = [_Caller(*each) for each in functions.items()]
         self._callers = list(callers)
-        self._run.plan = plan
-        moves = collections.deque(plan)
+        self._run.plan, moves = plan, collections.deque(plan)
         self._proxy.holding = True
         try:
             while self._callers and not self._is_overdue():
@@ -113,7 +112,9 @@ class Scheduler:
             self._proxy.holding = False
         while self._proxy.held:
             self._proxy.forward(self._proxy.held[0])
-        self._proxy.wait(lambda: all(each.outcome for each in callers if each.started), self._habits.patience)
+        self._proxy.wait(
+            lambda: all(each.outcome for each in callers if each.started), self._baseline.silence
+        )
 
     # --- Who can continue ---
 
@@ -136,7 +137,7 @@ class Scheduler:
 
     def _polls(self, caller: _Caller) -> bool:
         """Return whether a caller repeats a request although nobody else has written."""
-        request, repeats = self._request_of(caller), self._habits.repeats
+        request, repeats = self._request_of(caller), self._baseline.repeats
         if request is None or repeats is None:
             return False
         key = signature(request.commands)
@@ -155,7 +156,7 @@ class Scheduler:
         ready = [each for each in self._callers if self._is_ready(each)]
         if active := [each for each in ready if not self._polls(each)]:
             return Move(min(active, key=lambda each: (each is not self._current, each.last_step)).name)
-        # A poll on a shared connection can be all that delays another caller.
+        # After a fault, a lock may have no holder. A caller behind a poll on its connection is not stuck.
         if self._run.fault and all(self._polls(each) or not self._request_of(each) for each in self._callers):
             self._expire_locks()
         if ready:
@@ -164,9 +165,9 @@ class Scheduler:
         return None
 
     def _settle(self, caller: _Caller) -> None:
-        """Wait until a caller sends or ends. If another one could be in its way, wait only for a while."""
-        can_wait = self._run.fault or any(each.started for each in self._callers if each is not caller)
-        seconds = self._habits.patience if can_wait else self._deadline - time.monotonic()
+        """Wait until a caller sends or ends. If it could be waiting for another one, wait only for a while."""
+        can_wait = self._locks or any(each.started for each in self._callers if each is not caller)
+        seconds = self._baseline.silence if can_wait else self._deadline - time.monotonic()
         has_moved = self._wait(lambda: caller.outcome or self._request_of(caller), seconds)
         self._has_waited |= not has_moved or self._polls(caller)
 
@@ -249,7 +250,7 @@ class Scheduler:
 
     def _note_write(self, writer: _Caller) -> None:
         keys = self._database.expiring_strings()
-        locks = {key for key in keys if not self._habits.is_left_behind(to_text(key))}
+        locks = {key for key in keys if not self._baseline.is_left_behind(to_text(key))}
         writer.locks |= locks - self._locks
         self._locks = locks
         for each in self._callers:
@@ -269,7 +270,7 @@ class Scheduler:
     def _crash(self, caller: _Caller) -> None:
         """Answer the requests of a caller with errors, so that it cannot clean up. It need not end."""
         for _ in range(_MAX_ERRORS):
-            self._wait(lambda: caller.outcome or self._is_ready(caller), self._habits.patience)
+            self._wait(lambda: caller.outcome or self._is_ready(caller), self._baseline.silence)
             if not (self._is_ready(caller) and (request := self._request_of(caller))):
                 return
             request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again

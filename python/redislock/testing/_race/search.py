@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Move
 from redislock.testing._race.report import describe
-from redislock.testing._race.scheduler import Habits, signature
+from redislock.testing._race.scheduler import Baseline, signature
 from redislock.testing._race.verdict import SerialRuns, find_defect
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class Search:
     """One call of `Race`. Its methods raise AssertionError for a failure."""
 
     names: str
-    execute: Callable[[str, Plan, Habits], Run]
+    execute: Callable[[str, Plan, Baseline], Run]
     """Resets the data, and runs the callers with these names."""
     check: Callable[..., Any] | None
     faults: Collection[str]
@@ -41,7 +41,7 @@ class Search:
     runs: int = 0
     _repetitions: dict[str, list[Run]] = dataclasses.field(default_factory=dict)
     _serial: SerialRuns = dataclasses.field(init=False)
-    _habits: Habits = dataclasses.field(default_factory=Habits)
+    _baseline: Baseline = dataclasses.field(default_factory=Baseline)
 
     def explore(self, first: Plan, depth: int) -> int:
         """Try a plan and its variants with up to `depth` deviations. Return the number of runs."""
@@ -73,7 +73,7 @@ class Search:
                 counts |= collections.Counter(map(signature, requests))
         if not self.check and self._serial.has_changing_binary_data():
             raise AssertionError("binary data differs between equal runs and cannot be compared: pass check=")
-        self._habits = Habits(counts, Habits.patience + 2 * slowest, self._serial.is_left_behind)
+        self._baseline = Baseline(counts, Baseline.silence + 2 * slowest, self._serial.is_left_behind)
 
     def _run_serially(self) -> float:
         """Run each subset of the callers in each order. Return the seconds of the slowest single caller."""
@@ -81,25 +81,23 @@ class Search:
         for size in range(len(self.names) + 1):
             for order in _orders(self.names, size):
                 start = time.monotonic()
-                self._repetitions.setdefault(order, []).append(self._run(order, (), Habits()))
+                self._repetitions.setdefault(order, []).append(self._run(order, (), Baseline()))
                 slowest = max(slowest, (time.monotonic() - start) * (size == 1))
         self._serial = SerialRuns(self._repetitions)
         return slowest
 
-    def _run(self, names: str, plan: Plan, habits: Habits) -> Run:
+    def _run(self, names: str, plan: Plan, baseline: Baseline) -> Run:
         self.runs += 1
-        run = self.execute(names, plan, habits)
+        run = self.execute(names, plan, baseline)
         if defect := find_defect(run):
             self._fail(defect, run)
         return run
 
     def _try(self, plan: Plan) -> Run:
         if self.runs >= self.max_runs:
-            raise AssertionError(
-                f"the search is incomplete: it has found nothing in {self.runs:,} runs. "
-                "Raise max_runs, or reduce depth, faults or the number of callers"
-            )
-        run = self._run(self.names, plan, self._habits)
+            advice = "raise max_runs, or reduce depth, faults or the number of callers"
+            raise AssertionError(f"the search is incomplete after {self.runs:,} runs: {advice}")
+        run = self._run(self.names, plan, self._baseline)
         if self.check:
             self._apply_check(self.check, run)
         elif not self._is_serial(run):
@@ -140,10 +138,11 @@ def _deviations(run: Run) -> Iterator[tuple[str, Plan]]:
         yield from (("", (*before, Move(other))) for other in step.others)
         if run.fault:
             continue
+        can_fail = step.wrote and not step.shares_connection  # the fault must not hit another caller
         # A crash before the first write leaves no trace. One before a read equals one before the next write.
-        if step.wrote and any(each.wrote and each.move.caller == caller for each in steps[:index]):
+        if can_fail and any(each.wrote and each.move.caller == caller for each in steps[:index]):
             yield CRASH, (*before, Move(caller, CRASH))
         if step.holds_lock:
             yield from ((PAUSE, (*before, Move(caller, PAUSE), Move(other))) for other in step.others)
-        if step.wrote and not step.shares_connection:
+        if can_fail:
             yield LOST_REPLY, (*before, Move(caller, LOST_REPLY))
