@@ -231,6 +231,7 @@ def test_mistake_on_a_connection_that_the_callers_share(race):
 
     report = report_of(race, buy, buy, setup=lambda: redislock.init("alice", 5), timeout=LONG)
     assert "balance = 2" in report
+    assert "this run: A Result(status='ok', balance=2, amount=-3), B" in report  # without attempts and so on
     assert "fault" not in report
 
 

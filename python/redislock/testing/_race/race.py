@@ -112,7 +112,7 @@ class Race:
         return await asyncio.to_thread(in_this_loop, *callers, **options)
 
     def run(self, function: Callable[[], object]) -> Any:
-        """Call a function as `setup` is called, and return its value. Example: ``race.run(client.aclose)``."""
+        """Call a function as `setup` is called, and return its value: ``race.run(client.aclose)``."""
         return _call(self._loop, function)
 
 

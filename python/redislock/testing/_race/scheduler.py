@@ -112,9 +112,7 @@ class Scheduler:
             self._proxy.holding = False
         while self._proxy.held:
             self._proxy.forward(self._proxy.held[0])
-        self._proxy.wait(
-            lambda: all(each.outcome for each in callers if each.started), self._baseline.silence
-        )
+        self._wait(lambda: all(each.outcome for each in callers if each.started), self._baseline.silence)
 
     # --- Who can continue ---
 
@@ -165,8 +163,9 @@ class Scheduler:
         return None
 
     def _settle(self, caller: _Caller) -> None:
-        """Wait until a caller sends or ends. If it could be waiting for another one, wait only for a while."""
-        can_wait = self._locks or any(each.started for each in self._callers if each is not caller)
+        """Wait until a caller sends or ends. If it could be waiting for another one, wait only briefly."""
+        overlaps = any(each.started for each in self._callers if each is not caller)
+        can_wait = overlaps or (self._run.fault and self._locks)
         seconds = self._baseline.silence if can_wait else self._deadline - time.monotonic()
         has_moved = self._wait(lambda: caller.outcome or self._request_of(caller), seconds)
         self._has_waited |= not has_moved or self._polls(caller)

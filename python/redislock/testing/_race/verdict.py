@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from redislock.testing._race.model import Run
 
+_BUGS: Final = (AssertionError, TypeError)
 _WORD: Final = re.compile(r"(?:[\w.+/-]|(?<=\d):(?=\d\d))+")  # 12:30:59 is one word
 
 
@@ -23,10 +24,8 @@ def find_defect(run: Run) -> str:
     if run.hanging:
         return f"{' and '.join(run.hanging)} did not end within the timeout"
     for name, outcome in run.outcomes.items():
-        is_bug = isinstance(outcome.value, (AssertionError, TypeError)) or not isinstance(
-            outcome.value, Exception
-        )
-        if outcome.raised and is_bug:
+        error = outcome.value  # pytest.fail raises an error that is no Exception
+        if outcome.raised and (isinstance(error, _BUGS) or not isinstance(error, Exception)):
             return f"{name} {outcome}"
     return ""
 
