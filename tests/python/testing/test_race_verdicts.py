@@ -43,7 +43,7 @@ def finish(coroutine):
     return end.value.value
 
 
-@pytest.fixture(params=["blocking", "asyncio"])
+@pytest.fixture(params=["blocking", pytest.param("asyncio", marks=pytest.mark.ci)])
 def prepare(request, race):
     """Provide a function that turns a program into the arguments of `race`."""
     closers = []
@@ -208,6 +208,7 @@ def r(race):
         yield client
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seconds", [None, pytest.param(2, marks=pytest.mark.timing)])
 def test_mistake_behind_http_in_another_process(race, r, seconds):
     port = int(start_python(SERVICE, race.url).stdout.readline())
@@ -255,6 +256,7 @@ def test_reader_that_sees_half_of_a_transfer(race, r):
     assert "this run: A None, B 9" in report
 
 
+@pytest.mark.ci
 def test_mistake_that_needs_three_callers(race, r):
     def enter():
         return r.scard("seats") < 2 and bool(r.sadd("seats", uuid.uuid4().hex))
@@ -287,7 +289,7 @@ def test_script_without_retries(race, prepare):
     assert race(*callers, **setup, timeout=LONG) > race(*callers, **setup, timeout=LONG, faults=())
 
 
-@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
+@pytest.mark.parametrize("strategy", ["lua", pytest.param("lock", marks=pytest.mark.ci), "watch"])
 @pytest.mark.parametrize(
     ("api", "keys"), [("blocking", "ab"), pytest.param("asyncio", "aa", marks=pytest.mark.ci)]
 )
@@ -333,15 +335,15 @@ FENCED_WRITE = "return redis.call('GET', 'fence') == ARGV[1] and redis.call('SET
 
 @pytest.mark.ci
 @pytest.mark.filterwarnings("ignore:race. a run could not follow")  # locks send requests in the background
-@pytest.mark.parametrize("fenced", [True, False])
-def test_lock_needs_a_fencing_token(race, r, fenced):
+@pytest.mark.parametrize(("fenced", "one_client"), [(True, False), (True, True), (False, False)])
+def test_lock_needs_a_fencing_token(race, r, fenced, one_client):
     def buy(client, amount):
         with client.lock("lock") as held:
             left = int(r.eval(FENCED_READ, 0, held.fence)) - amount
             return bool(r.eval(FENCED_WRITE, 0, held.fence, left) if fenced else r.set("stock", left))
 
     with redislock.Client() as a, redislock.Client() as b:
-        callers = (lambda: buy(a, 1), lambda: buy(b, 2))
+        callers = (lambda: buy(a, 1), lambda: buy(a if one_client else b, 2))
         options = {"setup": lambda: r.set("stock", 5), "timeout": LONG}
         if fenced:
             race(*callers, **options)
@@ -365,6 +367,7 @@ def test_random_tokens_and_timestamps(race, r):
     race(buy, buy, setup=lambda: r.set("stock", 5), timeout=LONG)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("calls_per_second", [13, 15, 17, 19])
 def test_timestamp_that_changes_only_after_the_serial_runs(race, r, calls_per_second):
     calls = itertools.count()

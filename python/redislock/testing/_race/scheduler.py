@@ -94,6 +94,9 @@ class Scheduler:
                 if move := moves.popleft() if moves else self._choose():
                     self._move(move)
                 self._note_ends()
+                for each in callers:  # on a shared connection, a caller that has crashed delays the others
+                    if each not in self._callers and self._is_ready(each):
+                        self._crash(each)
             self._run.left_plan |= bool(moves)
             self._run.hanging = [each.name for each in self._callers if each.started]
             self._run.data = self._database.read()
@@ -193,7 +196,6 @@ class Scheduler:
         self._current, caller.last_step = caller, len(self._run.timeline)
         if move.fault == CRASH:
             self._crash(caller)
-            self._callers.remove(caller)
             self._run.outcomes[caller.name] = Outcome(crashed=True)
         elif move.fault == PAUSE:
             self._expire_locks()
@@ -268,10 +270,12 @@ class Scheduler:
 
     def _crash(self, caller: _Caller) -> None:
         """Answer the requests of a caller with errors, so that it cannot clean up. It need not end."""
+        # Meanwhile, it is the only possible owner of new requests.
+        others, self._callers = [each for each in self._callers if each is not caller], [caller]
         for _ in range(_MAX_ERRORS):
-            self._wait(lambda: caller.outcome or self._is_ready(caller), self._baseline.silence)
             if not (self._is_ready(caller) and (request := self._request_of(caller))):
-                return
+                break
             request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
             self._proxy.answer(request, [_CRASHED] * len(request.commands))
-        self._settle(caller)  # its next request stays without an answer
+            self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
+        self._callers = others
