@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 _BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
 _BLOCKING.update({b"BLMPOP": 1, b"BZMPOP": 1})
 _CRASHED: Final = Message(b"-ERR race: this caller has crashed\r\n", None)
-_MAX_ERRORS: Final = 20  # a caller that has crashed may retry forever
 _SLICE: Final = 0.05  # seconds
 
 
@@ -96,7 +95,7 @@ class Scheduler:
                 self._note_ends()
                 for each in callers:  # on a shared connection, a caller that has crashed delays the others
                     if each not in self._callers and self._is_ready(each):
-                        self._crash(each)
+                        self._crash(each, 0)
             self._run.left_plan |= bool(moves)
             self._run.hanging = [each.name for each in self._callers if each.started]
             self._run.data = self._database.read()
@@ -110,7 +109,7 @@ class Scheduler:
     def _end(self, callers: Sequence[_Caller]) -> None:
         """Let callers that hang or have crashed end if they can, so that they do not disturb the next run."""
         for each in [each for each in self._callers if each.started]:
-            self._crash(each)
+            self._crash(each, self._baseline.silence)
         with self._proxy.changed:
             self._proxy.holding = False
         while self._proxy.held:
@@ -195,7 +194,7 @@ class Scheduler:
         is_new = not caller.started
         self._current, caller.last_step = caller, len(self._run.timeline)
         if move.fault == CRASH:
-            self._crash(caller)
+            self._crash(caller, self._baseline.silence)
             self._run.outcomes[caller.name] = Outcome(crashed=True)
         elif move.fault == PAUSE:
             self._expire_locks()
@@ -268,14 +267,15 @@ class Scheduler:
             for each in self._callers:
                 each.locks.clear()
 
-    def _crash(self, caller: _Caller) -> None:
-        """Answer the requests of a caller with errors, so that it cannot clean up. It need not end."""
+    def _crash(self, caller: _Caller, seconds: float) -> None:
+        """Answer a caller with errors, so that it cannot clean up. It may retry beyond `seconds`."""
+        end = time.monotonic() + seconds
         # Meanwhile, it is the only possible owner of new requests.
         others, self._callers = [each for each in self._callers if each is not caller], [caller]
-        for _ in range(_MAX_ERRORS):
-            if not (self._is_ready(caller) and (request := self._request_of(caller))):
-                break
+        while self._is_ready(caller) and (request := self._request_of(caller)):
             request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
             self._proxy.answer(request, [_CRASHED] * len(request.commands))
             self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
+            if time.monotonic() >= end:
+                break
         self._callers = others
