@@ -1,0 +1,281 @@
+"""Executes one run: it lets one caller at a time continue, for one round trip.
+
+After each step, the scheduler waits until this caller sends its next request or ends. So each new request
+belongs to the caller that has moved last, whichever connection or process it comes from.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import threading
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock.race.resp import Message
+from redislock.testing._race.database import to_text
+from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from redislock.race.proxy import Proxy, Request
+    from redislock.race.resp import Command
+    from redislock.testing._race.database import Database
+    from redislock.testing._race.model import Plan
+
+# The commands that block, and the position of their timeout.
+_BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
+_BLOCKING.update({b"BLMPOP": 1, b"BZMPOP": 1})
+_CRASHED: Final = Message(b"-ERR race: this caller has crashed\r\n", None)
+_SLICE: Final = 0.05  # seconds
+
+
+def signature(commands: Sequence[Command]) -> tuple[Command, ...]:
+    """Return the names and first arguments of commands. They stay the same when a caller polls."""
+    return tuple(each[:2] for each in commands)
+
+
+@dataclasses.dataclass(frozen=True)
+class Baseline:
+    """What the serial runs have shown about the callers. The defaults are for the serial runs themselves."""
+
+    repeats: Mapping[object, int] | None = None
+    """How often a caller sends a request with this signature. If it sends more, it polls."""
+    silence: float = 0.4
+    """Seconds of silence after which a caller counts as waiting for another one."""
+    is_left_behind: Callable[[str], bool] = dataclasses.field(default=lambda _: True)
+    """Whether a serial run leaves this key behind. Other strings that expire are locks."""
+
+
+@dataclasses.dataclass(eq=False)
+class _Caller:
+    name: str
+    function: Callable[[], Any]
+    outcome: Outcome | None = None
+    """Its thread sets this."""
+    last_step: int = -1
+    blocked: bool = False
+    """Whether its request is a blocking command that has found nothing."""
+    sent: collections.Counter[object] = dataclasses.field(default_factory=collections.Counter)
+    """The signatures of its requests since another caller has written."""
+    locks: set[bytes] = dataclasses.field(default_factory=set)
+
+    @property
+    def started(self) -> bool:
+        return self.last_step >= 0
+
+
+class Scheduler:
+    """Executes one run. `timeout` is its limit in seconds."""
+
+    def __init__(self, proxy: Proxy, database: Database, baseline: Baseline, timeout: float) -> None:
+        self._proxy, self._database, self._baseline = proxy, database, baseline
+        self._deadline = time.monotonic() + timeout
+        self._callers: list[_Caller] = []  # those that have not ended
+        self._owners: dict[Request, _Caller] = {}
+        self._current: _Caller | None = None
+        self._locks: set[bytes] = set()
+        self._has_waited = False
+        self._run = Run(())
+
+    def execute(self, functions: Mapping[str, Callable[[], Any]], plan: Plan) -> Run:
+        """Run the functions until all have ended, or the time is up."""
+        callers = [_Caller(*each) for each in functions.items()]
+        self._callers = list(callers)
+        self._run.plan, moves = plan, collections.deque(plan)
+        self._proxy.holding = True
+        try:
+            while self._callers and not self._is_overdue():
+                if moves and not self._await_planned(moves[0]):
+                    self._run.left_plan = True
+                    moves.clear()
+                if move := moves.popleft() if moves else self._choose():
+                    self._move(move)
+                self._note_ends()
+                for each in callers:  # on a shared connection, a caller that has crashed delays the others
+                    if each not in self._callers and self._is_ready(each):
+                        self._crash(each, 0)
+            self._run.left_plan |= bool(moves)
+            self._run.hanging = [each.name for each in self._callers if each.started]
+            self._run.data = self._database.read()
+        finally:
+            self._end(callers)
+        return self._run
+
+    def _is_overdue(self) -> bool:
+        return time.monotonic() > self._deadline and any(each.started for each in self._callers)
+
+    def _end(self, callers: Sequence[_Caller]) -> None:
+        """Let callers that hang or have crashed end if they can, so that they do not disturb the next run."""
+        for each in [each for each in self._callers if each.started]:
+            self._crash(each, self._baseline.silence)
+        with self._proxy.changed:
+            self._proxy.holding = False
+        while self._proxy.held:
+            self._proxy.forward(self._proxy.held[0])
+        self._wait(lambda: all(each.outcome for each in callers if each.started), self._baseline.silence)
+
+    # --- Who can continue ---
+
+    def _request_of(self, caller: _Caller) -> Request | None:
+        """Return the oldest request of a caller. Find an owner for the new ones first."""
+        held = self._proxy.held
+        for request in held:
+            if request not in self._owners or self._owners[request].outcome:
+                busy = {self._owners.get(each) for each in held}
+                alive = [each for each in self._callers if each.started and not each.outcome]
+                if alive:  # prefer a caller without a request: it may have been woken up
+                    self._owners[request] = min(alive, key=lambda each: (each in busy, -each.last_step))
+        return next((each for each in held if self._owners.get(each) is caller), None)
+
+    def _is_ready(self, caller: _Caller) -> bool:
+        """Return whether a caller can move. The requests of one connection must keep their order."""
+        if request := self._request_of(caller):
+            return request is next((each for each in self._proxy.held if each.client is request.client), None)
+        return not caller.started
+
+    def _polls(self, caller: _Caller) -> bool:
+        """Return whether a caller repeats a request although nobody else has written."""
+        request, repeats = self._request_of(caller), self._baseline.repeats
+        if request is None or repeats is None:
+            return False
+        key = signature(request.commands)
+        return caller.blocked or caller.sent[key] >= repeats.get(key, 1)
+
+    def _await_planned(self, move: Move) -> bool:
+        """Return whether a move of the plan is possible."""
+        caller = next((each for each in self._callers if each.name == move.caller), None)
+        if caller is None or not caller.started:
+            return caller is not None and not move.fault
+        self._settle(caller)
+        return self._is_ready(caller)
+
+    def _choose(self) -> Move | None:
+        """Continue with the same caller if possible, else with the one that has not moved for longest."""
+        ready = [each for each in self._callers if self._is_ready(each)]
+        if active := [each for each in ready if not self._polls(each)]:
+            return Move(min(active, key=lambda each: (each is not self._current, each.last_step)).name)
+        # After a fault, a lock may have no holder. A caller behind a poll on its connection is not stuck.
+        if self._run.fault and all(self._polls(each) or not self._request_of(each) for each in self._callers):
+            self._expire_locks()
+        if ready:
+            return Move(min(ready, key=lambda each: each.last_step).name)
+        self._proxy.wait(lambda: any(each.outcome or self._is_ready(each) for each in self._callers), _SLICE)
+        return None
+
+    def _settle(self, caller: _Caller) -> None:
+        """Wait until a caller sends or ends. If it could be waiting for another one, wait only briefly."""
+        overlaps = any(each.started for each in self._callers if each is not caller)
+        can_wait = overlaps or (self._run.fault and self._locks)
+        seconds = self._baseline.silence if can_wait else self._deadline - time.monotonic()
+        has_moved = self._wait(lambda: caller.outcome or self._request_of(caller), seconds)
+        self._has_waited |= not has_moved or self._polls(caller)
+
+    def _wait(self, condition: Callable[[], object], seconds: float) -> bool:
+        """Wait in slices, so that a pause of the whole machine counts as only one of them."""
+        return any(self._proxy.wait(condition, _SLICE) for _ in range(max(1, round(seconds / _SLICE))))
+
+    def _note_ends(self) -> None:
+        for caller in list(self._callers):
+            if outcome := caller.outcome:
+                self._callers.remove(caller)
+                self._run.outcomes[caller.name] = outcome
+                verb = "" if outcome.raised else "returns "
+                self._run.timeline.append(Event(caller.name, f"{verb}{outcome}"))
+
+    # --- Moves ---
+
+    def _move(self, move: Move) -> None:
+        (caller,) = (each for each in self._callers if each.name == move.caller)
+        others = [each for each in self._callers if each is not caller and self._is_ready(each)]
+        step = Step(move, [each.name for each in others], self._has_waited, holds_lock=bool(caller.locks))
+        self._run.timeline.append(step)
+        is_new = not caller.started
+        self._current, caller.last_step = caller, len(self._run.timeline)
+        if move.fault == CRASH:
+            self._crash(caller, self._baseline.silence)
+            self._run.outcomes[caller.name] = Outcome(crashed=True)
+        elif move.fault == PAUSE:
+            self._expire_locks()
+        else:
+            if is_new:
+                threading.Thread(target=self._call, args=[caller], name="redislock-race", daemon=True).start()
+            else:
+                self._round_trip(caller, step)
+            self._settle(caller)
+
+    def _call(self, caller: _Caller) -> None:
+        try:
+            caller.outcome = Outcome(caller.function())
+        except BaseException as error:  # noqa: BLE001 - the verdict decides which errors are failures
+            caller.outcome = Outcome(error, raised=True)
+        self._proxy.notify()
+
+    def _round_trip(self, caller: _Caller, step: Step) -> None:
+        while request := self._request_of(caller):
+            changes = self._database.count_changes()
+            replies = self._execute(request, caller)
+            step.commands, step.replies = request.commands, [each.value for each in replies]
+            step.shares_connection = sum(each.client is request.client for each in self._proxy.held) > 1
+            step.wrote = self._database.count_changes() != changes
+            if step.wrote:
+                self._note_write(caller)
+            # Only the first run finds a script missing. Its steps must be those of the later runs.
+            if not step.wrote and to_text(step.replies).startswith("[NOSCRIPT "):
+                self._proxy.answer(request, replies)
+                self._settle(caller)
+                continue
+            caller.sent[signature(request.commands)] += 1
+            if step.move.fault == LOST_REPLY:
+                caller.sent.clear()  # a retry is no poll
+                self._proxy.disconnect(request)
+            elif replies:
+                self._proxy.answer(request, replies)
+            return
+
+    def _execute(self, request: Request, caller: _Caller) -> list[Message]:
+        """Return the replies, or none if the caller waits in a blocking command."""
+        command = request.commands[0]
+        position = _BLOCKING.get(command[0].upper())
+        if position is None or len(request.commands) > 1:
+            return request.execute()
+        *_, result = request.execute([(b"MULTI",), command, (b"EXEC",)])  # here it cannot block
+        if result.value != [None] or (caller.blocked and float(command[position])):  # found, or timed out
+            caller.blocked = False
+            return [Message(result.raw.removeprefix(b"*1\r\n"), result.value[0])]
+        time.sleep(_SLICE * caller.blocked)
+        caller.blocked = True
+        return []
+
+    def _note_write(self, writer: _Caller) -> None:
+        keys = self._database.expiring_strings()
+        locks = {key for key in keys if not self._baseline.is_left_behind(to_text(key))}
+        writer.locks |= locks - self._locks
+        self._locks = locks
+        for each in self._callers:
+            each.locks &= locks
+            if each is not writer:
+                each.sent.clear()
+                each.blocked = False
+
+    def _expire_locks(self) -> None:
+        if self._locks:
+            self._database.delete(self._locks)
+            self._run.timeline.append(Event("", f"{', '.join(sorted(map(to_text, self._locks)))} expires"))
+            self._locks = set()
+            for each in self._callers:
+                each.locks.clear()
+
+    def _crash(self, caller: _Caller, seconds: float) -> None:
+        """Answer a caller with errors, so that it cannot clean up. It may retry beyond `seconds`."""
+        end = time.monotonic() + seconds
+        # Meanwhile, it is the only possible owner of new requests.
+        others, self._callers = [each for each in self._callers if each is not caller], [caller]
+        while self._is_ready(caller) and (request := self._request_of(caller)):
+            request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
+            self._proxy.answer(request, [_CRASHED] * len(request.commands))
+            self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
+            if time.monotonic() >= end:
+                break
+        self._callers = others
