@@ -239,11 +239,11 @@ def test_other_keys_are_refused(bank, connect, raw, option, key):
 def test_waiting_call_repeats_only_the_check(bank, relay, raw):
     bank.init("ann", 100)
     finish(relay)
-    raw.delete(HASH)
+    raw.hdel(HASH, "guard")
     with raw.monitor() as monitor:
         call = in_background(lambda: bank.withdraw("ann", 1, timeout=120))
         commands = (each["command"] for each in monitor.listen())
-        scripts = list(itertools.islice((each for each in commands if each.startswith("EVALSHA")), 8))
+        scripts = list(itertools.islice((each for each in commands if each.startswith("EVAL")), 12))
     finish(relay)
     assert call.result(120).balance == 99
     assert sum("{ann}" in each for each in scripts) <= 2  # twice if the server did not know the script
