@@ -152,13 +152,19 @@ class Bank:
     def _use_guest(self, choose: random.Random, key: str, acks: Any) -> None:
         client, guest = self._client, choose.choice(self._guests)
         lifetime, hold = choose.choices((SHORT, 10 * SHORT, 600), k=2)
+
+        def withdraw_with_short_record() -> None:
+            # A call ends after half of its idempotency_ttl, and a recovery can take longer.
+            with contextlib.suppress(redislock.TimeoutError):
+                client.withdraw(guest, 2, idempotency_key=key, idempotency_ttl=1, acks=acks)
+
         calls = [
             lambda: client.init(guest, 15, acks=acks),
             lambda: client.init(guest, 25, expires_at=_after(lifetime), acks=acks),
             lambda: client.init(guest, 35, if_missing=True, expires_at=_after(lifetime), acks=acks),
             lambda: client.delete(guest, acks=acks),
             lambda: client.reserve(guest, 3, key, hold=hold, acks=acks),
-            lambda: client.withdraw(guest, 2, idempotency_key=key, idempotency_ttl=1, acks=acks),
+            withdraw_with_short_record,
             lambda: client.deposit(guest, 4, acks=acks),
             lambda: client.balance(guest),
             lambda: client.expire(guest, _after(lifetime), acks=acks),
