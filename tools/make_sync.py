@@ -91,12 +91,10 @@ MODULES = (
     Module(
         "sql/_async_client.py",
         "sql/_client.py",
-        names={"_async_drivers": "_drivers"},
+        names={"_async_runner": "_runner"},
         words={
-            "number of tasks": "number of threads and greenlets",
-            "on PostgreSQL.\n    ": """on PostgreSQL.
-        waiter: "thread" or "gevent", to wait always in this way. Default: chosen at each call.
-    """,
+            "tasks of one event loop": "threads or greenlets",
+            "AsyncConnection or AsyncSession": "Connection or Session",
         },
     ),
 )

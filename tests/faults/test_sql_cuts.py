@@ -1,7 +1,6 @@
 """A call of an SQL client is interrupted: its connection or server is lost, or its caller gives up."""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import functools
 import itertools
@@ -11,7 +10,6 @@ import threading
 import time
 import urllib.parse
 from pathlib import Path
-from types import SimpleNamespace
 
 import programs
 import psutil
@@ -23,11 +21,11 @@ from waiting import at_most, in_background, wait_until
 pytest.importorskip("psycopg")
 
 import psycopg
+import sqlalchemy as sa
 
 import redislock
 from redislock import sql
 from redislock.sql import asyncio as async_sql
-from redislock.sql._postgres_server import PostgresServer
 from redislock.testing import TemporaryPostgres
 
 STRATEGIES = ["atomic", "version", "for_update", "serializable"]
@@ -110,170 +108,65 @@ def test_lost_connection_never_charges_twice_or_hides_a_withdrawal(
 
 
 @pytest.mark.timing
-def test_a_missing_reply_ends_the_call_at_its_deadline(sql_proxy, connect, user):
-    client = connect(sql_proxy.sql_url, timeout=1.0)
-    client.init(user, 10)
-    for strategy in STRATEGIES:
-        client.withdraw(
-            user, 1, strategy=strategy, timeout=5, wait=0.75
-        )  # the next call need not set these limits
-        sql_proxy.drop("reply")
-        start = time.monotonic()
-        # The other strategies only read or lock in their first round trip.
-        expected = redislock.OutcomeUnknownError if strategy == "atomic" else redislock.TimeoutError
-        with pytest.raises(expected):
-            client.withdraw(user, 1, strategy=strategy)
-        assert 0.9 < time.monotonic() - start < 4
-        sql_proxy.release()
-
-
-@pytest.mark.timing
-@pytest.mark.parametrize("direction", ["request", "reply"])
-@pytest.mark.parametrize("strategy", [*STRATEGIES, "deposit"])
-def test_a_call_on_a_silently_lost_connection_is_repeated(strategy, direction, sql_proxy, connect, user):
-    client = connect(sql_proxy.sql_url, timeout=2)
-    client.init(user, 10)
-
-    def change(key=None):
-        if strategy == "deposit":
-            return client.deposit(user, 1, idempotency_key=key)
-        return client.withdraw(user, 1, strategy=strategy, idempotency_key=key)
-
-    before = change().balance
-    sql_proxy.drop(direction, new_connections=False)
-    with at_most(1.5):
-        result = change("key")
-    assert (str(result.status), result.balance) == ("ok", before + (1 if strategy == "deposit" else -1))
-    assert client.balance(user) == result.balance
-
-
-@pytest.mark.timing
-def test_a_silently_lost_change_without_a_key_is_not_repeated(sql_proxy, connect, postgres, user):
-    client = connect(sql_proxy.sql_url, timeout=2)
-    client.init(user, 10)
-    client.withdraw(user, 1, strategy="atomic")
-    sql_proxy.drop("reply", new_connections=False)
-    with at_most(1.5), pytest.raises(redislock.OutcomeUnknownError, match="only on new connections"):
-        client.withdraw(user, 1, strategy="atomic")
-    assert connect(postgres.url).balance(user) == 8
-
-
-@pytest.mark.timing
-def test_idle_connections_are_not_used_after_one_was_lost_silently(sql_proxy, connect, user):
-    client = connect(sql_proxy.sql_url, timeout=2)
-    client.init(user, 100)
-
-    def withdraw_together(count):
-        barrier = threading.Barrier(count)
-
-        def withdraw(number):
-            barrier.wait(10)
-            return client.withdraw(user, 1, strategy="for_update", idempotency_key=f"{count}-{number}").status
-
-        with concurrent.futures.ThreadPoolExecutor(count) as pool:
-            assert set(pool.map(withdraw, range(count))) == {"ok"}
-
-    withdraw_together(20)
-    sql_proxy.drop(new_connections=False)
-    with at_most(1.5):
-        client.withdraw(user, 1, strategy="atomic", idempotency_key="first")
-    with at_most(0.5):
-        for _ in range(20):
-            client.balance(user)
-    assert client.balance(user) == 79
-
-
-@pytest.mark.ci
-def test_calls_in_asyncio_and_gevent_are_repeated_after_a_silent_loss(sql_proxy, connect, user):
-    connect(sql_proxy.sql_url).init(user, 100)
-    asyncio_program = """
-        import asyncio, sys
-        from redislock.sql import asyncio as sql
-        async def main():
-            async with sql.connect(sys.argv[1], timeout=4) as client:
-                async def work(key):
-                    return (await client.withdraw(sys.argv[2], 1, idempotency_key=key)).status
-                await asyncio.gather(*(work(f"a{n}") for n in range(5)))
-                print("ready", flush=True); input()
-                print(*await asyncio.gather(*(work(f"b{n}") for n in range(5))))
-        asyncio.run(main())
-    """
-    gevent_program = """
-        from gevent import monkey; monkey.patch_all()
-        import gevent, sys
-        from redislock import sql
-        client = sql.connect(sys.argv[1], timeout=4)
-        def work(key):
-            return client.withdraw(sys.argv[2], 1, idempotency_key=key).status
-        def run(name):
-            jobs = [gevent.spawn(work, f"{name}{n}") for n in range(5)]
-            gevent.joinall(jobs, raise_error=True)
-            return [each.value for each in jobs]
-        run("c")
-        print("ready", flush=True); sys.stdin.readline()
-        print(*run("d"))
-    """
-    for source in (asyncio_program, gevent_program):
-        program = programs.start_python(source, sql_proxy.sql_url, user)
-        assert program.stdout.readline() == "ready\n"
-        sql_proxy.drop(new_connections=False)
-        print(file=program.stdin, flush=True)
-        assert programs.finish(program).stdout == "ok ok ok ok ok\n"
-        sql_proxy.release()
-    assert connect(sql_proxy.sql_url).balance(user) == 80
-
-
-@pytest.mark.ci
-def test_a_call_that_waits_for_a_locked_row_keeps_its_connection(connect, postgres, user):
-    client = connect(postgres.url, timeout=8)
-    client.init(user, 10)
-    with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
-        calls = [in_background(lambda: client.withdraw(user, 1, strategy="atomic", wait=6)) for _ in range(3)]
-        time.sleep(3)  # the connections are checked after 2 s
-        assert not any(call.done() for call in calls)
-    assert sorted(call.result(5).balance for call in calls) == [7, 8, 9]
-
-
-@pytest.mark.parametrize("replied", [False, True])
-def test_a_session_is_not_ended_if_its_reply_arrives_during_the_check(replied):
-    statements = []
-
-    def execute(statement, _arguments):
-        statements.append(statement)
-        yield from ()
-        return [(b"t",)]
-
-    silent = SimpleNamespace(session=(b"7", b"1.5"), has_input=lambda: replied)
-    check = PostgresServer.end_if_idle(SimpleNamespace(execute=execute), silent)
-    with pytest.raises(StopIteration) as ended:
-        next(check)
-    assert ended.value.value is not replied
-    assert any(b"pg_terminate_backend" in each for each in statements) is not replied
-
-
-@pytest.mark.timing
-def test_an_idle_transaction_is_rolled_back_after_its_lease(connect, postgres, user):
-    other = connect(postgres.url)
-    idle_query = "SELECT 1 FROM pg_stat_activity WHERE application_name = 'holder' AND state LIKE 'idle in%'"
+@pytest.mark.parametrize(
+    ("statement", "error", "balance"),
+    [("UPDATE", redislock.TimeoutError, 10), ("COMMIT", redislock.OutcomeUnknownError, 9)],
+)
+def test_a_task_whose_reply_is_missing_ends_at_its_deadline(
+    sql_proxy, connect, postgres, user, statement, error, balance
+):
+    def drop_reply(_connection, _cursor, text, *_):
+        if text.startswith(statement):
+            sql_proxy.drop("reply")
 
     async def run():
-        async with async_sql.connect(postgres.url, lock_lease=0.5, client_name="holder") as client:
+        async with async_sql.connect(sql_proxy.sql_url) as client:
             await client.init(user, 10)
-            await client.withdraw(user, 1, strategy="for_update")
-            holder = asyncio.ensure_future(client.withdraw(user, 1, strategy="for_update"))
-            await asyncio.sleep(0)  # sends the statement that locks the row; then the event loop is blocked
-            with psycopg.connect(postgres.url, autocommit=True) as admin:
-                wait_until(lambda: admin.execute(idle_query).fetchall())
-            other_result = other.withdraw(user, 1, strategy="for_update", wait=4)
-            lost_result = await holder
-            return (
-                other_result.balance,
-                str(lost_result.status),
-                (await client.withdraw(user, 1, strategy="for_update")).balance,
-            )
+            sa.event.listen(client.engine.sync_engine, "before_cursor_execute", drop_reply)
+            with at_most(1), pytest.raises(error):
+                await client.withdraw(user, 1, timeout=0.5)
+            sql_proxy.cut_all()
 
-    assert asyncio.run(run()) == (8, "lock_lost", 7)
+    asyncio.run(run())
+    assert connect(postgres.url).withdraw_for_update(user, 1, wait=10).balance == balance - 1
+
+
+def before(client, statement, action):
+    """Call a function once, before the client sends the next statement that begins with this text."""
+    actions = [action]
+
+    @sa.event.listens_for(client.engine, "before_cursor_execute")
+    def listen(_connection, _cursor, text, *_):
+        if text.startswith(statement) and actions:
+            actions.pop()()
+
+
+@pytest.mark.ci
+def test_nothing_is_committed_after_the_deadline(connect, postgres, user):
+    """With a key, the deadline is at most half of `idempotency_ttl`."""
+    client = connect(postgres.url)
+    client.init(user, 10)
+    before(client, "INSERT INTO redislock_history", lambda: time.sleep(1))
+    with pytest.raises(redislock.TimeoutError, match="nothing was applied"):
+        client.withdraw(user, 1, idempotency_key="k", idempotency_ttl=2, timeout=60)
+    assert (client.balance(user), client.outcome(user, "k")) == (10, None)
+
+
+@pytest.mark.timing
+@pytest.mark.parametrize("statement", ["UPDATE", "COMMIT"])
+def test_an_idle_transaction_is_rolled_back_after_its_lease(connect, postgres, user, statement):
+    client, other = connect(postgres.url), connect(postgres.url)
+    client.init(user, 10)
+    before(client, statement, lambda: other.withdraw_for_update(user, 2, wait=4))
+    assert client.withdraw_for_update(user, 1, lease=0.3).status == "lock_lost"
+    assert client.withdraw_for_update(user, 1).balance == 7
+
+
+def test_atomic_takes_a_deposit_that_follows_its_refused_update(connect, postgres, user):
+    client, other = connect(postgres.url), connect(postgres.url)
+    client.init(user, 0)
+    before(client, "SELECT redislock_accounts", lambda: other.deposit(user, 5))
+    assert client.withdraw_atomic(user, 3).balance == 2
 
 
 def test_idle_connections_that_the_server_closed_are_replaced(connect, postgres, user):
@@ -304,22 +197,6 @@ def test_calls_succeed_after_the_server_has_restarted(connect, user):
         restart.join()
 
 
-def test_close_ends_calls_in_progress(connect, postgres, user):
-    client = connect(postgres.url)
-    client.init(user, 10)
-    with psycopg.connect(postgres.url) as other:
-        other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
-        withdraw = functools.partial(client.withdraw, user, 1, wait=30, timeout=60)
-        calls = [
-            in_background(functools.partial(withdraw, strategy=each)) for each in ("for_update", "atomic")
-        ]
-        with psycopg.connect(postgres.url, autocommit=True) as admin:
-            wait_until(lambda: len(admin.execute(LOCK_WAITS).fetchall()) == 2)
-        client.close()
-        errors = [type(each.exception(5)) for each in calls]
-    assert errors == [redislock.ClosedError, redislock.OutcomeUnknownError]
-
-
 def test_a_cancelled_task_leaves_no_lock_and_no_open_transaction(postgres, user):
     async def run():
         async with async_sql.connect(postgres.url, client_name="cancelled") as client:
@@ -346,40 +223,34 @@ def words_of(program, *arguments):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("patched", [False, True], ids=["unpatched", "patched"])
-def test_a_greenlet_that_waits_for_a_row_does_not_block_the_hub(patched, postgres, user):
+def test_a_greenlet_that_waits_for_a_row_does_not_block_the_hub(postgres, user):
     program = """
+        from gevent import monkey; monkey.patch_all()  # before psycopg is imported
         import sys
         from redislock import sql
-        client = sql.connect(sys.argv[1])  # before anything is patched
-        if sys.argv[3] == "True":
-            from gevent import monkey; monkey.patch_all()
+        client = sql.connect(sys.argv[1], max_connections=8)
         import gevent
-        gevent.get_hub()
         user = sys.argv[2]
         client.init(user, 1000)
-        ticks = []
-        def tick():
-            while True:
-                ticks.append(1)
-                gevent.sleep(0.001)
-        import threading
-        ticker = gevent.spawn(tick)
-        callers = [
-            gevent.spawn(client.withdraw, user, 1, strategy=strategy, wait=20, timeout=30)
-            for strategy in ["for_update"] * 48 + ["atomic"] * 16
-        ]
+        with client.engine.begin() as connection:
+            client.withdraw(user, 1, connection=connection)
+            callers = [
+                gevent.spawn(client.withdraw, user, 1, strategy=strategy, wait=20, timeout=30)
+                for strategy in ["for_update", "atomic"] * 10
+            ]
+            waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+            while connection.exec_driver_sql(waiting).scalar() < 7:  # all other connections
+                gevent.sleep(0.01)
         gevent.joinall(callers, raise_error=True)
-        print(sum(bool(each.value) for each in callers), client.balance(user), len(ticks) > 3)
+        print(sum(bool(each.value) for each in callers), client.balance(user))
         # An interrupted greenlet releases the row lock.
         with gevent.Timeout(0.05, False):
             while True:
                 client.withdraw_for_update(user, 1)
         print(client.withdraw_for_update(user, 1).status)
-        ticker.kill()
         client.close()
     """
-    assert words_of(program, postgres.url, user, str(patched)) == ["64", "936", "True", "ok"]
+    assert words_of(program, postgres.url, user) == ["20", "979", "ok"]
 
 
 @pytest.mark.ci

@@ -5,6 +5,9 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import assert_type
 
+from sqlalchemy import Engine
+from sqlalchemy.ext.asyncio import AsyncSession
+
 from redislock import Health, HistoryEntry, Result, sql
 from redislock.sql import asyncio as async_sql
 from redislock.testing import TemporaryPostgres
@@ -13,15 +16,13 @@ URL = "postgresql://shop@localhost/shop"
 
 
 def options() -> None:
-    assert_type(sql.connect(URL, timeout=1, lock_wait=0.5, waiter="gevent"), sql.Client)
+    assert_type(sql.connect(URL, timeout=1, lock_wait=0.5), sql.Client)
     assert_type(async_sql.connect(URL, timeout=timedelta(seconds=1)), async_sql.Client)
     sql.Client(URL, timeout=timedelta(seconds=1), lock_lease=timedelta(seconds=5), max_retries=3, floor=-10)
     sql.Client(URL, timout=3)  # type: ignore[call-arg]
     sql.Client(URL, timeout="3")  # type: ignore[arg-type]
-    sql.Client(URL, waiter="asyncio")  # type: ignore[arg-type]
     sql.connect(URL, timout=3)  # type: ignore[call-arg]
     async_sql.Client(URL, timout=3)  # type: ignore[call-arg]
-    async_sql.Client(URL, waiter="thread")  # type: ignore[call-arg]
     async_sql.connect(URL, timeout="3")  # type: ignore[arg-type]
 
 
@@ -69,6 +70,16 @@ async def awaited() -> None:
         assert_type(await client.balance("alice"), int | None)
         assert_type(await client.history("alice"), list[HistoryEntry])
         await client.withdraw("alice", 1, strategy="lua")  # type: ignore[arg-type]
+
+
+async def in_transactions(engine: Engine, client: async_sql.Client, session: AsyncSession) -> None:
+    blocking = sql.connect(engine)
+    with blocking.engine.begin() as connection:
+        assert_type(blocking.withdraw_atomic("alice", 3, connection=connection), Result)
+        blocking.withdraw_version("alice", 3, connection=connection)  # type: ignore[call-arg]
+    assert_type(await client.withdraw_for_update("alice", 3, connection=session), Result)
+    blocking.withdraw("alice", 3, connection=session)  # type: ignore[arg-type]
+    async_sql.connect(engine)  # type: ignore[arg-type]
 
 
 def private() -> str:

@@ -1,1 +1,1 @@
-"""Runs withdrawals in one fixed interleaving, one round trip at a time, on Redis or PostgreSQL."""
+"""Runs withdrawals in one fixed interleaving, step by step, on Redis or PostgreSQL."""

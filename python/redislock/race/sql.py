@@ -1,18 +1,22 @@
-"""Runs several withdrawals on PostgreSQL in one fixed interleaving, one round trip at a time.
+"""Runs several withdrawals on PostgreSQL in one fixed interleaving.
 
-Each withdrawal belongs to one *buyer*, which has its own connection and stops before every round trip. The
-strategies are those of `redislock.sql`. A buyer that waits for a row lock is skipped until it gets the lock.
-Until then no other buyer starts, because PostgreSQL does not define which of two waiting buyers gets the row
-first. The account has a name with a random part, and is deleted afterwards.
+Each withdrawal belongs to one *buyer*, which calls `redislock.sql` in a thread of its own. SQLAlchemy's events
+stop the buyer before each transaction, and between reading and writing the balance. A buyer that waits for a
+row lock is skipped until it gets the lock. Until then no other buyer starts, because PostgreSQL does not
+define which of two waiting buyers gets the row first. The account has a name with a random part, and is
+deleted afterwards.
 """
 
 from __future__ import annotations
 
 import contextlib
+import queue
 import secrets
-import select
+import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
+
+import sqlalchemy as sa
 
 import redislock
 from redislock import Error, sql
@@ -20,26 +24,19 @@ from redislock._base.limits import MAX_BALANCE
 from redislock.load.settings import check_integer
 from redislock.race.model import HISTORY_LIMIT, Race, logger, name_buyers
 from redislock.race.runner import Runner
-from redislock.race.sql_steps import Exchange
+from redislock.race.sql_steps import Statement, Turn
 from redislock.race.steps import Step
-from redislock.sql._base import to_result
-from redislock.sql._faults import RefusedError, to_server_error
-from redislock.sql._postgres import PostgresConnection
-from redislock.sql._postgres_server import PostgresServer
-from redislock.sql._waits import READ, Pause
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable
 
     from redislock import Result
-    from redislock.sql._statements import Step as SqlStep
-    from redislock.sql._strategies import Rows
 
 __all__ = ["run"]
 
 _POLL: Final = 0.005  # seconds between two checks whether a buyer waits for a lock
 _NO_TIMEOUT: Final = 3600.0  # seconds; long, because buyers are stopped most of the time
-_IS_BLOCKED: Final = b"SELECT cardinality(pg_blocking_pids($1::int)) > 0"
+_IS_BLOCKED: Final = sa.text("SELECT cardinality(pg_blocking_pids(:process)) > 0")
 
 
 def run(
@@ -59,6 +56,8 @@ def run(
     with sql.connect(
         url, timeout=_NO_TIMEOUT, lock_wait=_NO_TIMEOUT, lock_lease=_NO_TIMEOUT, history_limit=HISTORY_LIMIT
     ) as client:
+        if client.dialect != "postgresql":
+            raise TypeError("a race needs PostgreSQL, which has row locks")
         try:
             client.init(user, balance, timeout=timeout)
             with contextlib.closing(_Runner(client, user, race, timeout)) as runner:
@@ -70,58 +69,75 @@ def run(
                 logger.warning("could not delete the account %s: %s", user, error)
 
 
-class _Buyer:
-    """One withdrawal, which stops before each round trip."""
+class _StoppedError(Exception):
+    """Ends the withdrawal of a buyer before its next statement."""
 
-    def __init__(self, client: sql.Client, name: str, operation: Any, connection: PostgresConnection) -> None:
-        self.name = name
-        self.operation = operation
-        self.connection = connection
-        self.started = False
+
+class _Buyer(threading.Thread):
+    """One withdrawal, which sends statements only during its turns."""
+
+    def __init__(self, name: str, withdraw: Callable[[], Result]) -> None:
+        super().__init__(name=name, daemon=True)
+        self.statements: list[Statement] = []
+        """Those of the current or last turn."""
+        self.process = 0
+        """The id of the server's process."""
         self.waiting = False
-        self.sql_step: SqlStep  # the next step to send, or the one that was sent last
-        self._strategy = operation.work(client._database.steps, operation.request)  # noqa: SLF001
-        self._exchange: Generator[int, bool, list[Rows]] | None = None
-        self._advance(lambda: next(self._strategy))
+        self.result: Result | Exception | None = None
+        self.has_ended_turn = threading.Event()
+        self._withdraw = withdraw
+        self._may_continue: queue.SimpleQueue[bool] = queue.SimpleQueue()
 
-    def poll(self, seconds: float) -> list[Rows] | RefusedError | None:
-        """Send the step unless it was sent, and return its result; None if there is none within `seconds`."""
+    def run(self) -> None:
         try:
-            if self._exchange is None:
-                self.started = True
-                self._exchange = self.connection.run(self.sql_step, self.operation.request.values)
-                next(self._exchange)
-            while select.select([self.connection.fileno], [], [], seconds)[0]:
-                self._exchange.send(True)
-        except StopIteration as ended:
-            rows: list[Rows] = ended.value
-            return rows
-        except RefusedError as refused:
-            return refused
-        return None
+            self.result = self._withdraw()
+        except Exception as error:  # noqa: BLE001 - raised in the main thread
+            self.result = error
+        self.has_ended_turn.set()
 
-    def resume(self, result: list[Rows] | RefusedError) -> Result | None:
-        """Continue the strategy with this result. Return the result of the withdrawal if it has ended."""
-        self._exchange = None
-        if isinstance(result, RefusedError):
-            return self._advance(lambda: self._strategy.throw(result))
-        return self._advance(lambda: self._strategy.send(result))
+    def begin_turn(self) -> None:
+        self.statements = []
+        self.has_ended_turn.clear()
+        if self.ident is None:
+            self.start()
+        else:
+            self._may_continue.put(True)
 
-    def _advance(self, step: Callable[[], SqlStep | Pause]) -> Result | None:
-        try:
-            sql_step = step()
-            while isinstance(sql_step, Pause):  # skip it: the buyers take turns
-                sql_step = self._strategy.send([])
-            self.sql_step = sql_step
-        except StopIteration as ended:
-            return to_result(self.operation, ended.value, 0)
-        except RefusedError as refused:
-            raise to_server_error(refused) from None
-        return None
+    def stop(self) -> None:
+        self._may_continue.put(False)
+
+    def send(self, statement: Statement, process: int) -> None:
+        """Record a statement. If it does not belong to the current turn, wait for the next one first."""
+        if Turn.ends_before(statement, self.statements):
+            self.has_ended_turn.set()
+            if not self._may_continue.get():
+                raise _StoppedError
+        self.process = process
+        self.statements.append(statement)
+
+
+def _before_statement(
+    _connection: object, cursor: Any, text: str, values: dict[str, Any], *_: object
+) -> None:
+    if isinstance(buyer := threading.current_thread(), _Buyer):
+        buyer.send(Statement(text, values), cursor.connection.info.backend_pid)
+
+
+def _after_statement(_connection: object, cursor: Any, *_: object) -> None:
+    if isinstance(buyer := threading.current_thread(), _Buyer):
+        has_row = cursor.description is not None and cursor.rowcount > 0
+        buyer.statements[-1].row = cursor.fetchone() if has_row else ()
+        if has_row:
+            cursor.scroll(0, "absolute")  # the strategy reads the row, too
+
+
+def _after_error(context: sa.engine.ExceptionContext) -> None:
+    if isinstance(buyer := threading.current_thread(), _Buyer) and buyer.statements:
+        buyer.statements[-1].error = context.original_exception
 
 
 class _Runner(Runner):
-    """Makes the round trips of the buyers. Each buyer has its own connection."""
+    """Gives the buyers their turns."""
 
     _client: sql.Client
 
@@ -129,87 +145,67 @@ class _Runner(Runner):
         super().__init__(client, user, race, timeout)
         self._withdrawing = race.buyers
         self._writer = ""  # the buyer that changed the balance last
-        self._connections: list[PostgresConnection] = []
-        self._observer = self._connect()
-        self._buyers = [self._make_buyer(name) for name in race.buyers]
+        options: dict[str, Any] = {"strategy": race.strategy, "max_retries": len(race.buyers)}
+        self._buyers = [
+            _Buyer(name, lambda: client.withdraw(user, race.amount, **options)) for name in race.buyers
+        ]
+        sa.event.listen(client.engine, "before_cursor_execute", _before_statement)
+        sa.event.listen(client.engine, "after_cursor_execute", _after_statement)
+        sa.event.listen(client.engine, "handle_error", _after_error)
 
     def close(self) -> None:
-        """Close the connections: PostgreSQL rolls back what was not committed."""
-        while self._connections:
-            self._connections.pop().close()
-
-    def _connect(self) -> PostgresConnection:
-        server = self._client._database.source  # noqa: SLF001
-        if not isinstance(server, PostgresServer):
-            raise TypeError("a race needs PostgreSQL, which has row locks")
-        connection = PostgresConnection()
-        _drive(connection, server.open(connection), self._timeout)
-        self._connections.append(connection)
-        return connection
-
-    def _make_buyer(self, name: str) -> _Buyer:
-        race = self._race
-        operation = self._client._withdraw(  # noqa: SLF001
-            race.strategy, self._user, race.amount, None, None, max_retries=len(race.buyers)
-        )
-        return _Buyer(self._client, name, operation, self._connect())
+        """Stop the buyers. Each rolls back what it has not committed."""
+        deadline = time.monotonic() + self._timeout
+        for buyer in self._buyers:
+            buyer.stop()
+        for buyer in self._buyers:
+            if buyer.is_alive():
+                buyer.join(max(0.0, deadline - time.monotonic()))
 
     def _step(self, index: int) -> Step | None:
         buyer = self._buyers[index]
-        if not buyer.started and any(each.waiting for each in self._buyers):
+        if buyer.ident is None and any(each.waiting for each in self._buyers):
             return None  # if two buyers waited, PostgreSQL could choose either
-        before = self._balance()
-        result = self._await(buyer)
-        step = None
-        if result is not None or not buyer.waiting:
-            step = self._record(buyer, result, before)
-        buyer.waiting = result is None
-        return step
+        before, waited = self._balance(), buyer.waiting
+        if not waited:
+            buyer.begin_turn()
+        buyer.waiting = self._is_blocked(buyer)
+        if waited and buyer.waiting:
+            return None
+        turn = Turn(buyer.name, tuple(buyer.statements), self._race.amount, before, self._writer, waited)
+        return self._record(buyer, turn)
 
-    def _await(self, buyer: _Buyer) -> list[Rows] | RefusedError | None:
-        """Return the result of a buyer's round trip; None if it waits for a lock."""
+    def _is_blocked(self, buyer: _Buyer) -> bool:
+        """Wait until the buyer has ended its turn (False), or waits for a lock (True)."""
         deadline = time.monotonic() + self._timeout
-        while (result := buyer.poll(_POLL)) is None:
-            pid = str(buyer.connection.pgconn.backend_pid).encode()
-            [[blocked]] = _drive(self._observer, self._observer.execute(_IS_BLOCKED, (pid,)), self._timeout)
-            if blocked == b"t":
-                return None
+        while not buyer.has_ended_turn.wait(_POLL):
+            try:
+                with self._client.engine.connect() as connection:
+                    if connection.scalar(_IS_BLOCKED, {"process": buyer.process}):
+                        return True
+            except sa.exc.DBAPIError:
+                raise redislock.ConnectionError("the connection to PostgreSQL was lost") from None
             if time.monotonic() > deadline:
                 raise redislock.TimeoutError(f"buyer {buyer.name} got no reply within {self._timeout:g} s")
-        return result
+        return False
 
-    def _record(self, buyer: _Buyer, result: list[Rows] | RefusedError | None, before: int | None) -> Step:
-        values = dict(buyer.operation.request.values)
-        exchange = Exchange(buyer.name, buyer.sql_step, result, values, before, self._writer, buyer.waiting)
-        outcome = None if result is None else buyer.resume(result)
-        if outcome is not None:
-            self._results[buyer.name] = outcome
+    def _record(self, buyer: _Buyer, turn: Turn) -> Step:
+        if isinstance(buyer.result, Exception):
+            raise buyer.result
+        if buyer.result is not None:
+            self._results[buyer.name] = buyer.result
         after = self._balance()
-        if before != after:
+        if turn.before != after:
             self._writer = buyer.name
         return Step(
             number=len(self._steps) + 1,
             racer=buyer.name,
-            text=exchange.describe(),
-            commands=exchange.commands,
-            replies=exchange.replies,
+            text=turn.describe(),
+            commands=tuple(each.readable for each in turn.statements),
+            replies=tuple(each.reply for each in turn.statements),
             seen=after,
-            status="" if outcome is None else str(outcome.status),
+            status="" if buyer.result is None else str(buyer.result.status),
         )
 
     def _balance(self) -> int | None:
         return self._client.balance(self._user, timeout=self._timeout)
-
-
-def _drive(connection: PostgresConnection, generator: Generator[int, bool, Any], timeout: float) -> Any:
-    """Run a generator of a connection to its end, and return its value."""
-    deadline = time.monotonic() + timeout
-    try:
-        events = next(generator)
-        while True:
-            writes = [connection.fileno] if events != READ else []
-            remaining = max(0.0, deadline - time.monotonic())
-            ready = select.select([connection.fileno], writes, [], remaining)
-            events = generator.send(bool(ready[0] or ready[1]))
-    except StopIteration as ended:
-        return ended.value

@@ -1,152 +1,129 @@
-"""Describes the round trips of the SQL strategies, from their statements and results."""
+"""Describes the turns of buyers on PostgreSQL, from their statements and results."""
 
 from __future__ import annotations
 
 import dataclasses
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
-from redislock.race.model import describe_lost_update
+from redislock.race.model import USER, describe_lost_update
 from redislock.race.steps import StepText
-from redislock.sql import _statements as texts
-from redislock.sql._faults import RefusedError
 
 if TYPE_CHECKING:
-    from redislock.sql._statements import Statement
-    from redislock.sql._statements import Step as SqlStep
-    from redislock.sql._strategies import Rows
+    from collections.abc import Sequence
 
-__all__ = ["Exchange"]
+__all__ = ["Statement", "Turn"]
 
-_SHORT: Final = {
-    texts.READ: "SELECT balance",
-    texts.READ_VERSION: "SELECT balance, version",
-    texts.READ_FOR_UPDATE: "SELECT ... FOR UPDATE",
-    texts.BEGIN: "BEGIN",
-    texts.BEGIN_SERIALIZABLE: "BEGIN SERIALIZABLE",
-    texts.COMMIT: "COMMIT",
-    texts.ROLLBACK: "ROLLBACK",
-}
-_CONFLICTS: Final = ("40001", "40P01")  # SQLSTATE: serialization failure, deadlock
+
+@dataclasses.dataclass
+class Statement:
+    """A statement as SQLAlchemy sends it, and its result."""
+
+    text: str
+    values: dict[str, Any]
+    row: tuple[int, ...] | None = None
+    """None until the reply arrives. Empty if the reply has no row."""
+    error: BaseException | None = None
+
+    @property
+    def command(self) -> str:
+        """The first word."""
+        return self.text.split()[0]
+
+    @property
+    def readable(self) -> str:
+        """The statement with its values, but without time limits, types and the columns of the history."""
+        if self.command == "INSERT":
+            return "INSERT INTO redislock_history ..."
+        text = re.sub(
+            r"; SET LOCAL.*| RETURNING.*|::\w+|redislock_accounts\.", "", " ".join(self.text.split())
+        )
+        return text.removesuffix(" ISOLATION LEVEL READ COMMITTED") % {**self.values, "user": f"'{USER}'"}
+
+    @property
+    def reply(self) -> str:
+        """The result as text."""
+        if self.error is not None:
+            return str(self.error).partition("\n")[0]
+        if self.row is None:
+            return "none yet"
+        return ", ".join(map(str, self.row)) or ("no row" if self.command in ("SELECT", "UPDATE") else "ok")
 
 
 @dataclasses.dataclass(frozen=True)
-class Exchange:
-    """One round trip, and the state before it."""
+class Turn:
+    """The statements that one buyer sends while the others are stopped, and the state before them."""
 
     buyer: str
-    sql_step: SqlStep
-    result: list[Rows] | RefusedError | None
-    """None while the buyer waits for a row lock."""
-    values: dict[str, Any]
+    statements: tuple[Statement, ...]
+    amount: int
     before: int | None
-    """The balance before the round trip."""
+    """The balance."""
     writer: str
     """The buyer that changed the balance last."""
     waited: bool
-    """Whether the buyer had to wait for the result."""
+    """Whether the buyer had to wait for a row lock."""
 
-    @property
-    def commands(self) -> tuple[str, ...]:
-        """All statements that were sent together."""
-        return tuple(_readable(each, self.values) for each in self.sql_step.statements)
-
-    @property
-    def replies(self) -> tuple[str, ...]:
-        """The results of these statements."""
-        if self.result is None:
-            return ()
-        if isinstance(self.result, RefusedError):
-            return (self.result.message,)
-        return tuple(map(_show, self.result))
+    @staticmethod
+    def ends_before(statement: Statement, earlier: Sequence[Statement]) -> bool:
+        """Return whether a statement belongs to the next turn: it begins again, or writes after a read."""
+        commands = [each.command for each in earlier]
+        if statement.command == "BEGIN":
+            return bool(commands)
+        return statement.command == "UPDATE" and "SELECT" in commands
 
     def describe(self) -> StepText:
-        """Describe the round trip."""
-        if self.result is None:
+        """Describe the first statement that uses the account."""
+        first = next(each for each in self.statements if each.command in ("SELECT", "UPDATE"))
+        if first.error is not None:
+            state = getattr(first.error, "sqlstate", "")
+            prevented = (
+                f"SQLSTATE {state}: {self.writer or 'another client'} changed the balance after {self.buyer} "
+                f"had read it, so nothing was applied; {self.buyer} retries"
+            )
+            return self._text("refused, rolled back", state, prevented=prevented)
+        if first.row is None:
             prevented = (
                 f"row locked: {self.buyer} gets no reply until the transaction that holds the lock has "
                 "ended, and cannot use an outdated balance"
             )
             return self._text("waits for the row", "none yet", prevented=prevented)
-        if isinstance(self.result, RefusedError):
-            state = self.result.state
-            prevented = (
-                f"SQLSTATE {state}: {self._writer} changed the balance after {self.buyer} had read it, "
-                f"so nothing was applied; {self.buyer} retries"
-            )
-            return self._text(
-                "refused, rolled back", state, prevented=prevented if state in _CONFLICTS else ""
-            )
-        rows = next((each for each in self.result if each), [])
-        if texts.ROLLBACK in self.sql_step.statements:
-            return self._text("ROLLBACK", "ROLLBACK")
-        if not any(each.writes for each in self.sql_step.statements):
-            return self._describe_read(rows)
-        return self._describe_write(rows) if rows else self._describe_no_row()
+        if first.command == "SELECT":
+            return self._describe_read(first.text, first.row)
+        return self._describe_write(first.values, first.row[0]) if first.row else self._describe_no_row(first)
 
     def _text(self, action: str, reply: str, *, prevented: str = "", lost: str = "") -> StepText:
-        request = ", ".join(_SHORT.get(each, "UPDATE") for each in self.sql_step.statements)
-        return StepText(action, request, reply, prevented, lost)
+        names = (
+            "SELECT ... FOR UPDATE" if each.text.endswith("FOR UPDATE") else each.command
+            for each in self.statements
+        )
+        return StepText(action, ", ".join(names), reply, prevented, lost)
 
-    @property
-    def _writer(self) -> str:
-        return self.writer or "another client"
+    def _describe_read(self, text: str, row: tuple[int, ...]) -> StepText:
+        balance = str(row[0]) if row else "nothing"
+        if text.endswith("FOR UPDATE"):
+            action = "gets the lock" if self.waited else "locks the row"
+            return self._text(f"{action}, reads {balance}", balance)
+        return self._text(f"reads {balance}" + (f", version {row[1]}" if len(row) > 1 else ""), balance)
 
-    @property
-    def _kind(self) -> str:
-        """Name of the first statement, e.g. take."""
-        return self.sql_step.statements[0].name.decode().removeprefix("redislock_")
-
-    def _describe_read(self, rows: Rows) -> StepText:
-        balance = str(int(rows[0][0])) if rows else "nothing"
-        statements = self.sql_step.statements
-        if texts.READ_FOR_UPDATE in statements:
-            return self._text(
-                f"{'gets the lock' if self.waited else 'locks the row'}, reads {balance}", balance
-            )
-        if texts.READ_VERSION in statements and rows:
-            return self._text(f"reads {balance}, version {int(rows[0][1])}", balance)
-        return self._text(f"reads {balance}", balance)
-
-    def _describe_no_row(self) -> StepText:
-        if self._kind != "swap":
+    def _describe_no_row(self, update: Statement) -> StepText:
+        if "old_version" not in update.values:
             return self._text("UPDATE: balance too low", "no row")
         prevented = (
-            f"the version is no longer the {self.values['seen']} that {self.buyer} read, because "
-            f"{self._writer} changed the row: nothing was applied; {self.buyer} retries"
+            f"the version is no longer the {update.values['old_version']} that {self.buyer} read, because "
+            f"{self.writer or 'another client'} changed the row: nothing was applied; {self.buyer} retries"
         )
         return self._text("UPDATE: version has changed", "no row", prevented=prevented)
 
-    def _describe_write(self, rows: Rows) -> StepText:
-        left = str(int(rows[0][0]))
-        if self._kind == "write" and len(self.sql_step.statements) == 1:
-            read = self.values["balance"] + self.values["amount"]
-            lost = describe_lost_update(self.buyer, read, self.before, self.writer)
-            return self._text(f"writes {left}", left, lost=lost)
+    def _describe_write(self, values: dict[str, Any], left: int) -> StepText:
+        read = left + self.amount
+        lost = describe_lost_update(self.buyer, read, self.before, self.writer)
+        if lost:
+            return self._text(f"writes {left}", str(left), lost=lost)
         prevented = ""
-        if self._kind == "take" and self.writer not in ("", self.buyer):
+        if "change" in values and self.writer not in ("", self.buyer):
             prevented = (
-                f"one statement reads and writes: {self.buyer} sees the {self.before} that {self.writer} "
+                f"one statement reads and writes: {self.buyer} sees the {read} that {self.writer} "
                 "left, and no other statement can run in between"
             )
-        return self._text(
-            f"UPDATE: {self.before} - {self.values['amount']} = {left}", left, prevented=prevented
-        )
-
-
-def _readable(statement: Statement, values: dict[str, Any]) -> str:
-    """Return a readable statement, with its values and without the part that writes the history."""
-    text = statement.postgres.decode()
-    if found := re.match(r"WITH changed AS \((.*?) RETURNING", text):
-        text = found[1]
-
-    def value(found: re.Match[str]) -> str:
-        name = statement.parameters[int(found[1]) - 1]
-        return "'stock'" if name == "user" else str(values.get(name))
-
-    return re.sub(r"\$(\d+)::\w+", value, text)
-
-
-def _show(rows: Rows) -> str:
-    shown = [", ".join(each.decode() if each is not None else "null" for each in row) for row in rows]
-    return "; ".join(shown) or "no row"
+        return self._text(f"UPDATE: {read} - {self.amount} = {left}", str(left), prevented=prevented)

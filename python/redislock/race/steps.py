@@ -36,7 +36,7 @@ class StepText(NamedTuple):
 
 @dataclasses.dataclass(frozen=True)
 class Step:
-    """One round trip of one buyer."""
+    """One turn of one buyer: on Redis a round trip, on PostgreSQL the statements around a read or a write."""
 
     number: int
     racer: str

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import sqlite3
-import urllib.parse
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 import sqlalchemy as sa
 from psycopg.adapt import PyFormat
-from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy.dialects import postgresql, sqlite
 
 import redislock
 from redislock.recovery import schema
 from redislock.recovery.errors import BusyError
+from redislock.sql._urls import postgres_parameters, sqlite_path
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -140,11 +138,7 @@ def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[An
 
 def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
     """Return an engine and the URL for messages."""
-    if not re.fullmatch(r"sqlite:///[^?#\0]+", url) or url.endswith("/:memory:"):
-        raise redislock.ConfigurationError(
-            "an SQLite URL names a file: sqlite:///bank.db in this folder, sqlite:////var/bank.db anywhere"
-        )
-    path = Path(urllib.parse.unquote(url.removeprefix("sqlite:///")))
+    path = Path(sqlite_path(url))
 
     def connect() -> sqlite3.Connection:
         connection = sqlite3.connect(path, timeout=timeout, isolation_level=None, check_same_thread=False)
@@ -168,18 +162,7 @@ def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
 
 def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
     """Return an engine and the URL for messages, which has no password."""
-    try:
-        # If a password contains / or @, libpq would take parts of it for the host or database, and show them.
-        if not re.fullmatch(r"postgres(ql)?://([^/@?]*@)?[^/@?]*(/[^@?]*)?(\?[^\0]*)?", url):
-            raise ValueError  # noqa: TRY301 - handled like libpq's errors
-        given: dict[str, Any] = conninfo_to_dict(url)
-        if not re.fullmatch(r"[\d,]*", given.get("port", "")):
-            raise ValueError  # noqa: TRY301
-    except (psycopg.Error, ValueError):
-        raise redislock.ConfigurationError(
-            "the URL must look like sqlite:///file or postgresql://user:password@host:5432/database, "
-            "with / @ : ? # and % in a password written as %2F %40 %3A %3F %23 %25"
-        ) from None
+    given = postgres_parameters(url)
     seconds = max(2, int(timeout))
     limits = {"connect_timeout": seconds, "keepalives_idle": seconds, "tcp_user_timeout": 1000 * seconds}
 

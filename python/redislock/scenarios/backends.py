@@ -59,7 +59,9 @@ def check_strategy(strategy: str, url: str | None) -> None:
 
 def require_sql() -> None:
     """Raise ConfigurationError if the extra `sql` is not installed."""
-    if missing := [each for each in ("psycopg", "sqlalchemy") if importlib.util.find_spec(each) is None]:
+    if missing := [
+        each for each in ("psycopg", "sqlalchemy", "aiosqlite") if importlib.util.find_spec(each) is None
+    ]:
         raise ConfigurationError(
             f"SQL databases need {' and '.join(missing)}; install it with: pip install 'redislock[sql]'"
         )

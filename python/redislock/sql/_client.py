@@ -3,43 +3,72 @@
 
 from __future__ import annotations
 
-import functools
+import sys
 import time
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
-from redislock._base.errors import ClosedError, Error
-from redislock.sql._base import BaseClient, to_entries, to_result, to_stored_result
-from redislock.sql._drivers import Drivers
-from redislock.sql._operation import migrate, perform
+from redislock._base.errors import ClosedError, ConfigurationError, Error
+from redislock._base.options import MAX_RETRIES, environment_retries
+from redislock._base.pickling import OnlyCopyable
+from redislock._base.strategies import names_on
+from redislock.sql import _accounts, _health, _history, _idempotency, _migration
+from redislock.sql._arguments import (
+    check_amount,
+    check_balance,
+    check_floor,
+    check_integer,
+    check_name,
+    check_seconds,
+)
+from redislock.sql._call import Call
+from redislock.sql._database import open_url, use_engine
+from redislock.sql._errors import RefusedError
+from redislock.sql._request import Outcome, Request
+from redislock.sql._results import to_result, to_stored_result
+from redislock.sql._runner import Engine, Runner
+from redislock.sql._strategies import STRATEGIES, atomic, for_update, read_then_write
 
 if TYPE_CHECKING:
-    from types import TracebackType
-    from typing import Self
+    from collections.abc import Callable, Mapping, Sequence
+    from typing import Self, TypeAlias, Unpack
 
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import SqlStrategy
-    from redislock._base.waiters import WaiterKind
     from redislock._core import Health, HistoryEntry
-    from redislock.sql._base import Balances
-    from redislock.sql._operation import Operation
+    from redislock.sql._idempotency import Strategy
+    from redislock.sql._options import Atomic, ForUpdate, Naive, Optimistic
+    from redislock.sql._runner import Connection
+    from redislock.sql._transactions import Transaction
+
+    Balances: TypeAlias = Mapping[str, int] | Mapping[int, int] | Mapping[str | int, int]
+
+T = TypeVar("T")
+_MAX_CONNECTIONS: Final = 10_000
+_MAX_HISTORY: Final = 2**31 - 1
 
 
-class Client(BaseClient):
+class Client(OnlyCopyable):
     """Accounts in one PostgreSQL or SQLite database. Nothing is opened before the first call.
 
     Methods, results, statuses and errors are those of `redislock.Client`.
-    Any number of threads and greenlets may share a client.
+    Any number of threads or greenlets may share a client.
 
-    In every method, `timeout` is the total time of the call, including retries. Default: the `timeout` of the
-    client. Durations are seconds or a `datetime.timedelta`.
+    Durations are seconds or a `datetime.timedelta`. Most methods have these two arguments:
+
+    - `timeout`: the total time of the call, including retries. Default: the `timeout` of the client.
+    - `connection`: a SQLAlchemy Connection or Session. The call becomes a part of its transaction,
+      and the result is final only after your commit. The call repeats nothing, and raises SQLAlchemy's errors
+      after a serialization failure, a deadlock or a lost connection. `lock_lease` has no effect then.
+      Default: the call commits a transaction of its own.
 
     Args:
-        url: ``postgresql://user:password@host:5432/database`` or ``sqlite:///file.db``.
+        database: the application's SQLAlchemy engine, which the client neither changes nor closes. Or a URL:
+            ``postgresql://user:password@host:5432/database`` or ``sqlite:///file.db``.
         timeout: total time of a call, including retries and reconnects.
-        connect_timeout: time to open a connection.
         history_limit: number of changes to keep in the history of an account; 0: no history.
-        idempotency_ttl: how long the outcome of a request with an idempotency key is kept.
+        idempotency_ttl: how long the result of a request with an idempotency key is stored.
         floor: the lowest balance that withdrawals may leave, from -(10^15-1) to 0. If it is negative, it is a
             credit limit. It does not limit deposits.
         max_retries: maximum number of further attempts after a conflict with other callers. Default: the
@@ -47,49 +76,89 @@ class Client(BaseClient):
         lock_wait: how long a statement waits for a locked row before the call returns ``lock_busy``.
         lock_lease: how long a transaction may be idle before PostgreSQL ends it, and the call returns
             ``lock_lost``.
-        max_connections: maximum number of connections. All threads of the process share them; each gevent hub
-            and each event loop has its own.
-        client_name: the ``application_name`` of the connections on PostgreSQL.
-        waiter: "thread" or "gevent", to wait always in this way. Default: chosen at each call.
+        connect_timeout: only for a URL: time to open a connection, rounded up to whole seconds, at least 2.
+        max_connections: only for a URL: maximum number of connections.
+        client_name: only for a URL: the ``application_name`` of the connections on PostgreSQL.
     """
+
+    _instead_of_pickling = "pass the URL, and create a client in the other process"
 
     def __init__(
         self,
-        url: str,
+        database: str | Engine,
         *,
         timeout: Seconds = 5.0,
-        connect_timeout: Seconds = 2.0,
         history_limit: int = 1000,
         idempotency_ttl: Seconds = 86400.0,
         floor: int = 0,
         max_retries: int | None = None,
         lock_wait: Seconds = 1.0,
         lock_lease: Seconds = 5.0,
+        connect_timeout: Seconds = 2.0,
         max_connections: int = 64,
         client_name: str = "redislock",
-        waiter: WaiterKind | None = None,
     ) -> None:
-        super().__init__(
-            url,
-            timeout=timeout,
-            connect_timeout=connect_timeout,
-            history_limit=history_limit,
-            idempotency_ttl=idempotency_ttl,
-            floor=floor,
-            max_retries=max_retries,
-            lock_wait=lock_wait,
-            lock_lease=lock_lease,
-            max_connections=max_connections,
-            client_name=client_name,
+        retries = environment_retries() if max_retries is None else max_retries
+        self._max_retries = check_integer("max_retries", retries, 0, MAX_RETRIES)
+        self._timeout = check_seconds("timeout", timeout)
+        self._history_limit = check_integer("history_limit", history_limit, 0, _MAX_HISTORY)
+        self._ttl = check_seconds("idempotency_ttl", idempotency_ttl)
+        self._floor = check_floor(floor)
+        self._lock_wait = check_seconds("lock_wait", lock_wait, may_be_zero=True)
+        self._lock_lease = check_seconds("lock_lease", lock_lease)
+        if isinstance(database, str):
+            self._database = open_url(
+                database,
+                Engine,
+                timeout=self._timeout,
+                connect_timeout=check_seconds("connect_timeout", connect_timeout),
+                lock_wait=self._lock_wait,
+                max_connections=check_integer("max_connections", max_connections, 1, _MAX_CONNECTIONS),
+                client_name=client_name,
+            )
+        else:
+            self._database = use_engine(database, Engine)
+        self._runner = Runner(self._database)
+
+    @property
+    def engine(self) -> Engine:
+        """The SQLAlchemy engine: the application's, or the one that the client has created for its URL."""
+        return cast("Engine", self._database.engine)
+
+    @property
+    def url(self) -> str:
+        """The URL of the database, without the password."""
+        return self._database.url
+
+    @property
+    def dialect(self) -> str:
+        """The kind of the database: "postgresql" or "sqlite"."""
+        return self._database.dialect
+
+    @property
+    def strategies(self) -> tuple[SqlStrategy, ...]:
+        """The strategies that exist on this database."""
+        return cast(
+            "tuple[SqlStrategy, ...]", names_on("sqlite" if self.dialect == "sqlite" else "postgresql")
         )
-        self._drivers = Drivers(self._database, waiter)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__module__}.{type(self).__qualname__} {self.url}>"
 
     def migrate(self, *, timeout: Seconds | None = None) -> None:
         """Create the tables if they are missing. Several processes may call this at the same time."""
-        self._drivers.run(migrate, self._seconds(timeout))
+        call = self._make_call(_migration.migrate, timeout)
+        call.lock_wait, call.needs_tables = call.timeout, False
+        self._runner.run(call, None)
 
     def init(
-        self, user: str | int, balance: int, *, if_missing: bool = False, timeout: Seconds | None = None
+        self,
+        user: str | int,
+        balance: int,
+        *,
+        if_missing: bool = False,
+        timeout: Seconds | None = None,
+        connection: Connection | None = None,
     ) -> Result:
         """Set the balance of an account, and clear its history.
 
@@ -98,20 +167,35 @@ class Client(BaseClient):
             balance: the new balance, in the smallest unit of the currency. It may be negative.
             if_missing: leave an existing account as it is.
             timeout: total time of the call.
+            connection: your transaction.
 
         Returns:
             A result with the balance. Its field `created` is true if there was no such account.
         """
-        return self._change(self._init(user, balance, if_missing, timeout))
+        name, number = check_name("user", user), check_balance(balance)
+        if if_missing:
+            work = partial(_accounts.create_if_missing, user=name, first_balance=number)
+        else:
+            work = partial(_accounts.reset, balances={name: number})
+        return self._get_result(self._make_call(work, timeout), connection, [user], {})
 
-    def reset(self, balances: Balances, *, timeout: Seconds | None = None) -> None:
-        """Set the balances of several accounts and clear their histories, in one transaction."""
-        self._run(self._reset(balances, timeout))
+    def reset(
+        self, balances: Balances, *, timeout: Seconds | None = None, connection: Connection | None = None
+    ) -> None:
+        """Set the balances of several accounts and clear their histories, in one transaction.
 
-    def balance(self, user: str | int, *, timeout: Seconds | None = None) -> int | None:
+        Raises:
+            TimeoutError: a row was locked for longer than `lock_wait`. Nothing was changed.
+        """
+        checked = {check_name("user", user): check_balance(balance) for user, balance in balances.items()}
+        self._runner.run(self._make_call(partial(_accounts.reset, balances=checked), timeout), connection)
+
+    def balance(
+        self, user: str | int, *, timeout: Seconds | None = None, connection: Connection | None = None
+    ) -> int | None:
         """Return the balance, or None if there is no such account."""
-        found: int | None = self._run(self._balance(user, timeout))
-        return found
+        work = partial(_accounts.balance, user=check_name("user", user))
+        return self._runner.run(self._make_call(work, timeout), connection)
 
     def deposit(
         self,
@@ -119,18 +203,26 @@ class Client(BaseClient):
         amount: int,
         *,
         idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
         timeout: Seconds | None = None,
+        connection: Connection | None = None,
     ) -> Result:
-        """Add to the balance in one statement.
+        """Add to the balance in one UPDATE. The arguments are those of `withdraw`.
 
         Returns:
             A result with status ``ok``, ``missing``, ``overflow`` or ``lock_busy``.
         """
-        return self._change(self._deposit(user, amount, idempotency_key, timeout))
+        request = self._make_request(
+            {user: check_amount(amount)}, "deposit", idempotency_key, idempotency_ttl
+        )
+        call = self._make_change(atomic, request, timeout)
+        return self._get_result(call, connection, [user], request.changes)
 
     def deposit_naive(self, user: str | int, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Read the balance, add in Python, and write it. Loses updates; for comparison only."""
-        return self._change(self._deposit_naive(user, amount, timeout))
+        request = self._make_request({user: check_amount(amount)}, "deposit_naive", None, None)
+        call = self._make_change(read_then_write, request, timeout)
+        return self._get_result(call, None, [user], request.changes)
 
     def withdraw(
         self,
@@ -139,11 +231,13 @@ class Client(BaseClient):
         *,
         strategy: SqlStrategy = "atomic",
         idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
         timeout: Seconds | None = None,
+        connection: Connection | None = None,
     ) -> Result:
         """Subtract from the balance.
 
@@ -154,113 +248,57 @@ class Client(BaseClient):
                 "atomic", the fastest.
             idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
                 nothing and returns the first result, with ``replayed=True``.
+            idempotency_ttl: how long this result is stored. The call takes at most half of this time.
+                Default: the client's `idempotency_ttl`.
             floor: the lowest balance that this withdrawal may leave. Default: the client's `floor`.
             max_retries: maximum number of further attempts after a conflict with other callers.
             wait: how long to wait for a locked row. Default: the client's `lock_wait`.
             lease: how long the transaction may be idle. Default: the client's `lock_lease`.
             timeout: total time of the call.
+            connection: your transaction. Only for the strategies "atomic" and "for_update".
 
         Returns:
             A result with status ``ok``, ``insufficient``, ``missing``, ``lock_busy``, ``lock_lost`` or
             ``conflict``. Money has moved only if the status is ``ok``.
 
         Raises:
-            OutcomeUnknownError: the connection was lost during the commit, and there is no `idempotency_key`.
+            OutcomeUnknownError: the commit got no reply. With a key, the client first repeats the request.
         """
-        operation = self._withdraw(
-            strategy,
-            user,
-            amount,
-            idempotency_key,
-            timeout,
-            floor=floor,
-            max_retries=max_retries,
-            wait=wait,
-            lease=lease,
-        )
-        return self._change(operation)
+        self._check_strategy(strategy, idempotency_key, connection)
+        changes = {user: -check_amount(amount)}
+        request = self._make_request(changes, strategy, idempotency_key, idempotency_ttl, floor)
+        call = self._make_change(STRATEGIES[strategy], request, timeout)
+        retries = self._max_retries if max_retries is None else max_retries
+        call.max_retries = check_integer("max_retries", retries, 0, MAX_RETRIES)
+        if wait is not None:
+            call.lock_wait = check_seconds("wait", wait, may_be_zero=True)
+        if lease is not None:
+            call.lease = check_seconds("lease", lease)
+        if strategy == "serializable":
+            call.isolation = "SERIALIZABLE"
+        return self._get_result(call, connection, [user], request.changes)
 
     def withdraw_for_update(
-        self,
-        user: str | int,
-        amount: int,
-        *,
-        idempotency_key: str | int | None = None,
-        floor: int | None = None,
-        wait: Seconds | None = None,
-        lease: Seconds | None = None,
-        timeout: Seconds | None = None,
+        self, user: str | int, amount: int, **options: Unpack[ForUpdate[Connection]]
     ) -> Result:
-        """Subtract from the balance in a transaction with SELECT ... FOR UPDATE, in two round trips.
+        """Lock the row with SELECT ... FOR UPDATE, then subtract. See `withdraw` for the arguments."""
+        return self.withdraw(user, amount, strategy="for_update", **options)
 
-        Arguments and result are those of `withdraw`.
-        """
-        return self._change(
-            self._withdraw(
-                "for_update", user, amount, idempotency_key, timeout, floor=floor, wait=wait, lease=lease
-            )
-        )
+    def withdraw_version(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
+        """Subtract if the row still has the version that was read. See `withdraw` for the arguments."""
+        return self.withdraw(user, amount, strategy="version", **options)
 
-    def withdraw_version(
-        self,
-        user: str | int,
-        amount: int,
-        *,
-        idempotency_key: str | int | None = None,
-        floor: int | None = None,
-        max_retries: int | None = None,
-        timeout: Seconds | None = None,
-    ) -> Result:
-        """Subtract from the balance if its version has not changed since it was read: two round trips.
+    def withdraw_atomic(self, user: str | int, amount: int, **options: Unpack[Atomic[Connection]]) -> Result:
+        """Subtract with an UPDATE that also checks the balance. See `withdraw` for the arguments."""
+        return self.withdraw(user, amount, strategy="atomic", **options)
 
-        Arguments and result are those of `withdraw`.
-        """
-        return self._change(
-            self._withdraw(
-                "version", user, amount, idempotency_key, timeout, floor=floor, max_retries=max_retries
-            )
-        )
+    def withdraw_serializable(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
+        """Subtract in a SERIALIZABLE transaction, with retries. See `withdraw` for the arguments."""
+        return self.withdraw(user, amount, strategy="serializable", **options)
 
-    def withdraw_atomic(
-        self,
-        user: str | int,
-        amount: int,
-        *,
-        idempotency_key: str | int | None = None,
-        floor: int | None = None,
-        timeout: Seconds | None = None,
-    ) -> Result:
-        """Subtract from the balance with UPDATE ... WHERE balance >= amount, in one round trip.
-
-        Arguments and result are those of `withdraw`.
-        """
-        return self._change(self._withdraw("atomic", user, amount, idempotency_key, timeout, floor=floor))
-
-    def withdraw_serializable(
-        self,
-        user: str | int,
-        amount: int,
-        *,
-        idempotency_key: str | int | None = None,
-        floor: int | None = None,
-        max_retries: int | None = None,
-        timeout: Seconds | None = None,
-    ) -> Result:
-        """Subtract from the balance in a SERIALIZABLE transaction; retry it after a serialization failure.
-
-        Arguments and result are those of `withdraw`.
-        """
-        return self._change(
-            self._withdraw(
-                "serializable", user, amount, idempotency_key, timeout, floor=floor, max_retries=max_retries
-            )
-        )
-
-    def withdraw_naive(
-        self, user: str | int, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
-    ) -> Result:
+    def withdraw_naive(self, user: str | int, amount: int, **options: Unpack[Naive]) -> Result:
         """Read the balance, subtract in Python, and write it. Loses updates; for comparison only."""
-        return self._change(self._withdraw("naive", user, amount, None, timeout, floor=floor))
+        return self.withdraw(user, amount, strategy="naive", **options)
 
     def transfer(
         self,
@@ -269,9 +307,11 @@ class Client(BaseClient):
         amount: int,
         *,
         idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
         timeout: Seconds | None = None,
+        connection: Connection | None = None,
     ) -> Result:
-        """Move money between two accounts, in one transaction and one round trip.
+        """Move money between two accounts, in one transaction. It locks both rows, as `for_update` does.
 
         Args:
             source: the account that pays. Its balance does not fall below the client's `floor`.
@@ -279,70 +319,138 @@ class Client(BaseClient):
             amount: in the smallest unit of the currency.
             idempotency_key: a unique name for this transfer. A second call with the same key moves nothing
                 and returns the first result, with ``replayed=True``. `outcome` finds it for both accounts.
+            idempotency_ttl: how long this result is stored. Default: the client's `idempotency_ttl`.
             timeout: total time of the call.
+            connection: your transaction.
 
         Returns:
             A result with both balances. Money has moved only if the status is ``ok``; the others are
-            ``insufficient``, ``missing``, ``overflow`` and ``lock_busy``.
+            ``insufficient``, ``missing``, ``overflow``, ``lock_busy`` and ``lock_lost``.
 
         Raises:
-            OutcomeUnknownError: the connection was lost during the commit, and there is no `idempotency_key`.
+            OutcomeUnknownError: the commit got no reply. With a key, the client first repeats the request.
         """
-        return self._change(self._transfer(source, target, amount, idempotency_key, timeout))
+        if check_name("source", source) == check_name("target", target):
+            raise ValueError("source and target must be two accounts")
+        number = check_amount(amount)
+        changes = {source: -number, target: number}
+        request = self._make_request(changes, "transfer", idempotency_key, idempotency_ttl)
+        call = self._make_change(for_update, request, timeout)
+        return self._get_result(call, connection, [source, target], request.changes)
 
     def history(
-        self, user: str | int, limit: int | None = None, *, timeout: Seconds | None = None
+        self,
+        user: str | int,
+        limit: int | None = None,
+        *,
+        timeout: Seconds | None = None,
+        connection: Connection | None = None,
     ) -> list[HistoryEntry]:
         """Return the latest changes, newest first: at most `limit`, by default all that are stored."""
-        return to_entries(self._run(self._history(user, limit, timeout)))
+        wanted = self._history_limit if limit is None else check_integer("limit", limit, 0, sys.maxsize)
+        work = partial(_history.read, user=check_name("user", user), limit=min(wanted, self._history_limit))
+        return self._runner.run(self._make_call(work, timeout), connection)
 
     def outcome(
-        self, user: str | int, idempotency_key: str | int, *, timeout: Seconds | None = None
+        self,
+        user: str | int,
+        idempotency_key: str | int,
+        *,
+        timeout: Seconds | None = None,
+        connection: Connection | None = None,
     ) -> Result | None:
         """Return the stored result of the request with this idempotency key, or None. Changes nothing."""
-        operation = self._outcome(user, idempotency_key, timeout)
-        started = time.monotonic_ns()
-        found = self._run(operation)
-        return None if found is None else to_stored_result(operation, found, time.monotonic_ns() - started)
+        name, key = check_name("user", user), check_name("idempotency_key", idempotency_key)
+        call = self._make_call(partial(_idempotency.find, user=name, key=key), timeout)
+        found = self._runner.run(call, connection)
+        if found is None:
+            return None
+        changes, outcome = found
+        return to_stored_result(call, outcome, user, changes)
 
-    def delete(self, user: str | int, *, timeout: Seconds | None = None) -> Result:
-        """Delete the account and its history; the status is ``ok`` or ``missing``.
+    def delete(
+        self, user: str | int, *, timeout: Seconds | None = None, connection: Connection | None = None
+    ) -> Result:
+        """Delete the account and its history; the status is ``ok``, ``missing`` or ``lock_busy``.
 
         The stored results of requests with an idempotency key remain until they expire.
         """
-        return self._change(self._delete(user, timeout))
+        call = self._make_call(partial(_accounts.delete, user=check_name("user", user)), timeout)
+        return self._get_result(call, connection, [user], {})
 
     def health(self, *, timeout: Seconds | None = None) -> Health:
         """Return the database's version, latency and risky settings, or that it cannot be reached."""
-        operation = self._health(timeout)
+        call = self._make_call(_health.read_settings, timeout)
         started = time.monotonic_ns()
         try:
-            found = self._run(operation)
+            settings = self._runner.run(call, None)
         except ClosedError:
             raise
         except Error as error:
-            return self._to_health(None, error, time.monotonic_ns() - started)
-        return self._to_health(found, None, time.monotonic_ns() - started)
+            return _health.to_failed_health(self.dialect, error, time.monotonic_ns() - started)
+        return _health.to_health(self.dialect, settings, time.monotonic_ns() - started)
 
     def close(self) -> None:
-        """Close the connections. Calls in progress end with an error, later ones raise `ClosedError`."""
-        self._drivers.close()
+        """Close the connections of a URL. Calls in progress continue; later ones raise `ClosedError`."""
+        self._runner.close()
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _change(self, operation: Operation) -> Result:
-        started = time.monotonic_ns()
-        outcome = self._run(operation)
-        return to_result(operation, outcome, time.monotonic_ns() - started)
+    def _check_strategy(self, strategy: str, key: object, connection: object) -> None:
+        if strategy not in STRATEGIES:
+            raise ValueError(f"strategy must be one of {', '.join(STRATEGIES)}")
+        if strategy == "naive" and key is not None:
+            raise ValueError("the naive strategy does not support idempotency_key")
+        if connection is not None and strategy not in ("atomic", "for_update"):
+            raise ValueError(f"with connection=, strategy must be atomic or for_update, not {strategy}")
+        if strategy not in self.strategies:
+            raise ConfigurationError(
+                f"SQLite does not support the strategy {strategy!r}: it locks the whole file, not rows; "
+                f"use PostgreSQL, or one of the strategies {', '.join(self.strategies)}"
+            )
 
-    def _run(self, operation: Operation) -> Any:
-        return self._drivers.run(functools.partial(perform, operation), operation.timeout)
+    def _make_request(
+        self,
+        changes: Mapping[Any, int],
+        strategy: str,
+        key: str | int | None,
+        ttl: Seconds | None,
+        floor: int | None = None,
+    ) -> Request:
+        return Request(
+            changes={check_name("user", user): change for user, change in changes.items()},
+            strategy=strategy,
+            floor=self._floor if floor is None else check_floor(floor),
+            history_limit=self._history_limit,
+            key=None if key is None else check_name("idempotency_key", key),
+            ttl_ms=round(1000 * (self._ttl if ttl is None else check_seconds("idempotency_ttl", ttl))),
+        )
+
+    def _make_call(self, work: Callable[[Transaction], T], timeout: Seconds | None) -> Call[T]:
+        seconds = self._timeout if timeout is None else check_seconds("timeout", timeout)
+        return Call(self._database, work, seconds, self._lock_wait, self._lock_lease)
+
+    def _make_change(self, strategy: Strategy, request: Request, timeout: Seconds | None) -> Call[Outcome]:
+        call = self._make_call(partial(_idempotency.apply_once, strategy=strategy, request=request), timeout)
+        if request.key is not None:
+            call.has_key = True
+            # A repetition must find the stored result of the first attempt.
+            call.timeout = min(call.timeout, request.ttl_ms / 1000 / 2)
+        return call
+
+    def _get_result(
+        self,
+        call: Call[Outcome],
+        connection: Connection | None,
+        users: Sequence[str | int],
+        changes: Mapping[str, int],
+    ) -> Result:
+        try:
+            outcome = self._runner.run(call, connection)
+        except RefusedError as refused:
+            outcome = Outcome(refused.status)
+        return to_result(call, outcome, users, changes)

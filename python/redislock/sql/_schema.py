@@ -1,12 +1,11 @@
-"""The tables: accounts, their history, and request records.
+"""The tables: accounts, their history, and the stored results of requests.
 
-They are defined with SQLAlchemy Core, for PostgreSQL and SQLite, and users can query them with it. For speed,
-the strategies do not use SQLAlchemy: their statements are plain text in `_statements`.
+They are defined with SQLAlchemy Core, for PostgreSQL and SQLite, and users can query them with it.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from sqlalchemy import (
     BigInteger,
@@ -20,25 +19,8 @@ from sqlalchemy import (
     Table,
     Text,
 )
-from sqlalchemy.dialects import postgresql, sqlite
-from sqlalchemy.schema import CreateIndex, CreateTable
 
-from redislock._base.errors import SchemaError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from sqlalchemy.engine import Dialect
-
-__all__ = [
-    "VERSION",
-    "accounts",
-    "check_version",
-    "history",
-    "make_statements",
-    "metadata",
-    "requests",
-]
+__all__ = ["VERSION", "accounts", "history", "metadata", "requests"]
 
 VERSION: Final = 6
 """The version of the tables below. Increase it with each change."""
@@ -83,7 +65,7 @@ requests = Table(
     PrimaryKeyConstraint("user_id", "idempotency_key"),
     Index("redislock_requests_expires_ms", "expires_ms"),
 )
-"""The outcomes of requests with an idempotency key."""
+"""The stored results of requests with an idempotency key."""
 
 schema = Table(
     "redislock_schema",
@@ -92,49 +74,3 @@ schema = Table(
     Column("singleton", SmallInteger, primary_key=True, server_default="1"),
     CheckConstraint("singleton = 1", name="redislock_schema_one_row"),
 )
-
-_DIALECTS: Final[dict[str, Callable[[], Dialect]]] = {
-    "postgresql": postgresql.dialect,
-    "sqlite": sqlite.dialect,
-}
-
-
-def make_statements(dialect: str) -> list[str]:
-    """Return the statements that create missing tables, to be run in one transaction."""
-    target = _DIALECTS[dialect]()
-    statements: list[str] = []
-    for table in metadata.sorted_tables:
-        statements.append(str(CreateTable(table, if_not_exists=True).compile(dialect=target)))
-        statements.extend(
-            str(CreateIndex(index, if_not_exists=True).compile(dialect=target)) for index in table.indexes
-        )
-    statements.append(
-        f"INSERT INTO redislock_schema (version, singleton) VALUES ({VERSION}, 1) ON CONFLICT DO NOTHING"
-    )
-    return statements
-
-
-def check_version(versions: Sequence[int] | None, tables: Sequence[str] = ()) -> bool:
-    """Return whether the tables of redislock exist.
-
-    Args:
-        versions: the rows of `redislock_schema`, or None if there is no such table.
-        tables: the names of tables that exist.
-
-    Raises:
-        SchemaError: they have another version, or another program created a table with the same name.
-    """
-    if versions:
-        if versions[0] != VERSION:
-            raise SchemaError(
-                f"the tables in this database are of schema version {versions[0]}, and this redislock knows "
-                f"version {VERSION}; use the version that created them, or another database"
-            )
-        return True
-    ours = sorted(set(tables) & set(metadata.tables))
-    if ours:
-        raise SchemaError(
-            f"this database has a table {ours[0]!r} that redislock did not make; "
-            "name another database or schema"
-        )
-    return False

@@ -237,7 +237,7 @@ def test_ctrl_c_prints_the_steps_so_far(interrupt_race):
     assert 27 <= len(steps) < 200
     assert steps == list(range(1, len(steps) + 1))
     [status_line] = [line for line in lines if line.startswith("interrupted")]
-    assert status_line.startswith(f"interrupted by Ctrl-C after {len(steps)} round trips; unfinished: ")
+    assert status_line.startswith(f"interrupted by Ctrl-C after {len(steps)} steps; unfinished: ")
     assert "A: ok, balance 4" in lines
     assert lines[-1] in ("consistency check: passed", "consistency check: passed, 1 unknown")
 
@@ -247,7 +247,7 @@ def test_dead_server_is_reported_after_the_steps_so_far(interrupt_race):
     result = interrupt_race(FAULT, "--timeout", "1")
     out, err = result.stdout, result.stderr
     status_lines = [line for line in out.splitlines() if line.startswith("interrupted")]
-    assert re.fullmatch(r"interrupted by an error after \d+ round trips; unfinished: .+", status_lines[0])
+    assert re.fullmatch(r"interrupted by an error after \d+ steps; unfinished: .+", status_lines[0])
     assert "A: ok, balance 4" in out.splitlines()
     assert "consistency" not in out  # the balance cannot be read any more
     assert err.splitlines()[-1].startswith("redislock: ")
@@ -261,9 +261,7 @@ def test_interrupted_race_as_json_and_diagram(interrupt_race, tmp_path):
     assert report["results"]["A"] == {"status": "ok", "balance": 4, "attempts": 1}
     assert report["consistency"]["passed"]
     texts = ["".join(each.itertext()) for each in ET.parse(diagram).iter(f"{SVG}text")]
-    assert any(
-        each.startswith(f"interrupted by Ctrl-C after {len(report['steps'])} round trips") for each in texts
-    )
+    assert any(each.startswith(f"interrupted by Ctrl-C after {len(report['steps'])} steps") for each in texts)
 
 
 # --- timeline in a terminal

@@ -14,10 +14,7 @@ from increx import require_increx
 
 from redislock import Client
 from redislock.race import redis as redis_race
-from redislock.sql._faults import RetryableError
-from redislock.sql._statements import Steps
-from redislock.sql._strategies import STRATEGIES, Outcome, Request
-from redislock.sql._waits import Pause
+from redislock.race import sql as sql_race
 
 TOP = Path(__file__).parents[3]
 DIAGRAMS = TOP / "docs" / "diagrams"
@@ -59,29 +56,7 @@ def test_every_diagram_is_used(source):
     assert f"diagrams/{source.stem}.svg)" in pages
 
 
-SQL_COMMANDS = {"BEGIN", "SELECT", "UPDATE", "COMMIT", "ROLLBACK"}
-CONFLICT = RetryableError("could not serialize access due to concurrent update", "40001")  # the SQLSTATE
-
-# The replies to callers A and B, in this order: a list of rows (balance, version) for each statement.
-REPLIES = {
-    "for_update": [("A", [[], [(5,)]]), ("A", [[(2, 8)], []]), ("B", [[], [(2,)]]), ("B", [[]])],
-    "version": [
-        ("A", [[(5, 7)]]),
-        ("B", [[(5, 7)]]),
-        ("A", [[(2, 8)]]),
-        ("B", [[]]),
-        ("B", [[(2, 8)]]),
-    ],
-    "atomic": [("A", [[(2, 8)]]), ("B", [[]]), ("B", [[(2,)]])],
-    "serializable": [
-        ("A", [[], [(5,)]]),
-        ("B", [[], [(5,)]]),
-        ("A", [[(2, 8)], []]),
-        ("B", CONFLICT),
-        ("B", [[], [(2,)]]),
-        ("B", [[]]),
-    ],
-}
+SQL_COMMANDS = {"BEGIN", "SELECT", "UPDATE", "INSERT", "COMMIT", "ROLLBACK"}
 
 
 def commands_drawn(source, relevant=None):
@@ -101,38 +76,14 @@ def test_diagram_shows_the_commands_on_the_wire(server, strategy):
     assert commands_drawn(DIAGRAMS / f"{strategy}.puml") == sent
 
 
-def sql_commands(step):
-    """Return the commands of a step. A change counts as UPDATE, even if the statement does more."""
-    texts = (each.postgres.decode() for each in step.statements)
-    return tuple("UPDATE" if "WITH changed AS (UPDATE" in each else each.split()[0] for each in texts)
-
-
-def resume(caller, reply):
-    """Send the reply to a caller, and return its next step or its outcome."""
-    try:
-        step = caller.throw(reply) if reply is CONFLICT else caller.send(reply)
-        return caller.send([]) if isinstance(step, Pause) else step
-    except StopIteration as end:
-        return end.value
-
-
-@pytest.mark.parametrize("strategy", REPLIES)
-def test_diagram_shows_the_statements_of_a_sql_strategy(strategy):
-    steps = Steps(logs=True)
-    values = {"user": "alice", "amount": 3, "needed": 3, "operation": "withdraw", "key": None}
-    callers = {name: STRATEGIES[strategy](steps, Request(dict(values), retries=10)) for name in "AB"}
-    sent = [(name, sql_commands(next(each))) for name, each in callers.items()]
-    outcomes = {}
-    for name, reply in REPLIES[strategy]:
-        if reply is CONFLICT:
-            sent.append((name, ("ROLLBACK",)))  # by the connection, after an error
-        step = resume(callers[name], reply)
-        if isinstance(step, Outcome):
-            outcomes[name] = step
-        else:
-            sent.append((name, sql_commands(step)))
-    assert outcomes == {"A": Outcome("ok", 2), "B": Outcome("insufficient", 2)}
-    assert commands_drawn(DIAGRAMS / f"{strategy}.puml", SQL_COMMANDS) == sent
+@pytest.mark.parametrize("strategy", ["for_update", "version", "atomic", "serializable"])
+def test_diagram_shows_the_statements_of_a_sql_strategy(postgres, strategy):
+    race = sql_race.run(postgres.url, strategy=strategy, balance=5, amount=3, buyers=2)
+    drawn = commands_drawn(DIAGRAMS / f"{strategy}.puml", SQL_COMMANDS)
+    for name in "AB":
+        steps = [step for step in race.steps if step.racer == name and step.text.reply != "none yet"]
+        sent = [each.split()[0] for step in steps for each in step.commands]
+        assert [each for caller, commands in drawn if caller == name for each in commands] == sent
 
 
 # --- commands of scripts, read with MONITOR ---------------------------------------------------------

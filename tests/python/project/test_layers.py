@@ -134,7 +134,7 @@ def test_core_neither_reads_the_environment_nor_prints():
 
 # _base/options.py reads the clients' settings. _servers/process.py passes the environment to the servers it
 # starts. libpq reads PGHOST itself, and error messages name the host that it used.
-READERS = {"_base/options.py", "_servers/process.py", "sql/_postgres_server.py"}
+READERS = {"_base/options.py", "_servers/process.py"}
 
 
 def reads_environment(text):

@@ -39,7 +39,7 @@ def test_only_one_buyer_waits_for_the_row_lock_at_a_time(postgres):
         ("A", "locks"),
         *(("B", "waits"), ("A", "UPDATE:"), ("B", "gets")),
         *(("C", "waits"), ("B", "UPDATE:"), ("C", "gets")),
-        *(("D", "waits"), ("C", "UPDATE:"), ("D", "gets"), ("D", "ROLLBACK")),
+        *(("D", "waits"), ("C", "UPDATE:"), ("D", "gets")),
     ]
     assert [str(each.status) for each in race.results.values()] == ["ok", "ok", "ok", "insufficient"]
     assert race.consistency.passed

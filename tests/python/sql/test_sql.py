@@ -17,11 +17,11 @@ from sql_client_adapters import (
     on_postgres,
     on_sqlite,
 )
+from sql_query import query
 from waiting import in_background
 
 import redislock
 from redislock import sql
-from redislock.sql._drivers import Semaphore
 from redislock.testing import TemporaryPostgres
 
 
@@ -182,6 +182,32 @@ def test_idempotency_records_expire(connect, strategies, user, age_records):
     assert client.balance(user) == 100 - 2 * len(strategies)
 
 
+def test_each_call_can_choose_how_long_its_result_is_stored(client, user, age_records):
+    other = user + "-2"
+    client.reset({user: 100, other: 0})
+    calls = [call("withdraw", user, 1), call("deposit", user, 1), call("transfer", user, other, 1)]
+    for ttl, replayed in [(1000, False), (2000, True)]:
+        requests = [
+            call(method, *args, idempotency_key=f"{method}-{ttl}", idempotency_ttl=ttl)
+            for method, args, _ in calls
+        ]
+        assert all(map(client.run, requests))
+        age_records(1500)
+        assert [client.run(each).replayed for each in requests] == [replayed] * 3
+
+
+def test_expired_results_are_deleted(client, url, user, age_records, monkeypatch):
+    client.init(user, 100)
+    client.withdraw(user, 1, idempotency_key="old", idempotency_ttl=1000)
+    client.withdraw(user, 1, idempotency_key="valid")
+    age_records(1001)
+    monkeypatch.setattr("redislock.sql._idempotency._CLEANUP_INTERVAL", 1)
+    for key in ("a", "b"):  # other tests have left expired results, too
+        client.withdraw(user, 1, idempotency_key=key)
+    keys = query(url, f"SELECT idempotency_key FROM redislock_requests WHERE user_id = '{user}' ORDER BY 1")
+    assert keys == [("a",), ("b",), ("valid",)]
+
+
 def test_no_update_is_lost_under_contention(client, strategies, user):
     for strategy in strategies:
         client.init(user, 60)
@@ -235,6 +261,8 @@ def test_locked_row_gives_lock_busy(connect, postgres, user):
         for strategy in [*POSTGRES_STRATEGIES, "naive"]:
             assert client.withdraw(user, 1, strategy=strategy).status == "lock_busy"
         assert client.deposit(user, 1).status == "lock_busy"
+        with pytest.raises(redislock.TimeoutError, match="lock_busy"):
+            client.reset({user: 0})
         assert client.balance(user) == 10  # readers do not wait
         other.rollback()
     assert client.withdraw(user, 1, strategy="for_update").balance == 9
@@ -246,7 +274,7 @@ def test_wait_for_a_locked_row_ends_before_the_timeout(client, postgres, user):
     client.init(user, 10)
     with psycopg.connect(postgres.url) as other:
         other.execute("SELECT 1 FROM redislock_accounts WHERE user_id = %s FOR UPDATE", [user])
-        with pytest.raises(redislock.TimeoutError, match="locked by others"):
+        with pytest.raises(redislock.TimeoutError, match=r"deadline.*nothing was applied"):
             client.withdraw(user, 1, strategy="atomic", wait=5, timeout=0.8)
     assert client.balance(user) == 10
 
@@ -274,8 +302,11 @@ def test_arguments_are_checked_before_anything_is_opened(api_and_database):
                 client.withdraw_atomic("u", 1, idempotency_key=value)
         with pytest.raises(ValueError, match="for_update, version, atomic, serializable, naive"):
             client.withdraw("u", 1, strategy="lua")
-        with pytest.raises(ValueError, match="timeout"):
-            client.withdraw_atomic("u", 1, timeout=-1)
+        for name in ("timeout", "wait", "lease", "idempotency_ttl", "max_retries"):
+            with pytest.raises(ValueError, match=name):
+                client.withdraw("u", 1, **{name: -1})
+        with pytest.raises(ValueError, match="idempotency_key"):
+            client.withdraw("u", 1, strategy="naive", idempotency_key="k")
         with pytest.raises(redislock.ConnectionError):
             client.withdraw_atomic("u", 1)
     finally:
@@ -387,23 +418,10 @@ def test_errors_do_not_repeat_an_invalid_url(invalid_url):
 def test_passwords_are_never_shown():
     client = sql.connect("postgres://ann:sesame@127.0.0.1:1/shop")
     assert repr(client) == "<redislock.sql.Client postgresql://ann@127.0.0.1:1/shop>"
-    with pytest.raises(redislock.ConnectionError, match=r"127\.0\.0\.1:1: Connection refused") as caught:
+    with pytest.raises(redislock.ConnectionError, match=r"127\.0\.0\.1:1/shop: Connection refused") as caught:
         client.balance("u")
     assert "sesame" not in str(caught.value)
     health = client.health()
     assert not health
     assert "refused" in health.error
     client.close()
-
-
-def test_a_connection_returned_at_the_timeout_is_not_lost():
-    semaphore = Semaphore(0)
-
-    def wait(timeout):  # the notification arrives, but the wait reports its timeout
-        time.sleep(timeout)
-        semaphore._tokens.append(None)
-        return False
-
-    semaphore._changed.wait = wait
-    assert semaphore.acquire(0.01)
-    assert not Semaphore(0).acquire(0.01)

@@ -60,11 +60,11 @@ def race(
     ] = False,
     url: Url = None,
     prefix: Prefix = None,
-    timeout: Annotated[float, duration("Timeout of each round trip in seconds.")] = DEFAULT_TIMEOUT,
+    timeout: Annotated[float, duration("Timeout of each step in seconds.")] = DEFAULT_TIMEOUT,
     svg: Annotated[str | None, option("FILE", "Also draw a sequence diagram.")] = None,
     json: Json = False,
 ) -> None:
-    """Let buyers compete for one stock, one round trip at a time, always in the same order.
+    """Let buyers compete for one stock, step by step, always in the same order.
 
     The buyers take turns, so that all of them read the stock before the first one writes. The strategy naive
     is a counter-example: it oversells. For the other strategies, the output marks the step that prevents

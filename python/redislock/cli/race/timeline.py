@@ -59,10 +59,10 @@ class TimelinePrinter:
 
 def describe_interruption(race: Race) -> str:
     """Return why and when a race ended early, and which buyers had not finished."""
-    trips = f"{len(race.steps)} round trip{'s' * (len(race.steps) != 1)}"
+    steps = f"{len(race.steps)} step{'s' * (len(race.steps) != 1)}"
     cause = "Ctrl-C" if race.interrupted_by == "Ctrl-C" else "an error"
     unfinished = ", ".join(name for name in race.buyers if name not in race.results)
-    return f"interrupted by {cause} after {trips}{f'; unfinished: {unfinished}' * bool(unfinished)}"
+    return f"interrupted by {cause} after {steps}{f'; unfinished: {unfinished}' * bool(unfinished)}"
 
 
 def _table(race: Race, width: int) -> Table:

@@ -1,0 +1,218 @@
+"""One call of a client: runs its work in a transaction, and decides after an error whether to try again.
+
+Only a COMMIT applies a change. So a call can be repeated after any error before the COMMIT. If the COMMIT
+itself gets no reply, the outcome is unknown, and only a call with an idempotency key is repeated.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import random
+import time
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session, scoped_session
+
+from redislock import _core
+from redislock._base.errors import (
+    ConnectionError,  # noqa: A004
+    OutcomeUnknownError,
+    TimeoutError,  # noqa: A004
+)
+from redislock._base.waiters import closed_error
+from redislock.sql import _errors
+from redislock.sql._errors import CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT, STATEMENT_TIMEOUT, RefusedError
+from redislock.sql._migration import has_tables, missing_tables
+from redislock.sql._request import Outcome
+from redislock.sql._strategies import VersionChangedError
+from redislock.sql._transactions import Limits, OwnTransaction, Savepoint
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from redislock._base.errors import Error
+    from redislock.sql._database import Database
+    from redislock.sql._transactions import Transaction
+
+T = TypeVar("T")
+
+FAILURES: Final = (sa.exc.DBAPIError, sa.exc.TimeoutError, VersionChangedError)
+"""The errors of an attempt that `Call.pause_after` understands. The second one comes from a full pool."""
+
+# The first and the longest pause in seconds. After conflicts, they are the same as on Redis.
+_CONFLICT_PAUSES: Final = tuple(
+    _core.default_settings()[f"{each}_conflict_pause"] for each in ("least", "most")
+)
+_RECONNECT_PAUSES: Final = (0.01, 1.0)
+_ROLLED_BACK: Final = (*CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT)  # a COMMIT with these errors applied nothing
+
+
+@dataclasses.dataclass
+class Call(Generic[T]):
+    """The work of a call, its limits in seconds, and what is known about its attempts."""
+
+    database: Database
+    work: Callable[[Transaction], T]
+    timeout: float
+    lock_wait: float
+    lease: float
+    isolation: str = "READ COMMITTED"
+    max_retries: int | None = None
+    """After conflicts. None: until the timeout."""
+    has_key: bool = False
+    needs_tables: bool = True
+
+    def __post_init__(self) -> None:
+        self.started = time.monotonic()
+        self.attempts = 0
+        self._conflicts = 0
+        self._lost_connections = 0
+        self._is_connected = False  # in the current attempt
+        self._is_committing = False  # in the current attempt
+        self._may_be_applied = False  # by an earlier attempt
+
+    @property
+    def remaining(self) -> float:
+        """The seconds until the deadline."""
+        return max(0.0, self.started + self.timeout - time.monotonic())
+
+    def run_in(self, given: object) -> T:
+        """Do the work once, in the transaction of the caller's connection or session."""
+        connection = given.connection() if isinstance(given, Session | scoped_session) else given
+        if not isinstance(connection, sa.Connection):
+            raise TypeError(f"connection must be a Connection or a Session, not {type(given).__name__}")
+        if connection.dialect.driver != self.database.engine.dialect.driver:
+            raise ValueError("connection belongs to another database; use one of the client's engine")
+        if self.database.is_closed:
+            raise closed_error()
+        try:
+            return self._run(Savepoint(connection, self._limits()))
+        except sa.exc.DBAPIError as error:
+            if _errors.state_of(error) == LOCK_TIMEOUT and not connection.invalidated:
+                raise self._to_error(error) from None
+            raise
+
+    def prepare_attempt(self) -> None:
+        """Raise an error if no connection should be taken for another attempt."""
+        self._is_connected = False
+        if self.database.is_closed:
+            raise self._final(closed_error())
+        if self.needs_tables and not self.database.has_tables:
+            self.database.check_file()
+
+    def attempt(self, connection: sa.Connection) -> T:
+        """Do the work in a transaction of its own."""
+        self.database.was_reached = self._is_connected = True
+        return self._run(OwnTransaction(connection, self._limits(), self.isolation))
+
+    def give_up(self) -> Exception:
+        """Prevent a commit from now on, and return the error for a call whose time is over."""
+        self.timeout = 0.0
+        return self._final(TimeoutError("the deadline passed before the call could end; nothing was applied"))
+
+    def pause_after(self, error: Exception) -> float:
+        """Return the seconds until the next attempt after one of `FAILURES`, or raise the call's error."""
+        if isinstance(error, VersionChangedError):
+            return self._after_conflict()
+        if not isinstance(error, sa.exc.DBAPIError):
+            busy = TimeoutError("all connections were in use until the deadline; nothing was applied")
+            return self._unless_too_late(0.0, busy)
+        if not self._is_connected:
+            return self._after_failure_to_connect(error)
+        state = _errors.state_of(error)
+        if self._is_committing:
+            self._is_committing = False
+            self._may_be_applied |= state not in _ROLLED_BACK
+        if self._may_be_applied and not self.has_key:
+            raise _unknown(_errors.reason_of(error)) from None
+        if state in CONFLICTS:
+            return self._after_conflict()
+        if error.connection_invalidated and state != IDLE_TIMEOUT:
+            reason = _errors.reason_of(error)
+            return self._reconnect(ConnectionError(f"the connection was lost: {reason}; nothing was applied"))
+        raise self._final(self._to_error(error)) from None
+
+    def _limits(self) -> Limits:
+        remaining = self.remaining
+        return Limits(lock=min(self.lock_wait, remaining), statement=remaining, idle=self.lease)
+
+    def _run(self, transaction: Transaction) -> T:
+        self.attempts += 1
+        try:
+            self._check_tables(transaction)
+            result = self.work(transaction)
+            if isinstance(result, Outcome) and result.needs_commit:
+                self._commit(transaction)
+                return result
+        except BaseException:
+            if not transaction.connection.invalidated:
+                transaction.rollback()
+            raise
+        transaction.rollback()
+        return result
+
+    def _check_tables(self, transaction: Transaction) -> None:
+        if self.needs_tables and not self.database.has_tables:
+            if not has_tables(transaction):
+                raise missing_tables()
+            self.database.has_tables = True
+
+    def _commit(self, transaction: Transaction) -> None:
+        if not self.remaining:  # the caller may have stopped waiting, or a stored result may have expired
+            raise self.give_up()
+        self._is_committing = True
+        transaction.commit()
+
+    def _to_error(self, error: sa.exc.DBAPIError) -> Error:
+        """Return the exception for a statement that the database has refused or ended."""
+        state = _errors.state_of(error)
+        if state == IDLE_TIMEOUT:
+            return RefusedError("lock_lost")
+        if state in (LOCK_TIMEOUT, STATEMENT_TIMEOUT) and not self.remaining:
+            return TimeoutError(
+                "a row was locked by others, or the server was busy, until the deadline; nothing was applied"
+            )
+        return RefusedError("lock_busy") if state == LOCK_TIMEOUT else _errors.to_server_error(error)
+
+    def _after_conflict(self) -> float:
+        self._conflicts += 1
+        if self.max_retries is not None and self._conflicts > self.max_retries:
+            raise self._final(RefusedError("conflict")) from None
+        busy = TimeoutError("other callers changed the account until the deadline; nothing was applied")
+        return self._unless_too_late(_random_pause(self._conflicts, *_CONFLICT_PAUSES), busy)
+
+    def _after_failure_to_connect(self, error: sa.exc.DBAPIError) -> float:
+        """A wrong address or password ends the call at once. A server that restarts or is full does not."""
+        failure = _errors.to_connection_error(error, self.database.url)
+        if type(failure) is ConnectionError and (self.database.was_reached or _errors.is_temporary(error)):
+            return self._reconnect(failure)
+        raise self._final(failure) from None
+
+    def _reconnect(self, failure: Error) -> float:
+        self._lost_connections += 1
+        return self._unless_too_late(_random_pause(self._lost_connections, *_RECONNECT_PAUSES), failure)
+
+    def _unless_too_late(self, pause: float, failure: Error) -> float:
+        if pause >= self.remaining:
+            raise self._final(failure) from None
+        return pause
+
+    def _final(self, error: Exception) -> Exception:
+        """Return the error that ends the call. `error` says that the last attempt has applied nothing."""
+        if self._may_be_applied or self._is_committing:
+            return _unknown(str(error).removesuffix("; nothing was applied"))
+        return error
+
+
+def _random_pause(failures: int, first: float, longest: float) -> float:
+    """Return a pause that doubles with each failure."""
+    limit = min(longest, first * 2 ** min(failures, 10))  # 10: avoids an overflow
+    return float(random.uniform(limit / 4, limit))  # noqa: S311 - jitter, not a secret
+
+
+def _unknown(reason: str) -> OutcomeUnknownError:
+    return OutcomeUnknownError(
+        f"the commit was sent but no reply arrived, so it may or may not have been applied ({reason}); with "
+        "an idempotency_key, repeat the call or use outcome(); without one, check the balance and the history"
+    )

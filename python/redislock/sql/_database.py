@@ -1,0 +1,148 @@
+"""The database of a client: the application's engine, or an engine that the client creates for a URL."""
+
+from __future__ import annotations
+
+import math
+import os
+import sqlite3
+import weakref
+from typing import TYPE_CHECKING, Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
+
+from redislock._base.errors import ConfigurationError, ConnectionError  # noqa: A004
+from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
+
+if TYPE_CHECKING:
+    from sqlalchemy.pool import ConnectionPoolEntry
+
+_DRIVERS: Final = ("psycopg", "pysqlite", "aiosqlite")  # pysqlite is SQLAlchemy's name for sqlite3
+_MIN_SQLITE: Final = (3, 35)  # UPDATE ... RETURNING
+_MAX_POOL_WAIT: Final = 1.0  # seconds; then the call checks its deadline, and waits again
+_MAX_TCP_SECONDS: Final = 3600  # the kernel refuses much larger values
+
+_own_databases: weakref.WeakSet[Database] = weakref.WeakSet()
+_pools_of_parent: list[sa.Pool] = []
+
+
+class Database:
+    """An engine, and what the calls of a client have found out about its database."""
+
+    def __init__(self, engine: Any, url: str, *, is_own: bool, path: str | None = None) -> None:
+        self.engine = engine
+        """An `Engine` or an `AsyncEngine`."""
+        self.url = url
+        """For messages: without a password."""
+        self.dialect: str = engine.dialect.name
+        self.is_own = is_own
+        self.was_reached = False
+        self.has_tables = False
+        self.is_closed = False
+        self._path = path
+        if self.dialect == "sqlite" and sqlite3.sqlite_version_info < _MIN_SQLITE:
+            raise ConfigurationError(f"SQLite {sqlite3.sqlite_version} is too old; 3.35 or newer is needed")
+        self.engine_for_calls = engine
+        if is_own and self.dialect == "postgresql":
+            # Otherwise psycopg sends BEGIN in a round trip of its own, before the one with the time limits.
+            self.engine_for_calls = engine.execution_options(isolation_level="AUTOCOMMIT")
+        if is_own:
+            _own_databases.add(self)
+            sa.event.listen(_sync_engine(engine), "checkin", self._close_after_last_call)
+
+    def check_file(self) -> None:
+        """Raise an error if the SQLite file of a URL is missing. Connecting would create it."""
+        if self._path is not None and not os.path.exists(self._path):  # noqa: PTH110 - of a str
+            raise ConnectionError(
+                f"cannot open the SQLite file {self._path!r}: there is no such file; "
+                "create it with client.migrate()"
+            )
+
+    def _close_after_last_call(self, _connection: object, pooled: ConnectionPoolEntry) -> None:
+        """Close a connection that was in use when the client was closed."""
+        if self.is_closed:
+            pooled.invalidate()
+
+
+def use_engine(engine: object, kind: type[sa.Engine | AsyncEngine]) -> Database:
+    """Return the database of the application's engine, which must be of this kind."""
+    if not isinstance(engine, kind):
+        raise TypeError(
+            f"database must be a URL or an {kind.__name__}, not {type(engine).__name__}; "
+            "redislock.sql takes an Engine, redislock.sql.asyncio an AsyncEngine"
+        )
+    if engine.dialect.driver not in _DRIVERS:
+        raise ConfigurationError(
+            f"the driver {engine.dialect.driver} is not supported; create the engine with "
+            "postgresql+psycopg://, sqlite:// or sqlite+aiosqlite://"
+        )
+    given = engine.url
+    address = {name: given.query[name] for name in ("host", "port") if name in given.query}  # no password
+    shown = sa.URL.create(engine.dialect.name, given.username, None, given.host, given.port, given.database)
+    return Database(engine, str(shown.set(query=address)), is_own=False)
+
+
+def open_url(
+    url: str,
+    kind: type[sa.Engine | AsyncEngine],
+    *,
+    timeout: float,
+    connect_timeout: float,
+    lock_wait: float,
+    max_connections: int,
+    client_name: str,
+) -> Database:
+    """Return a database with a new engine of this kind. Nothing is opened yet."""
+    is_async = kind is AsyncEngine
+    create: Any = create_async_engine if is_async else sa.create_engine
+    pool = {
+        "poolclass": sa.AsyncAdaptedQueuePool if is_async else sa.QueuePool,
+        "pool_size": max_connections,
+        "max_overflow": 0,
+        "pool_timeout": min(timeout, _MAX_POOL_WAIT),
+    }
+    if url.startswith("sqlite:"):
+        path = os.path.abspath(sqlite_path(url))  # noqa: PTH100 - of a str
+        address = sa.URL.create("sqlite+aiosqlite" if is_async else "sqlite", database=path)
+        engine = create(address, connect_args={"timeout": lock_wait}, **pool)
+        sa.event.listen(_sync_engine(engine), "connect", _configure_sqlite)
+        return Database(engine, url, is_own=True, path=path)
+    given = postgres_parameters(url)
+    silence = min(math.ceil(timeout), _MAX_TCP_SECONDS)
+    defaults = {
+        "application_name": client_name,
+        "client_encoding": "UTF8",
+        "connect_timeout": math.ceil(connect_timeout),
+        "keepalives_idle": silence,
+        "keepalives_interval": 1,
+        "tcp_user_timeout": 1000 * silence,
+        "prepare_threshold": None,  # a pooler may run the next transaction in another session
+    }
+    engine = create("postgresql+psycopg://", connect_args=defaults | given, use_native_hstore=False, **pool)
+    return Database(engine, show_postgres(given), is_own=True)
+
+
+def _sync_engine(engine: sa.Engine | AsyncEngine) -> sa.Engine:
+    return engine.sync_engine if isinstance(engine, AsyncEngine) else engine
+
+
+def _configure_sqlite(connection: Any, _pooled: object) -> None:
+    cursor = connection.cursor()
+    try:
+        cursor.execute("PRAGMA journal_mode = WAL")  # readers and the writer do not block each other
+        cursor.execute("PRAGMA synchronous = FULL")
+    except sqlite3.Error:
+        connection.close()
+        raise
+    cursor.close()
+
+
+def _after_fork_in_child() -> None:
+    """Give each engine a new pool. The connections of the parent must be neither used nor closed."""
+    for database in list(_own_databases):
+        engine = _sync_engine(database.engine)
+        _pools_of_parent.append(engine.pool)
+        engine.dispose(close=False)
+
+
+os.register_at_fork(after_in_child=_after_fork_in_child)

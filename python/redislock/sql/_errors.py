@@ -1,0 +1,83 @@
+"""Tells the errors of the drivers apart, and converts them to those of redislock."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from redislock._base.errors import (
+    AuthenticationError,
+    ConnectionError,  # noqa: A004
+    PermissionDeniedError,
+    ServerError,
+    TimeoutError,  # noqa: A004
+)
+from redislock.sql._migration import missing_tables
+
+if TYPE_CHECKING:
+    from sqlalchemy.exc import DBAPIError
+
+    from redislock._base.errors import Error
+
+# SQLSTATE, see https://www.postgresql.org/docs/current/errcodes-appendix.html
+LOCK_TIMEOUT: Final = "55P03"
+STATEMENT_TIMEOUT: Final = "57014"
+IDLE_TIMEOUT: Final = "25P03"
+CONFLICTS: Final = ("40001", "40P01")  # serialization failure, deadlock
+_UNDEFINED_TABLE: Final = "42P01"
+_INSUFFICIENT_PRIVILEGE: Final = "42501"
+
+_STATES_OF_SQLITE: Final = {
+    "SQLITE_BUSY": LOCK_TIMEOUT,
+    "SQLITE_BUSY_RECOVERY": LOCK_TIMEOUT,
+    "SQLITE_BUSY_SNAPSHOT": CONFLICTS[0],
+}
+# Errors while connecting have no SQLSTATE.
+_WRONG_PASSWORD: Final = re.compile("authentication failed|no password supplied|no pg_hba.conf entry")
+_TEMPORARY: Final = re.compile("too many|connection slots are reserved|the database system is|is locked")
+
+
+class RefusedError(TimeoutError):
+    """Other transactions were in the way. Calls that return a `Result` return `status` instead."""
+
+    def __init__(self, status: str) -> None:
+        super().__init__(f"the call has ended with {status}; nothing was applied")
+        self.status = status
+
+
+def reason_of(error: DBAPIError) -> str:
+    """Return the first line of the driver's message. The others, and SQLAlchemy's text, can quote rows."""
+    first_line, _, _ = str(error.orig).strip().partition("\n")
+    return re.sub("^(connection failed: )?(connection to server .*? failed: )?", "", first_line)
+
+
+def state_of(error: DBAPIError) -> str:
+    """Return the SQLSTATE; for SQLite, that of the same error on PostgreSQL. Empty if there is none."""
+    if reason_of(error).startswith("no such table"):
+        return _UNDEFINED_TABLE
+    name_in_sqlite = getattr(error.orig, "sqlite_errorname", "")
+    return getattr(error.orig, "sqlstate", None) or _STATES_OF_SQLITE.get(name_in_sqlite, "")
+
+
+def is_temporary(error: DBAPIError) -> bool:
+    """Return whether a database that has refused a connection will probably accept one soon."""
+    return _TEMPORARY.search(reason_of(error)) is not None
+
+
+def to_connection_error(error: DBAPIError, url: str) -> Error:
+    """Return the exception for a connection that could not be opened."""
+    reason = reason_of(error)
+    if _WRONG_PASSWORD.search(reason):
+        return AuthenticationError(f"PostgreSQL at {url} refused the user name or password: {reason}")
+    database = "SQLite" if url.startswith("sqlite") else "PostgreSQL"
+    return ConnectionError(f"cannot connect to {database} at {url}: {reason}")
+
+
+def to_server_error(error: DBAPIError) -> Error:
+    """Return the exception for a statement that the database has refused."""
+    state, reason = state_of(error), reason_of(error)
+    if state == _UNDEFINED_TABLE:
+        return missing_tables()
+    if state == _INSUFFICIENT_PRIVILEGE:
+        return PermissionDeniedError(f"the database denies permission: {reason}")
+    return ServerError(f"the database refused: {reason}" + (f" (SQLSTATE {state})" if state else ""))

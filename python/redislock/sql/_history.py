@@ -1,0 +1,60 @@
+"""The history of the accounts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import sqlalchemy as sa
+
+from redislock import _core
+from redislock.sql._dialects import NOW_MS
+from redislock.sql._schema import history
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from redislock._core import HistoryEntry
+    from redislock.sql._request import Request
+    from redislock.sql._transactions import Transaction
+
+_TRIM_INTERVAL: Final = 64
+"""A history is trimmed to its limit whenever the version of its account is a multiple of this number."""
+
+_OF_ACCOUNT: Final = history.c.user_id == sa.bindparam("user")
+_ADD: Final = sa.insert(history).values(time_ms=NOW_MS)
+_READ: Final = (
+    sa.select(history).where(_OF_ACCOUNT).order_by(history.c.version.desc()).limit(sa.bindparam("limit"))
+)
+_CLEAR: Final = sa.delete(history).where(_OF_ACCOUNT)
+_TRIM: Final = _CLEAR.where(history.c.version <= sa.bindparam("last_to_delete"))
+
+
+def add(transaction: Transaction, request: Request, user: str, balance: int, version: int) -> None:
+    """Add an entry for an account that the request has changed to this balance and version."""
+    if request.history_limit == 0:
+        return
+    entry = {
+        "user_id": user,
+        "version": version,
+        "amount": request.changes[user],
+        "balance": balance,
+        "strategy": request.strategy,
+        "idempotency_key": request.key,
+    }
+    transaction.write(_ADD, entry)
+    if version % _TRIM_INTERVAL == 0:
+        transaction.write(_TRIM, {"user": user, "last_to_delete": version - request.history_limit})
+
+
+def read(transaction: Transaction, user: str, limit: int) -> list[HistoryEntry]:
+    """Return the latest entries, newest first."""
+    make = _core._make_entry  # noqa: SLF001 - users do not create entries
+    return [
+        make(row.amount, row.balance, row.time_ms, row.strategy, row.idempotency_key or "", "")
+        for row in transaction.read(_READ, {"user": user, "limit": limit})
+    ]
+
+
+def clear(transaction: Transaction, users: Iterable[str]) -> None:
+    """Delete all entries of these accounts."""
+    transaction.write(_CLEAR, [{"user": user} for user in users])

@@ -1,0 +1,121 @@
+"""Idempotency keys: the transaction that changes the balances also stores the result for each account.
+
+A request first claims its key: it inserts the row for its result. The primary key makes a second request with
+the same key wait until the first transaction has ended. If that one was committed, the second request reads
+the stored result. If it was rolled back, the second request gets the key.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import random
+from typing import TYPE_CHECKING, Any, Final
+
+import sqlalchemy as sa
+
+from redislock._base.errors import IdempotencyMismatchError
+from redislock.sql._dialects import INSERT, NOW_MS
+from redislock.sql._request import Outcome, to_changes, to_operation
+from redislock.sql._schema import requests
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from redislock.sql._request import Request
+    from redislock.sql._transactions import Transaction
+
+    Strategy = Callable[[Transaction, Request], Outcome]
+
+_CLEANUP_INTERVAL: Final = 64
+"""On average, one of this many requests with a key deletes expired results."""
+_MAX_DELETED: Final = (
+    4 * _CLEANUP_INTERVAL
+)  # more than these requests have stored, even if all were transfers
+
+_HAS_KEY: Final = (requests.c.user_id == sa.bindparam("user")) & (
+    requests.c.idempotency_key == sa.bindparam("key")
+)
+_HAS_EXPIRED: Final = requests.c.expires_ms <= NOW_MS
+_EXPIRES_MS: Final = NOW_MS + sa.bindparam("ttl_ms")
+
+
+def _make_claim(insert: Any) -> sa.Executable:
+    """Return the statement that inserts a row, or replaces an expired one. Otherwise it returns no row."""
+    # `_STORE` replaces these values before the commit.
+    insert = insert.values(status="", balance=0, expires_ms=_EXPIRES_MS)
+    replaced = {name: insert.excluded[name] for name in ("operation", "amount", "expires_ms")}
+    claim = insert.on_conflict_do_update(
+        index_elements=requests.primary_key, set_=replaced, where=_HAS_EXPIRED
+    )
+    statement: sa.Executable = claim.returning(requests.c.user_id)
+    return statement
+
+
+_CLAIM: Final = {dialect: _make_claim(insert(requests)) for dialect, insert in INSERT.items()}
+_STORE: Final = sa.update(requests).where(_HAS_KEY).values(expires_ms=_EXPIRES_MS)
+_READ: Final = sa.select(requests).where(_HAS_KEY)
+_READ_UNLESS_EXPIRED: Final = _READ.where(~_HAS_EXPIRED)
+_SOME_EXPIRED: Final = (
+    sa.select(*requests.primary_key)
+    .where(
+        requests.c.expires_ms <= sa.select(NOW_MS).scalar_subquery()
+    )  # read once, so that the index is used
+    .limit(_MAX_DELETED)
+    .with_for_update(skip_locked=True)
+)
+_DELETE_EXPIRED: Final = sa.delete(requests).where(sa.tuple_(*requests.primary_key).in_(_SOME_EXPIRED))
+
+
+def apply_once(transaction: Transaction, strategy: Strategy, request: Request) -> Outcome:
+    """Run the strategy, unless there is a stored result for the request's key."""
+    if request.key is None:
+        return strategy(transaction, request)
+    used = [user for user in request.users if not _claim(transaction, request, user)]
+    if used:
+        return _replay(transaction, request, used)
+    outcome = strategy(transaction, request)
+    if outcome.status == "missing":  # not stored, so that the request can be repeated after `init`
+        return outcome
+    _store(transaction, request, outcome)
+    return dataclasses.replace(outcome, stored=True)
+
+
+def _claim(transaction: Transaction, request: Request, user: str) -> bool:
+    """Return whether the key was unused for this account."""
+    operation, amount = to_operation(request.changes)
+    row = {"user_id": user, "idempotency_key": request.key, "operation": operation, "amount": amount}
+    claimed = transaction.write(_CLAIM[transaction.dialect], row | {"ttl_ms": request.ttl_ms})
+    return claimed.one_or_none() is not None
+
+
+def _replay(transaction: Transaction, request: Request, users: list[str]) -> Outcome:
+    """Return the stored outcome. `_claim` has locked these rows, so nobody can delete them."""
+    rows = [transaction.read(_READ, {"user": user, "key": request.key}).one() for user in users]
+    if any((row.operation, row.amount) != to_operation(request.changes) for row in rows):
+        raise IdempotencyMismatchError(
+            f"idempotency_key '{request.key}' was used for another operation or amount on this account; "
+            "nothing was changed; use a new key"
+        )
+    return Outcome(rows[0].status, {row.user_id: row.balance for row in rows}, replayed=True)
+
+
+def _store(transaction: Transaction, request: Request, outcome: Outcome) -> None:
+    for user, balance in outcome.balances.items():
+        result = {"status": outcome.status, "balance": balance, "ttl_ms": request.ttl_ms}
+        transaction.write(_STORE, {"user": user, "key": request.key} | result)
+    if random.randrange(_CLEANUP_INTERVAL) == 0:  # noqa: S311 - not a secret
+        transaction.write(_DELETE_EXPIRED, {})
+
+
+def find(transaction: Transaction, user: str, key: str) -> tuple[dict[str, int], Outcome] | None:
+    """Return the changes and the stored outcome of the request with this key, or None."""
+    stored = transaction.read(_READ_UNLESS_EXPIRED, {"user": user, "key": key}).one_or_none()
+    if stored is None:
+        return None
+    changes = to_changes(user, stored.operation, stored.amount)
+    balances = {user: stored.balance}
+    for other in changes.keys() - {user}:  # of a transfer
+        row = transaction.read(_READ, {"user": other, "key": key}).one_or_none()
+        if row is not None and row.operation == stored.operation:
+            balances[other] = row.balance
+    return changes, Outcome(stored.status, balances, replayed=True)

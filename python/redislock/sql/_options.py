@@ -1,0 +1,41 @@
+"""The keywords of `withdraw` that the method of each strategy takes, for type checkers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar
+
+if TYPE_CHECKING:
+    from redislock._base.durations import Seconds
+
+ConnectionT = TypeVar("ConnectionT")
+
+
+class Naive(TypedDict, total=False):
+    """The keywords of all strategies."""
+
+    floor: int | None
+    timeout: Seconds | None
+
+
+class _Idempotent(Naive, total=False):
+    idempotency_key: str | int | None
+    idempotency_ttl: Seconds | None
+
+
+class Optimistic(_Idempotent, total=False):
+    """The keywords of `version` and `serializable`."""
+
+    max_retries: int | None
+
+
+class Atomic(_Idempotent, Generic[ConnectionT], total=False):
+    """The keywords of `atomic`."""
+
+    connection: ConnectionT | None
+
+
+class ForUpdate(Atomic[ConnectionT], total=False):
+    """The keywords of `for_update`."""
+
+    wait: Seconds | None
+    lease: Seconds | None

@@ -1,0 +1,162 @@
+"""Where the statements of a call run: in a transaction of redislock, or in a savepoint of the caller's.
+
+The time limits are set for each transaction, not for the session. So they never reach other users of the
+engine, and they work behind a pooler in transaction mode.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from typing import TYPE_CHECKING, Any, Final
+
+import sqlalchemy as sa
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    Values = Mapping[str, Any]
+
+_MAX_MILLISECONDS: Final = 2**31 - 1  # of both databases
+_READ_LOCK_TIMEOUT: Final = sa.text("SHOW lock_timeout")
+_SET_LOCK_TIMEOUT: Final = sa.text("SELECT set_config('lock_timeout', :value, true)")  # like SET LOCAL
+
+
+@dataclasses.dataclass(frozen=True)
+class Limits:
+    """The time limits of a transaction, in seconds."""
+
+    lock: float
+    """To wait for a locked row, or for SQLite's file."""
+    statement: float
+    idle: float
+    """Between two statements."""
+
+
+def _milliseconds(seconds: float) -> int:
+    """Return at least 1, because PostgreSQL takes 0 for "no limit"."""
+    return min(max(1, math.ceil(seconds * 1000)), _MAX_MILLISECONDS)
+
+
+class Transaction:
+    """Runs statements on a connection. The subclasses begin and end the transaction."""
+
+    def __init__(self, connection: sa.Connection, limits: Limits) -> None:
+        self.connection = connection
+        self.dialect = connection.dialect.name
+        self._limits = limits
+        self._driver: Any = connection.connection.driver_connection
+        if not connection.in_transaction():
+            connection.begin()  # sends nothing, unless the engine has a listener that does
+
+    def read(self, query: sa.Executable, values: Values | None = None) -> sa.CursorResult[Any]:
+        """Run a query that locks no row."""
+        return self.connection.execute(query, values)
+
+    def write(self, statement: sa.Executable, values: Values | Sequence[Values]) -> sa.CursorResult[Any]:
+        """Run a statement that changes or locks rows."""
+        self.prepare_to_write()
+        return self.connection.execute(statement, values)
+
+    def prepare_to_write(self) -> None:
+        """Begin what has to be open before the first write."""
+        raise NotImplementedError
+
+    def commit(self) -> None:
+        """Keep what was written."""
+        raise NotImplementedError
+
+    def rollback(self) -> None:
+        """Undo what was written, and release the locks."""
+        raise NotImplementedError
+
+    @property
+    def _is_open(self) -> bool:
+        """Whether the database has begun a transaction. SQLAlchemy does not know this."""
+        if self.dialect == "sqlite":
+            return bool(self._driver.in_transaction)
+        return bool(self._driver.info.transaction_status.name != "IDLE")
+
+    def _begin_immediate(self) -> None:
+        """Lock SQLite's file for writing. The connection keeps its own `busy_timeout`."""
+        send = self.connection.exec_driver_sql
+        previous, wanted = send("PRAGMA busy_timeout").scalar_one(), _milliseconds(self._limits.lock)
+        if previous == wanted:
+            send("BEGIN IMMEDIATE")
+            return
+        send(f"PRAGMA busy_timeout = {wanted}").close()
+        try:
+            send("BEGIN IMMEDIATE")
+        finally:
+            if not self.connection.invalidated:
+                send(f"PRAGMA busy_timeout = {previous}").close()
+
+
+class OwnTransaction(Transaction):
+    """A transaction that redislock begins and commits. On SQLite, it begins with the first write."""
+
+    def __init__(self, connection: sa.Connection, limits: Limits, isolation: str) -> None:
+        super().__init__(connection, limits)
+        self._has_sent_begin = False  # otherwise the driver or the engine has sent it, and sends the end, too
+        if self.dialect == "postgresql":
+            self._has_sent_begin = self._driver.autocommit and not self._is_open
+            connection.exec_driver_sql(
+                f"{'BEGIN' if self._has_sent_begin else 'SET TRANSACTION'} ISOLATION LEVEL {isolation}; "
+                f"SET LOCAL lock_timeout = {_milliseconds(limits.lock)}; "
+                f"SET LOCAL statement_timeout = {_milliseconds(limits.statement)}; "
+                f"SET LOCAL idle_in_transaction_session_timeout = {_milliseconds(limits.idle)}"
+            )
+
+    def prepare_to_write(self) -> None:
+        if self.dialect == "sqlite" and not self._is_open:
+            self._begin_immediate()
+            self._has_sent_begin = True
+
+    def commit(self) -> None:
+        if self._has_sent_begin:
+            self.connection.exec_driver_sql("COMMIT")
+        self.connection.commit()
+
+    def rollback(self) -> None:
+        if self._has_sent_begin and self._is_open:
+            self.connection.exec_driver_sql("ROLLBACK")
+        self.connection.rollback()
+
+
+class Savepoint(Transaction):
+    """A part of the caller's transaction. It begins with the first write; `commit` only releases it."""
+
+    def __init__(self, connection: sa.Connection, limits: Limits) -> None:
+        super().__init__(connection, limits)
+        if self._is_in_autocommit_mode():
+            raise ValueError("connection must not be in autocommit mode; use a transaction, or omit it")
+        self._savepoint: sa.NestedTransaction | None = None
+        self._previous_lock_timeout: str | None = None
+
+    def _is_in_autocommit_mode(self) -> bool:
+        if self._is_open:
+            return False
+        if self.dialect == "postgresql":
+            return bool(self._driver.autocommit)
+        # sqlite3 has the attribute `autocommit` since Python 3.12.
+        return self._driver.isolation_level is None or getattr(self._driver, "autocommit", None) is True
+
+    def prepare_to_write(self) -> None:
+        if self._savepoint is not None:
+            return
+        if self.dialect == "sqlite" and not self._is_open:
+            self._begin_immediate()  # outside of a transaction, releasing a savepoint would commit
+        self._savepoint = self.connection.begin_nested()
+        if self.dialect == "postgresql":
+            self._previous_lock_timeout = self.read(_READ_LOCK_TIMEOUT).scalar_one()
+            self.read(_SET_LOCK_TIMEOUT, {"value": str(_milliseconds(self._limits.lock))})
+
+    def commit(self) -> None:
+        if self._previous_lock_timeout is not None:  # SET LOCAL outlives a savepoint that is released
+            self.read(_SET_LOCK_TIMEOUT, {"value": self._previous_lock_timeout})
+        if self._savepoint is not None:
+            self._savepoint.commit()
+
+    def rollback(self) -> None:
+        if self._savepoint is not None:
+            self._savepoint.rollback()
