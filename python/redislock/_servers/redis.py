@@ -199,7 +199,20 @@ def check_port(port: int) -> int:
                 raise _port_in_use(port) from None
             raise ServerError(f"port {port} cannot be opened: {error.strerror}") from None
         bound: int = probe.getsockname()[1]
+        if port == 0:
+            _reserve(probe)
         return bound
+
+
+def _reserve(probe: socket.socket) -> None:
+    """Keep the kernel from giving this port to another program before the server listens on it.
+
+    A closed connection stays in the state TIME_WAIT for about a minute. Meanwhile, only a program that asks
+    for this port by its number, with SO_REUSEADDR, gets it.
+    """
+    probe.listen()
+    with socket.create_connection(probe.getsockname()):
+        probe.accept()[0].close()
 
 
 def _port_in_use(port: int) -> PortInUseError:

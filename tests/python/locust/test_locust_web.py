@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import time
 import urllib.error
 import urllib.parse
@@ -21,17 +20,12 @@ from locust_runs import LOCUSTFILES, needs_locust
 from web_application import serve
 
 import redislock
+from redislock._servers.redis import check_port
 
 pytestmark = needs_locust
 
 TIMEOUT = 60
 START = 100_000_000
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def wait_until(condition):
@@ -89,7 +83,7 @@ def start(server, user, tmp_path):
     log.touch()
 
     def start(*arguments, workers=0, host=server.url, locustfile=LOCUSTFILES / "locustfile.py", **variables):
-        port, command = free_port(), ["-m", "locust", "-f", locustfile]
+        port, command = check_port(0), ["-m", "locust", "-f", locustfile]
         options = ["--web-host", "127.0.0.1", "--web-port", str(port), *(("--host", host) if host else ())]
         options += ["--user-id", user, "--init-balance", str(START), *(("--master",) if workers else ())]
         site = LocustSite(Child(LOCUST, [*command, *options, *arguments], [log, log], **variables), log, port)

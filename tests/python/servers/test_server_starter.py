@@ -98,6 +98,12 @@ def test_free_port_on_loopback():
         assert send_command(first, "GET", "who") == "$3\r\none\r\n"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="other kernels have not been tried")
+def test_free_port_is_not_chosen_again_before_its_server_starts():
+    ports = [redis_server.check_port(0) for _ in range(300)]  # without a reservation, some would be equal
+    assert len(set(ports)) == len(ports)
+
+
 def test_busy_port_is_refused():
     with TemporaryServer(port=0) as first:
         second = TemporaryServer(port=first.port)
