@@ -44,7 +44,10 @@ def output(project):
             found = re.findall(expression, (project / "output.txt").read_text())
             return found if len(found) >= count else None
 
-        return wait_until(find, 20)
+        try:
+            return wait_until(find, 60)
+        except AssertionError:
+            pytest.fail(f"{expression!r} is missing in:\n{(project / 'output.txt').read_text()}")
 
     return output
 
@@ -59,9 +62,10 @@ def start_export(start):
 
 
 def test_commands_print_what_the_page_says(page, start, output):
-    start_worker(start, "exports")
+    # Without a worker: it could end the first export before the second one is requested.
     assert start("sh", "-ec", page("celery.md")["sh"][-1]).wait(20) == 0
     output("started an export is already running\n")
+    start_worker(start, "exports")
     output(r"send_invoice\S+ succeeded", 2)
     output(r"exports.export\S+ succeeded")
     assert len(output("invoice 17\n")) == 1
