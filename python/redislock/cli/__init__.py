@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from typer.core import TyperCommand
 
-from redislock.cli import accounts, bank, quotas, recovery, reservations, server, stock
+from redislock.cli import accounts, bank, recovery, server, stock
 from redislock.cli._group import (
     PIPE_CLOSED,
     Command,
@@ -52,8 +52,7 @@ app = typer.Typer(
 )
 _PANELS: Final = {
     "Compare and demonstrate": (compare, race, bank, flash_sale),
-    "Accounts": (accounts, reservations, quotas),
-    "Stock": (stock,),
+    "Accounts and stock": (accounts,),
     "Database": (recovery,),
     "Locks": (locks, unlock),
     "Servers": (server,),
@@ -63,7 +62,7 @@ for panel, modules in _PANELS.items():
         app.add_typer(module.app)
         for each in module.app.registered_commands:
             each.rich_help_panel = panel
-app.add_typer(stock.group, name="stock", rich_help_panel="Stock")
+app.add_typer(stock.app, name="stock", rich_help_panel="Accounts and stock")
 
 
 def _read_docstrings(group: typer.Typer) -> None:

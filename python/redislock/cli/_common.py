@@ -17,8 +17,8 @@ from rich.console import Console
 from rich.measure import Measurement
 
 import redislock
-from redislock._base.strategies import ON_REDIS, UNSAFE, is_sql_url, or_list
-from redislock._base.text import printable, show_duration
+from redislock._base.strategies import UNSAFE, is_sql_url, or_list
+from redislock._base.text import printable
 from redislock.cli._group import OK, REFUSED, print_error, print_text
 from redislock.scenarios.backends import InvalidOptionError, check_strategy, is_sql, require_sql
 
@@ -139,30 +139,11 @@ StockKey = Annotated[
     str | None,
     option("PATTERN", "Pattern of existing keys with stock levels, e.g. 'product:{sku}'."),
 ]
-BalanceKey = Annotated[
-    str | None, option("PATTERN", "Pattern of existing keys with balances, e.g. 'credit:{user}'.")
-]
 Stream = Annotated[
     str | None, option("NAME", "The name that the clients pass as change_stream, e.g. '{eu}', if any.")
 ]
-Database = Annotated[
-    str | None,
-    option("URL", "Database of the relay: postgresql://... or sqlite:///file. Missing tables are created."),
-]
-Moved = Annotated[bool, flag("The accounts have moved to this Redis server from another one.", "--moved")]
 Timeout = Annotated[float, duration("Total timeout of each request in seconds, including retries.")]
 Json = Annotated[bool, flag("Print JSON.", "--json")]
-IfMissing = Annotated[bool, flag("Change nothing if it already exists.", "--if-missing")]
-StrategyName = Annotated[
-    str,
-    option(
-        "NAME",
-        "lua (one Lua script), lock (under a lock), watch (WATCH and EXEC), or naive (loses updates under "
-        "contention).",
-        choice(*ON_REDIS),
-        names=("--strategy", "-s"),
-    ),
-]
 StrategyOfScenario = Annotated[
     str | None,
     option(
@@ -176,7 +157,6 @@ MaxRetries = Annotated[
     number("For watch: retries after a conflict. Default: REDISLOCK_MAX_RETRIES, else 10.", 0, MAX_RETRIES),
 ]
 LockWait = Annotated[float, duration("For lock: seconds to wait for the lock.", positive=False)]
-Hold = Annotated[float, duration("Seconds after which the reservation expires if it is not confirmed.")]
 
 
 # ---- clients
@@ -396,35 +376,6 @@ class Output:
                 self.text()
         if self.code:
             raise typer.Exit(self.code)
-
-
-def list_amounts(amounts: Mapping[Any, int], template: str) -> str:
-    """Return a text with the `name` and the `amount` of each budget."""
-    return ", ".join(template.format(name=each, amount=amounts[each]) for each in amounts)
-
-
-def show_result(result: redislock.Result, text: str, **more: object) -> Output:
-    """Return the output for a result; `more` is added to the JSON. Exit code 1 if the request was refused."""
-    data = {**more, **result.as_dict()}
-    return Output(data, f"{result.status}: {text}", code=OK if result else REFUSED)
-
-
-def show_outcome(result: redislock.Result, texts: Mapping[str, str], **more: object) -> Output:
-    """Return the output with the text for the result's status, and what the request cost."""
-    cost = f"{result.attempts} attempt{'s' * (result.attempts != 1)}, {show_duration(result.elapsed)}"
-    if result.replayed:
-        cost = "stored result of an earlier request"
-    return show_result(result, f"{texts[str(result.status)]} ({cost})", **more)
-
-
-def show_number(found: int | None, data: Mapping[str, Any], error: str) -> Output:
-    """Return the output for a balance or a stock level, or `error` if there is none."""
-    return Output(data, str(found), error if found is None else "")
-
-
-def why_missing(owner: str, name: str, state: str | None) -> str:
-    """Return why a reservation or order of an account or a stock cannot be changed."""
-    return f"{name} of {owner} {f'is {state}' if state else 'does not exist'}"
 
 
 def fail(message: str, code: int = REFUSED) -> NoReturn:

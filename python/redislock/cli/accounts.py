@@ -1,41 +1,35 @@
-"""The commands that read or change accounts. `reservations` has those for reserved money."""
+"""The commands that read or change accounts."""
 
 from __future__ import annotations
 
-import re
 import shlex
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
-from redislock._base.text import brief_duration
+from redislock._base.strategies import ON_REDIS
+from redislock._base.text import brief_duration, show_duration
 from redislock.cli._common import (
-    IfMissing,
     LockWait,
     MaxRetries,
     Output,
-    StrategyName,
     argument,
+    choice,
     duration,
     flag,
     integer,
     invalid,
-    list_amounts,
     number,
     option,
     print_table,
-    show_number,
-    show_outcome,
-    show_result,
-    why_missing,
     with_accounts,
     with_stock,
 )
-from redislock.cli._group import AmountCommand
+from redislock.cli._group import OK, REFUSED, AmountCommand, print_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Mapping
 
     import redislock
     from redislock._base.strategies import Strategy
@@ -51,6 +45,17 @@ Floor = Annotated[
     int | None,
     number("Lowest balance that may remain, e.g. -500 for a credit of 500. Default: 0.", -MAX_AMOUNT, 0),
 ]
+StrategyName = Annotated[
+    str,
+    option(
+        "NAME",
+        "lua (one Lua script), lock (under a lock), watch (WATCH and EXEC), or naive (loses updates under "
+        "contention).",
+        choice(*ON_REDIS),
+        names=("--strategy", "-s"),
+    ),
+]
+IfMissing = Annotated[bool, flag("Change nothing if it already exists.", "--if-missing")]
 Memo = Annotated[str | None, option("TEXT", "A note for the history, at most 256 bytes.")]
 Name = Annotated[str, argument("NAME", "Owner of the account, or with --stock, name of the item.")]
 RequestId = Annotated[
@@ -88,7 +93,7 @@ def init(
 @app.command()
 @with_accounts
 def balance(client: redislock.Client, user: User) -> Output:
-    """Print a balance.
+    """Print a balance, and below it the open reservations. Reserved money is not part of the balance.
 
     Exit code 1 if the account does not exist.
 
@@ -97,7 +102,21 @@ def balance(client: redislock.Client, user: User) -> Output:
         redislock balance alice --json
     """
     found = client.balance(user)
-    return show_number(found, {"user": user, "balance": found}, no_account(user))
+    reservations = client.reservations(user)
+
+    def print_balance() -> None:
+        print_text(str(found))
+        if reservations:
+            rows = ((f"{each.amount:,}", brief_duration(each.expires_in), each.id) for each in reservations)
+            print_table(("reserved", "expires in"), ("id",), rows)
+
+    data = {
+        "user": user,
+        "balance": found,
+        "reserved": reservations.total,
+        "reservations": [each._asdict() for each in reservations],
+    }
+    return Output(data, print_balance, _no_account(user) if found is None else "")
 
 
 @app.command(cls=AmountCommand)
@@ -116,7 +135,7 @@ def deposit(
         redislock deposit alice 50 --idempotency-key invoice-17
     """
     result = client.deposit(user, amount, idempotency_key=idempotency_key, memo=memo)
-    return show_change(result, user, f"deposited {amount:,} to {user}")
+    return show_change(result, user, ok=f"deposited {amount:,} to {user}, balance {result.balance or 0:,}")
 
 
 @app.command(cls=AmountCommand)
@@ -155,51 +174,7 @@ def withdraw(
         wait=lock_wait,
         lease=lock_lease,
     )
-    return show_change(result, user, f"withdrew {amount:,} from {user}")
-
-
-@app.command(cls=AmountCommand)
-@with_accounts
-def transfer(
-    client: redislock.Client,
-    source: Annotated[str, argument("SOURCE", "The account that pays.")],
-    target: Annotated[str, argument("TARGET", "The account that receives.")],
-    amount: Amount,
-    idempotency_key: IdempotencyKey = None,
-) -> Output:
-    """Move money from one account to another, in one step.
-
-    Exit code 1 if it was refused. Then nothing has changed.
-
-    Examples:
-        redislock transfer alice bob 30
-        redislock transfer alice bob 30 --idempotency-key rent-2026-12
-    """
-    result = client.transfer(source, target, amount, idempotency_key=idempotency_key)
-    return _show_move(result)
-
-
-@app.command(cls=AmountCommand)
-@with_accounts
-def move(
-    client: redislock.Client,
-    changes: Annotated[
-        list[str], argument("USER=CHANGE", "An account and the change of its balance, e.g. alice=-30.")
-    ],
-    idempotency_key: IdempotencyKey = None,
-    floor: Floor = None,
-) -> Output:
-    """Change several balances in one step: all of them or none.
-
-    Exit code 1 if an account refused its change. The output names this account.
-
-    Examples:
-        redislock move alice=-30 bob=+20 carol=+10
-        redislock move alice:gold=-50 alice:gems=+5 --idempotency-key swap-7
-        redislock move user:7=-3 team:2=-3 month:2026-12=-3 --floor -100
-    """
-    result = client.move(_read_changes(changes), idempotency_key=idempotency_key, floor=floor)
-    return _show_move(result)
+    return show_change(result, user, ok=f"withdrew {amount:,} from {user}, balance {result.balance or 0:,}")
 
 
 @app.command()
@@ -223,7 +198,7 @@ def history(
         print_table(*headings, map(_history_row, entries))
 
     text = print_entries if entries else f"{user} has no deposits or withdrawals yet"
-    return Output([each.as_dict() for each in entries], text, no_account(user) if missing else "")
+    return Output([each.as_dict() for each in entries], text, _no_account(user) if missing else "")
 
 
 @app.command(cls=AmountCommand)
@@ -247,8 +222,11 @@ def refund(
 ) -> Output:
     """Give back what a withdrawal, a move, an order or a confirmation has charged.
 
-    No budget gets more than it has paid. Exit code 1 if less than AMOUNT is left, if no such charge is
-    stored, or if an account or a stock no longer exists.
+    No budget gets more than it has paid. If the outcome of the command is unknown, repeat it with the same
+    arguments: it never refunds twice.
+
+    Exit code 1 if less than AMOUNT is left, if no such charge is stored, or if an account or a stock no
+    longer exists.
 
     Examples:
         redislock refund alice order-1042
@@ -260,17 +238,17 @@ def refund(
     budget = client.stock(name) if stock else name
     part = None if amount is None else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
-    amounts = {each: amount for each, amount in result.amounts.items() if amount}
-    refunded = list_amounts(amounts, "{name} got {amount:,} back") or "no budget got anything back"
-    lost = list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
-    texts = {
-        **refusals_of(result),
-        "ok": refunded,
-        "partial": f"{refunded}; {lost}",
-        "insufficient": f"less is left of what {result.refused_by} has paid",
-        "missing": why_missing(str(budget), request_id, result.state),
-    }
-    return show_outcome(result, texts)
+    refunded = _list_amounts(result.amounts, "{name} got {amount:,} back") or "no budget got anything back"
+    lost = _list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
+    state = f"is {result.state}" if result.state else "does not exist"
+    return show_change(
+        result,
+        str(budget),
+        ok=refunded,
+        partial=f"{refunded}; {lost}",
+        insufficient=f"less is left of what {result.refused_by} has paid",
+        missing=f"{request_id} of {budget} {state}",
+    )
 
 
 @app.command()
@@ -306,63 +284,40 @@ def _describe_outcome(found: redislock.Result, budget: object) -> str:
     return f"{change}; {refunded:,} refunded" if refunded else change
 
 
-@app.command()
-@with_accounts
-def delete(client: redislock.Client, user: User) -> Output:
-    """Delete an account and its history.
+def show_result(result: redislock.Result, text: str) -> Output:
+    """Return the output for a result. The exit code is 1 if the request was refused."""
+    return Output(result.as_dict(), f"{result.status}: {text}", code=OK if result else REFUSED)
 
-    Open reservations end, and their money does not return. Exit code 1 if the account does not exist.
 
-    Examples:
-        redislock delete alice
+def show_change(result: redislock.Result, name: str, **texts: str) -> Output:
+    """Return the output for a change of the account or stock `name`, with its attempts and duration.
+
+    `texts` contains the text for the status ``ok``, and can replace the texts for other statuses.
     """
-    result = client.delete(user)
-    text = f"deleted {user}" if result else f"{user} has no account"
-    return show_result(result, text)
-
-
-def show_change(result: redislock.Result, user: str, change: str, **texts: str) -> Output:
-    """Return the output for a change of one account. `texts` replaces the texts of some statuses."""
-    ok = change if result.balance is None else f"{change}, balance {result.balance:,}"
-    return show_outcome(result, {**refusals_of(result, user), "ok": ok, **texts})
-
-
-def no_account(user: str) -> str:
-    """Return that the account does not exist, and how to create it."""
-    return f"{user} has no account; create one with: redislock init {shlex.quote(user)} BALANCE"
-
-
-def refusals_of(result: redislock.Result, named: object = "") -> dict[str, str]:
-    """Return why a change was refused, by status. `named` is the budget that the command names."""
-    budget = named if result.refused_by is None else result.refused_by
-    user, balance = str(budget), result.balances.get(budget)
-    return {
-        "insufficient": "the order is cancelled" if balance is None else f"{user} has only {balance:,}",
+    refusals = {
+        "insufficient": f"{name} has only {result.balance or 0:,}",
         "refunded": "the request was charged earlier, and then refunded",
-        "missing": no_account(user),
-        "overflow": f"the balance of {user} would exceed {MAX_BALANCE:,}",
-        "lock_busy": f"the account of {user} is locked by another caller; wait longer with --lock-wait",
+        "missing": _no_account(name),
+        "overflow": f"the balance of {result.refused_by or name} would exceed {MAX_BALANCE:,}",
+        "lock_busy": f"the account of {name} is locked by another caller; wait longer with --lock-wait",
         "lock_lost": "the lock expired before the commit; use a longer --lock-lease",
         "conflict": "every attempt conflicted with another writer; allow more with --max-retries",
         "retry_later": "nothing was changed, because the change stream is full; try again",
     }
+    text = (refusals | texts)[str(result.status)]
+    cost = f"{result.attempts} attempt{'s' * (result.attempts != 1)}, {show_duration(result.elapsed)}"
+    if result.replayed:
+        cost = "stored result of an earlier request"
+    return show_result(result, f"{text} ({cost})")
 
 
-def _show_move(result: redislock.Result) -> Output:
-    ok = list_amounts(result.balances, "{name} has {amount:,}")
-    return show_outcome(result, {**refusals_of(result), "ok": ok})
+def _no_account(user: str) -> str:
+    return f"{user} has no account; create one with: redislock init {shlex.quote(user)} BALANCE"
 
 
-def _read_changes(texts: Iterable[str]) -> dict[str, int]:
-    changes: dict[str, int] = {}
-    for each in texts:
-        found = re.fullmatch(r"(?P<user>.+)=(?P<change>[+-][0-9]{1,19})", each, re.DOTALL)
-        if found is None:
-            invalid("USER=CHANGE", f"must be like alice=-30 or bob=+30, not {each!r}")
-        if found["user"] in changes:
-            invalid("USER=CHANGE", f"{found['user']} is named twice")
-        changes[found["user"]] = int(found["change"])
-    return changes
+def _list_amounts(amounts: Mapping[Any, int], template: str) -> str:
+    """Return a text with the `name` and the `amount` of each budget whose amount is not 0."""
+    return ", ".join(template.format(name=name, amount=amount) for name, amount in amounts.items() if amount)
 
 
 def _history_row(entry: redislock.HistoryEntry) -> tuple[str, ...]:

@@ -14,10 +14,7 @@ import typer
 import redislock
 from redislock.cli._common import (
     DEFAULT_TIMEOUT,
-    BalanceKey,
-    Database,
     Json,
-    Moved,
     Output,
     Prefix,
     StockKey,
@@ -54,6 +51,15 @@ if TYPE_CHECKING:
 
 _INTERVAL: Final = 1.0  # seconds between two lines with the number of moved entries
 _POLL: Final = 0.05  # seconds between two looks at the relays
+
+Database = Annotated[
+    str | None,
+    option("URL", "Database of the relay: postgresql://... or sqlite:///file. Missing tables are created."),
+]
+Moved = Annotated[bool, flag("The accounts have moved to this Redis server from another one.", "--moved")]
+BalanceKey = Annotated[
+    str | None, option("PATTERN", "Pattern of existing keys with balances, e.g. 'credit:{user}'.")
+]
 
 app = typer.Typer()
 

@@ -45,7 +45,8 @@ def test_user_can_start_with_a_dash(cli):
 def test_balance(cli, user):
     cli("init", "USER", "9007199254740991")
     assert cli("balance", "USER").stdout == "9007199254740991\n"
-    assert json.loads(cli("balance", "USER", "--json").stdout) == {"user": user, "balance": 2**53 - 1}
+    found = json.loads(cli("balance", "USER", "--json").stdout)
+    assert found == {"user": user, "balance": 2**53 - 1, "reserved": 0, "reservations": []}
 
 
 def test_balance_of_a_missing_account(cli, user):
@@ -54,7 +55,7 @@ def test_balance_of_a_missing_account(cli, user):
     assert f"redislock init {user} BALANCE" in message
     result = cli("balance", "USER", "--json")
     assert result.exit_code == REFUSED
-    assert json.loads(result.stdout) == {"user": user, "balance": None}
+    assert json.loads(result.stdout) == {"user": user, "balance": None, "reserved": 0, "reservations": []}
 
 
 def test_hint_is_quoted_for_the_shell(cli):
@@ -166,14 +167,6 @@ def test_outcome_of_an_unknown_request(cli, user):
     assert (result.exit_code, json.loads(result.stdout)) == (REFUSED, {"status": None})
 
 
-def test_delete(cli, user):
-    cli("init", "USER", "10")
-    assert cli("delete", "USER").stdout == f"ok: deleted {user}\n"
-    result = cli("delete", "USER", "--json")
-    assert result.exit_code == REFUSED
-    assert json.loads(result.stdout)["status"] == "missing"
-
-
 def test_url_and_prefix_options_override_the_environment(cli, server):
     wrong = {"REDIS_CONN": "redis://127.0.0.1:1", "REDISLOCK_PREFIX": "other"}
     mine = ("--url", server.url, "--prefix", "mine")
@@ -190,24 +183,22 @@ def test_default_url_is_localhost():
 # --- control sequences -----------------------------------------------------------------------
 
 
-def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user):
+def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, server, user):
     name = f"{user}\x1b[2J\nok"
+    with redislock.Client(server.url) as client:
+        client.init(user, 1)
+        client.reserve(user, 1, name)
     for arguments in [
         ("balance", name),
-        ("delete", name),
+        ("balance", user),
         ("init", name, "9"),
         ("history", name),
         ("withdraw", name, "1", "--idempotency-key", name),
         ("history", name),
-        ("reserve", name, "1", name),
-        ("reservations", name),
-        ("cancel", name, name),
-        ("move", f"{name}=-1"),
         ("outcome", name, name),
-        ("quota", name, "5"),
         ("stock", "level", name),
         ("stock", "set", name, "1"),
-        ("order", name, "--order-id", name),
+        ("stock", "add", name, "1", name),
         ("refund", name, name, "--stock"),
     ]:
         output = cli(*arguments).output
@@ -274,35 +265,40 @@ def test_version():
     assert info["compiler"] in output
 
 
-COMMANDS = [
-    *("serve", "health", "compare", "locks", "unlock"),
-    *("init", "balance", "deposit", "withdraw", "transfer", "move", "history", "outcome", "delete"),
-    *("reserve", "confirm", "cancel", "extend", "reservations", "quota", "refund"),
-]
+COMMANDS = {
+    "Compare and demonstrate": ["compare", "race", "bank", "flash-sale"],
+    "Accounts and stock": ["init", "balance", "deposit", "withdraw", "history", "refund", "outcome", "stock"],
+    "Database": ["relay", "reconcile"],
+    "Locks": ["locks", "unlock"],
+    "Servers": ["serve", "health"],
+}
+
+
+def commands_in(output):
+    """Return the names of the commands in each panel of a help text."""
+    panels = re.findall("─ ([A-Z][a-z ]+) ─+╮(.*?)╰", output, re.DOTALL)
+    return {title: re.findall(r"\n│ (\w\S+)", rows) for title, rows in panels if title != "Options"}
 
 
 def test_help_lists_the_commands_in_groups():
     output = invoke("--help").stdout
-    assert all(re.search(rf"\b{name}\b", output) for name in COMMANDS)
-    panels = re.findall("─ ([A-Z][a-z ]+) ─", output)
-    assert panels == [
-        "Options",
-        "Compare and demonstrate",
-        "Accounts",
-        "Stock",
-        "Database",
-        "Locks",
-        "Servers",
-    ]
+    assert commands_in(output) == COMMANDS
     assert "\\b" not in output
     assert "[bold]" not in output
     without_arguments = invoke()
     assert (without_arguments.exit_code, without_arguments.stdout) == (OK, output)
 
 
-@pytest.mark.parametrize("name", COMMANDS)
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("serve", "health", "compare", "locks", "unlock"),
+        *("init", "balance", "deposit", "withdraw", "history", "refund", "outcome"),
+        *("stock level", "stock set", "stock add"),
+    ],
+)
 def test_each_command_has_json_and_examples_that_fit_80_columns(name):
-    result = invoke(name, "--help", COLUMNS="80")
+    result = invoke(*name.split(), "--help", COLUMNS="80")
     assert result.exit_code == OK
     assert "--json" in result.stdout
     assert "<bool>" not in result.stdout
@@ -416,7 +412,7 @@ def test_command_group_without_a_command_prints_its_help():
     result = invoke("stock")
     assert (result.exit_code, result.stderr) == (0, "")
     assert "Usage: redislock stock" in result.stdout
-    assert "level" in result.stdout
+    assert commands_in(result.stdout) == {"Commands": ["level", "set", "add"]}
 
 
 def test_help_fits_the_terminal():

@@ -29,13 +29,10 @@ def cli(url, user):
 
 def test_accounts(cli):
     cli("init", "{ann}:gold", "100")
-    cli("init", "{ann}:gems", "0")
-    assert "{ann}:gold has 95" in cli("transfer", "{ann}:gold", "{ann}:gems", "5")
     cli("withdraw", "{ann}:gold", "5", "--strategy", "watch")
-    cli("reserve", "{ann}:gold", "50", "r-1")
-    cli("confirm", "{ann}:gold", "r-1", "30")
+    cli("withdraw", "{ann}:gold", "50", "--idempotency-key", "k-1")
+    cli("refund", "{ann}:gold", "k-1", "15", "--idempotency-key", "return-1")
     assert cli("balance", "{ann}:gold") == "60\n"
-    assert "has 5 of 5 left" in cli("quota", "ann", "5")
 
 
 def test_health_and_compare_include_every_node(cli, url, cluster, sentinel):
@@ -68,27 +65,20 @@ def test_flash_sale(cli):
     assert "in the database agree" in cli("flash-sale", "--strategy", "lua", "--processes", "2")
 
 
-def test_orders_and_relay(cli, tmp_path):
-    for command in (
-        "stock set {eu}:tee 10",
-        "order {eu}:tee --order-id web-1 --user bob --limit 2",
-        "stock reserve {eu}:tee 2 web-2",
-        "stock confirm {eu}:tee web-2",
-        "refund {eu}:tee web-1 --stock",
-        "init {eu}:ann 100",
-    ):
+def test_stock_and_relay(cli, tmp_path):
+    for command in ("stock set {eu}:tee 10", "stock add {eu}:tee -2 lost", "init {eu}:ann 100"):
         cli(*command.split(), "--stream", "{eu}")
     assert cli("stock", "level", "{eu}:tee") == "8\n"
     database = f"sqlite:///{tmp_path}/orders.db"
-    assert "total: 5 moved" in cli("relay", "--stream", "{eu}", "--once", "--database", database)
+    assert "total: 3 moved" in cli("relay", "--stream", "{eu}", "--once", "--database", database)
 
 
 def test_orders_of_an_existing_stock_key(cli, url, user):
     pattern = ("--stock-key", f"{user}:product:{{sku}}")
     cli("stock", "set", "123", "10", *pattern)
-    cli("order", "123", "--order-id", "web-0", *pattern)
-    cli("stock", "reserve", "123", "2", "web-1", *pattern)
-    cli("stock", "confirm", "123", "web-1", *pattern)
+    with redislock.Client(url, prefix=user, stock_key=pattern[1]) as client:
+        client.stock("123").order(1, "web-0")
+    cli("stock", "add", "123", "-2", "lost", *pattern)
     cli("refund", "123", "web-0", "--stock", *pattern)
     assert cli("stock", "level", "123", *pattern) == "8\n"
     with redislock.Client(url, balance_key=f"{user}:product:{{user}}") as client:

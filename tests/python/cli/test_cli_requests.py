@@ -1,0 +1,105 @@
+"""The commands that show or refund the requests of an application: `balance`, `outcome` and `refund`."""
+
+import json
+
+import pytest
+from command_line import FAULT, OK, REFUSED, USAGE, error_message
+
+import redislock
+
+
+@pytest.fixture
+def application(server, user):
+    """A client. The account `user` has 100."""
+    with redislock.Client(server.url) as client:
+        client.init(user, 100)
+        yield client
+
+
+def check(result, code, beginning):
+    assert (result.exit_code, result.stdout[: len(beginning)]) == (code, beginning)
+
+
+def test_balance_shows_open_reservations(cli, application, user):
+    application.reserve(user, 30, "r-1", hold=600)
+    application.reserve(user, 5, "r-2", hold=60)
+    balance, title, *lines = cli("balance", "USER").stdout.splitlines()
+    assert balance == "65"
+    assert title.split() == ["reserved", "expires", "in", "id"]
+    assert [(line.split()[0], line.split()[-1]) for line in lines] == [("5", "r-2"), ("30", "r-1")]
+    found = json.loads(cli("balance", "USER", "--json").stdout)
+    assert (found["balance"], found["reserved"]) == (65, 35)
+    expires_in = {each["id"]: each["expires_in"] for each in found["reservations"]}
+    assert 0 < expires_in["r-2"] <= 60 < expires_in["r-1"] <= 600
+
+
+def test_help_of_init_says_that_reserved_money_does_not_return(cli):
+    assert "money does not return" in cli("init", "--help").stdout
+
+
+def test_outcome_follows_a_reservation(cli, application, user):
+    outcome = ("outcome", "USER", "r-1")
+    application.reserve(user, 30, "r-1")
+    check(cli(*outcome), OK, f"ok: r-1 has reserved 30 of {user} for another ")
+    check(cli("refund", "USER", "r-1"), REFUSED, f"missing: r-1 of {user} is reserved")
+    application.cancel(user, "r-1")
+    check(cli(*outcome), REFUSED, "missing: r-1 is cancelled")
+    application.reserve(user, 30, "r-1").confirm(12)
+    charged = f"r-1 changed the balance of {user} by -12 to 88"
+    check(cli(*outcome), OK, f"ok: {charged}\n")
+    check(cli("refund", "USER", "r-1"), OK, f"ok: {user} got 12 back (")
+    check(cli(*outcome), REFUSED, f"refunded: {charged}; 12 refunded")
+
+
+def test_refunded_withdrawal_is_not_charged_again(cli, application):
+    withdraw = ("withdraw", "USER", "30", "--idempotency-key", "order-1")
+    cli(*withdraw)
+    cli("refund", "USER", "order-1")
+    check(cli(*withdraw), REFUSED, "refunded: the request was charged earlier")
+
+
+def test_refund(cli, application, user):
+    application.init(f"{user}-bob", 5)
+    application.move({user: -30, f"{user}-bob": -5}, idempotency_key="m")
+    assert "--idempotency-key" in error_message(cli("refund", "USER", "m", "10"), USAGE)
+    application.delete(f"{user}-bob")
+    for arguments, code, expected in [
+        *[("m 10 --idempotency-key a --memo broken", OK, f"ok: {user} got 10 back (")] * 2,
+        ("m 21 --idempotency-key b", REFUSED, f"insufficient: less is left of what {user} has paid"),
+        ("m", REFUSED, f"partial: {user} got 20 back; {user}-bob no longer exists to get 5"),
+        ("other", REFUSED, f"missing: other of {user} does not exist"),
+    ]:
+        check(cli("refund", "USER", *arguments.split()), code, expected)
+    assert cli("balance", "USER").stdout == "100\n"
+    assert "broken" in cli("history", "USER").stdout
+
+
+@pytest.mark.parametrize(("part", "balance"), [("", 100), ("10 --idempotency-key return-1", 80)])
+def test_refund_can_be_repeated_after_an_unknown_outcome(cli, application, user, monkeypatch, part, balance):
+    refund = redislock.Client.refund
+
+    def lose_reply(*arguments, **options):
+        refund(*arguments, **options)
+        raise redislock.OutcomeUnknownError("the reply was lost")
+
+    application.withdraw(user, 30, idempotency_key="order-1")
+    command = ("refund", "USER", "order-1", *part.split())
+    with monkeypatch.context() as patch:
+        patch.setattr(redislock.Client, "refund", lose_reply)
+        error_message(cli(*command), FAULT)
+    result = cli(*command)
+    assert result.exit_code == OK
+    assert "stored result" in result.stdout
+    assert application.balance(user) == balance
+
+
+def test_refund_of_an_order(cli, application, user):
+    stock = application.stock(user)
+    stock.set(10)
+    stock.order(2, "o1")
+    refund = ("refund", "SKU", "o1", "--stock")
+    check(cli(*refund, "1", "--idempotency-key", "r1"), OK, f"ok: stock of {user} got 1 back")
+    found = cli("outcome", "SKU", "o1", "--stock").stdout
+    assert found == f"ok: o1 changed the balance of stock of {user} by -2 to 8; 1 refunded\n"
+    assert cli(*refund).exit_code == OK
+    assert (stock.level(), application.balance(user)) == (10, 100)
