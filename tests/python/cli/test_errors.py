@@ -100,6 +100,7 @@ USAGE_ERRORS = [
     ("locks --timeout 0", "'--timeout'"),
     ("locks --url memory://", "'--url'"),
     ("locks --url http://x", "'--url'"),
+    ("locks --url postgresql://ann:s3same@x/y", "'--url'"),
     ("locks ''", "'NAME'"),
     ("unlock ''", "'NAME'"),
     ("unlock", "'NAME'"),

@@ -1,1 +1,1 @@
-"""The commands `locks` and `unlock`, for Redis and PostgreSQL."""
+"""The commands `locks` and `unlock`."""

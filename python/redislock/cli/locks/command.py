@@ -7,9 +7,10 @@ from __future__ import annotations
 import datetime as dt
 import itertools
 import json
+import os
 import re
 import time
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 from rich.console import Console, Group, RenderableType
@@ -17,20 +18,30 @@ from rich.live import Live
 from rich.text import Text
 
 import redislock
-from redislock._base.strategies import is_sql_url
 from redislock._base.text import printable
-from redislock.cli._common import Json, Timeout, Url, make_console, number, option, print_json, seconds
+from redislock.cli._common import (
+    Json,
+    Timeout,
+    Url,
+    invalid,
+    make_console,
+    number,
+    open_client,
+    option,
+    print_json,
+    seconds,
+)
 from redislock.cli._group import Command, print_error, with_advice
-from redislock.cli.locks.model import Listing, find_edges
-from redislock.cli.locks.postgres import RowLockServer
-from redislock.cli.locks.redis import DEFAULT_TIMEOUT, lock_name, open_lock_client
+from redislock.cli.locks.graph import find_edges
 from redislock.cli.locks.table import show
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-Server: TypeAlias = redislock.Client | RowLockServer
+    from redislock._locks.listing import ListedLock
 
+DEFAULT_TIMEOUT: Final = 30.0
+"""Longer than for other commands, because listing scans all keys of the server."""
 _INTERVAL: Final = "2"
 _OTHER_LINES: Final = 12
 """Lines of the terminal that --watch needs besides the rows of the table."""
@@ -80,9 +91,6 @@ def locks(
 ) -> None:
     """List the locks that are held or waited for, with owners, leases, queues and deadlocks.
 
-    With --url postgresql://..., the command lists the row locks on redislock's tables. PostgreSQL shows a
-    locked row only while a transaction waits for it.
-
     With --json and --watch, each listing is one line of JSON.
 
     Examples:
@@ -91,56 +99,62 @@ def locks(
         redislock locks --watch
         redislock locks --watch 0.5 --url redis://db.example:6379
         redislock locks --json
-        redislock locks --url postgresql://shop@db.example/shop
     """
     keys = [lock_name(each) for each in names or ()]
-    with _open(url, timeout) as server:
-        if watch is None:
-            listing = _list(server, keys)
-            if as_json:
-                print_json(_as_dict(listing))
-            else:
-                console = make_console()
-                console.print(show(listing, console, limit))
+    with open_lock_client(url, timeout) as client:
+        if watch is not None and as_json:
+            _watch_as_json(client, keys, watch)
+        elif watch is not None:
+            _watch(client, keys, watch, limit)
         elif as_json:
-            _watch_as_json(server, keys, watch)
+            print_json(_as_dict(client.locks(*keys), client.url))
         else:
-            _watch(server, keys, watch, limit)
+            console = make_console()
+            console.print(show(client.locks(*keys), client.url, console, limit))
 
 
-def _open(url: str | None, timeout: float) -> Server:
-    if is_sql_url(url):
-        return RowLockServer(url or "", timeout)
-    return open_lock_client(url, timeout)
+def lock_name(argument: str) -> bytes:
+    """Return the name of a lock as the bytes that the user typed."""
+    return os.fsencode(argument) or invalid("NAME", "must not be empty")
 
 
-def _list(server: Server, keys: Sequence[bytes]) -> Listing:
-    found = server.locks(*keys)
-    return Listing(found, find_edges(found), server.url)
+def open_lock_client(url: str | None, timeout: float) -> redislock.Client:
+    """Return a client. End the command if the URL is invalid, or leads to no server."""
+    client = open_client(url, None, timeout)
+    if client.url.startswith("memory:"):
+        invalid("--url", "memory:// exists only inside one process; use the address of a server")
+    return client
 
 
-def _as_dict(listing: Listing) -> dict[str, Any]:
+def _as_dict(found: Sequence[ListedLock], url: str) -> dict[str, Any]:
     return {
-        "url": listing.url,
+        "url": url,
         "time": dt.datetime.now(dt.UTC).isoformat(timespec="milliseconds"),
-        "locks": [each.as_dict() for each in sorted(listing.locks, key=lambda each: each.key)],
-        "edges": [each.as_dict() for each in listing.edges],
+        "locks": [each.as_dict() for each in sorted(found, key=lambda each: each.key)],
+        "edges": [each.as_dict() for each in find_edges(found)],
     }
 
 
-def _watch_as_json(server: Server, keys: Sequence[bytes], pause: float) -> None:
-    for listing, error in _refresh(server, keys, pause):
+def _watch_as_json(client: redislock.Client, keys: Sequence[bytes], pause: float) -> None:
+    for found, error in _refresh(client, keys, pause):
         if error:
             print_error(error)
         else:
-            typer.echo(json.dumps(_as_dict(listing)))
+            typer.echo(json.dumps(_as_dict(found, client.url)))
 
 
-def _watch(server: Server, keys: Sequence[bytes], pause: float, most: int) -> None:
+def _watch(client: redislock.Client, keys: Sequence[bytes], pause: float, most: int) -> None:
     console = make_console()
-    frames = (
-        _frame(listing, error, pause, console, most) for listing, error in _refresh(server, keys, pause)
-    )
+
+    def frame(found: Sequence[ListedLock], error: str) -> RenderableType:
+        at = dt.datetime.now().astimezone().isoformat(sep=" ", timespec="seconds")
+        head = Text(f"{client.url}, {at}, every {pause:g} s; Ctrl-C stops", "dim")
+        rows = max(min(most, console.height - _OTHER_LINES), 1) if console.is_terminal else most
+        return Group(
+            head, show(found, client.url, console, rows), *([Text(error, "yellow")] if error else [])
+        )
+
+    frames = (frame(found, error) for found, error in _refresh(client, keys, pause))
     first = next(frames)  # may raise, so it runs before Live changes the terminal
     if not console.is_terminal:
         for each in itertools.chain([first], frames):  # never ends
@@ -151,22 +165,17 @@ def _watch(server: Server, keys: Sequence[bytes], pause: float, most: int) -> No
             live.update(each, refresh=True)
 
 
-def _frame(listing: Listing, error: str, pause: float, console: Console, most: int) -> RenderableType:
-    at = dt.datetime.now().astimezone().isoformat(sep=" ", timespec="seconds")
-    head = Text(f"{listing.url}, {at}, every {pause:g} s; Ctrl-C stops", "dim")
-    rows = max(min(most, console.height - _OTHER_LINES), 1) if console.is_terminal else most
-    return Group(head, show(listing, console, rows), *([Text(error, "yellow")] if error else []))
-
-
-def _refresh(server: Server, keys: Sequence[bytes], pause: float) -> Iterator[tuple[Listing, str]]:
-    """Yield a listing at each interval. After an error, yield its message with the previous listing."""
-    listing = _list(server, keys)
-    yield listing, ""
+def _refresh(
+    client: redislock.Client, keys: Sequence[bytes], pause: float
+) -> Iterator[tuple[Sequence[ListedLock], str]]:
+    """Yield the locks at each interval. After an error, yield the previous locks and the error's message."""
+    found = client.locks(*keys)
+    yield found, ""
     while True:
         time.sleep(pause)
         message = ""
         try:
-            listing = _list(server, keys)
+            found = client.locks(*keys)
         except redislock.Error as error:
             message = printable(with_advice(str(error)))
-        yield listing, message
+        yield found, message

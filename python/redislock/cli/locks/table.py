@@ -10,7 +10,7 @@ from rich.text import Text
 
 from redislock._base.text import brief_duration
 from redislock.cli._common import natural_width
-from redislock.cli.locks.model import shortened
+from redislock.cli.locks.graph import find_edges
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from redislock._locks.holders import LockOwner
     from redislock._locks.listing import ListedLock, LockHolder
-    from redislock.cli.locks.model import Edge, Listing
+    from redislock.cli.locks.graph import Edge
 
 _NO_LEASE: Final = "no lease"
 _LONGEST_NAME: Final = 48
@@ -36,17 +36,25 @@ _LAYOUTS: Final = (
 _RIGHT: Final = frozenset({"fence", "age", "left", "waiting"})
 
 
-def show(listing: Listing, console: Console, most: int) -> RenderableType:
-    """Return the output for a console of this width, with about `most` rows."""
-    if not listing.locks:
-        return Text(f"no locks held or waited for on {listing.url}")
-    ordered = sorted(listing.locks, key=lambda each: (-each.waiting, each.key))  # the longest queue first
+def show(locks: Sequence[ListedLock], url: str, console: Console, most: int) -> RenderableType:
+    """Return about `most` rows for the locks of the server at `url`. They fit the width of the console."""
+    if not locks:
+        return Text(f"no locks held or waited for on {url}")
+    ordered = sorted(locks, key=lambda each: (-each.waiting, each.key))  # the longest queue first
     rows, shown = _rows(ordered, most)
     parts: list[RenderableType] = [_fitting(rows, console)]
     if left := len(ordered) - shown:
         parts.append(Text(f"and {left:,} more lock{'s' * (left != 1)}"))
-    parts.extend(_edge_lines(listing.edges, min(_MOST_EDGES, most)))
+    parts.extend(_edge_lines(find_edges(locks), min(_MOST_EDGES, most)))
     return Group(*parts)
+
+
+def shortened(text: str, most: int) -> str:
+    """Replace the middle of a text by an ellipsis if it has more than `most` characters."""
+    if len(text) <= most:
+        return text
+    head = (most - 1) // 2
+    return f"{text[:head]}…{text[len(text) - (most - 1 - head) :]}"
 
 
 # ---- the table

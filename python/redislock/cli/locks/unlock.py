@@ -25,7 +25,7 @@ from redislock.cli._common import (
     print_json,
 )
 from redislock.cli._group import REFUSED, print_text
-from redislock.cli.locks.redis import DEFAULT_TIMEOUT, lock_name, open_lock_client
+from redislock.cli.locks.command import DEFAULT_TIMEOUT, lock_name, open_lock_client
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

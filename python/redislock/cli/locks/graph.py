@@ -15,17 +15,6 @@ if TYPE_CHECKING:
     from redislock._locks.listing import ListedLock
 
 
-def shortened(text: str, most: int) -> str:
-    """Replace the middle of a text by an ellipsis if it has more than `most` characters."""
-    if len(text) <= most:
-        return text
-    head = (most - 1) // 2
-    return f"{text[:head]}…{text[len(text) - (most - 1 - head) :]}"
-
-
-# ---- the wait-for graph
-
-
 @dataclasses.dataclass(frozen=True)
 class Edge:
     """One owner that holds a lock and waits for another lock."""
@@ -48,15 +37,6 @@ class Edge:
             "held_by": [readable(each.identity or each.token) for each in self.held_by],
             "deadlock": self.deadlock,
         }
-
-
-@dataclasses.dataclass(frozen=True)
-class Listing:
-    """The locks on a server, and the owners that hold one lock and wait for another."""
-
-    locks: Sequence[ListedLock]
-    edges: Sequence[Edge]
-    url: str
 
 
 def find_edges(locks: Sequence[ListedLock]) -> list[Edge]:
