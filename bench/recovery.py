@@ -44,7 +44,7 @@ def _open_relay(url: str, *, postgres: bool = False, recovery: bool = True) -> I
         client = stack.enter_context(Client(url, change_stream=True, timeout=TIMEOUT))
         relay = stack.enter_context(Relay(client, database))
         if recovery:
-            trust_redis(relay, client._accounts.layout, print)  # noqa: SLF001
+            trust_redis(relay, print)
         yield relay
 
 

@@ -138,7 +138,7 @@ class Run:
         options: Any = {"change_stream": servers.tag or True, "recovery": True, "timeout": 30}
         client = stack.enter_context(redislock.Client(servers.url, **options))
         self._observer = stack.enter_context(self._make_relay())  # only reads while the others work
-        trust_redis(self._observer, client._accounts.layout, lambda _: None)
+        trust_redis(self._observer, lambda _: None)
         self._relays = stack.enter_context(contextlib.closing(Relays(self._make_relay, seed)))
         self.bank = Bank(client, servers.tag)
         self.bank.open()

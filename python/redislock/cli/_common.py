@@ -177,36 +177,14 @@ def open_client(url: str | None, prefix: str | None, timeout: float, **options: 
         raise  # an environment variable is invalid
 
 
-def open_account_client(
-    url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
-) -> redislock.Client:
-    """Return a client that behaves like those of the accounts: if they use `recovery`, it does, too."""
-    from redislock.recovery.status import read_status
-
-    with open_client(url, prefix, timeout, **options) as client:
-        try:
-            status = read_status(client, stream)
-            recorded, recovery = status is not None, status is not None and status.recovery
-        except redislock.Error:  # the command checks its arguments, and then fails for the same reason
-            recorded = recovery = True
-    return open_client(url, prefix, timeout, change_stream=stream or recorded, recovery=recovery, **options)
-
-
-def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
-    """Do the same as `with_client` for a command that uses accounts."""
-    return with_client(command, stream=Stream)
-
-
-def with_stock(command: Callable[..., Output]) -> Callable[..., None]:
-    """Do the same as `with_client` for a command that can use a stock."""
-    return with_client(command, stream=Stream, stock_key=StockKey)
-
-
-def with_client(command: Callable[..., Output], **client_options: Any) -> Callable[..., None]:
+def with_client(
+    command: Callable[..., Output],
+    make_client: Callable[..., redislock.Client] = open_client,
+    **client_options: Any,
+) -> Callable[..., None]:
     """Add the options --url, --prefix, --timeout and --json to a command, and print its output.
 
-    The first parameter of the command is the client. `client_options` are further options of the client that
-    the command gets, with their types.
+    The first parameter of the command is the client. `client_options` are further options with their types.
     """
 
     def run(
@@ -218,7 +196,6 @@ def with_client(command: Callable[..., Output], **client_options: Any) -> Callab
         **values: Any,
     ) -> None:
         given = {name: values.pop(name) for name in client_options}
-        make_client = open_account_client if "stream" in given else open_client
         with make_client(url, prefix, timeout, **given) as client:
             output = command(client, **values)
         output.print(as_json=as_json)

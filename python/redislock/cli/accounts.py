@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
+import redislock
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import ON_REDIS
 from redislock._base.text import brief_duration, show_duration
@@ -14,6 +15,8 @@ from redislock.cli._common import (
     LockWait,
     MaxRetries,
     Output,
+    StockKey,
+    Stream,
     argument,
     choice,
     duration,
@@ -21,17 +24,17 @@ from redislock.cli._common import (
     integer,
     invalid,
     number,
+    open_client,
     option,
     print_table,
-    with_accounts,
-    with_stock,
+    with_client,
 )
 from redislock.cli._group import OK, REFUSED, AmountCommand, print_text
+from redislock.recovery.status import read_status
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-    import redislock
     from redislock._base.strategies import Strategy
 
 User = Annotated[str, argument("USER", "Owner of the account.")]
@@ -64,6 +67,29 @@ RequestId = Annotated[
 IsStock = Annotated[bool, flag("NAME is a stock, not an account.", "--stock")]
 
 app = typer.Typer()
+
+
+def _open_account_client(
+    url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
+) -> redislock.Client:
+    """Return a client that behaves like those of the accounts: if they use `recovery`, it does, too."""
+    with open_client(url, prefix, timeout, **options) as client:
+        try:
+            status = read_status(client, stream)
+            recorded, recovery = status is not None, status is not None and status.recovery
+        except redislock.Error:  # the command checks its arguments, and then fails for the same reason
+            recorded = recovery = True
+    return open_client(url, prefix, timeout, change_stream=stream or recorded, recovery=recovery, **options)
+
+
+def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
+    """Do the same as `with_client` for a command that uses accounts."""
+    return with_client(command, _open_account_client, stream=Stream)
+
+
+def with_stock(command: Callable[..., Output]) -> Callable[..., None]:
+    """Do the same as `with_client` for a command that can use a stock."""
+    return with_client(command, _open_account_client, stream=Stream, stock_key=StockKey)
 
 
 @app.command(cls=AmountCommand)

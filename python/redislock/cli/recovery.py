@@ -238,7 +238,7 @@ def reconcile(
         shown = relay.tables.url
         if trust == "redis":
             text = f"recovery is on, and {shown} contains all accounts"
-            if not trust_redis(relay, client._accounts.layout, confirm):  # noqa: SLF001
+            if not trust_redis(relay, confirm):
                 text = (
                     f"recovery is on; so far, there are no accounts with the prefix {relay.stream.prefix!r}"
                 )
@@ -247,16 +247,16 @@ def reconcile(
             trust_database(relay, confirm)
             output = Output({"trusted": trust}, f"restored all accounts from {shown}")
         else:
-            output = _show_differences(client, compare(relay), shown)
+            output = _show_differences(relay, compare(relay))
     output.print(as_json=as_json)
 
 
-def _show_differences(client: redislock.Client, found: list[Difference], url: str) -> Output:
+def _show_differences(relay: Relay, found: list[Difference]) -> Output:
     if not found:
-        return Output([], f"all accounts agree with {url}")
+        return Output([], f"all accounts agree with {relay.tables.url}")
     data = [
         {
-            "account": client._accounts.owner_of(each.key.encode("latin-1")),  # noqa: SLF001
+            "account": relay.stream.owner_of(each.key),
             "key": _decode(each.key),
             "redis": _describe(each.on_redis),
             "database": _describe(each.in_database),

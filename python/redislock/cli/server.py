@@ -22,7 +22,7 @@ from redislock.cli._common import (
     with_client,
 )
 from redislock.cli._group import FAULT, end_on_signals, print_error, with_advice
-from redislock.cli.features import FEATURES, SCRIPTS, Probe
+from redislock.probe import Probe
 from redislock.recovery.status import read_status
 
 if TYPE_CHECKING:
@@ -168,15 +168,15 @@ def health(
     if not found:
         return Output(data, "", with_advice(found.error), FAULT)
     lines, warnings = _describe_server(found, client.url), list(found.warnings)
-    probe = Probe(client, is_cluster=found.details.get("redis_mode") == "cluster")
+    probe = Probe(client, found)
     if features and found.role not in ("master", ""):
         warnings.append("features cannot be tried on a replica")
     elif features:
-        problems = {name: probe.find(each) for name, each in FEATURES.items()}
+        problems = probe.try_features()
         data["features"] = {name: {"works": not each, "problem": each} for name, each in problems.items()}
         lines += [_describe_feature(name, each) for name, each in problems.items()]
     try:
-        if problem := probe.find(SCRIPTS):
+        if problem := probe.try_scripts():
             warnings.append(_describe_feature("withdraw", problem))
         elif relay := read_status(client, stream):
             data["relay"] = relay._asdict()

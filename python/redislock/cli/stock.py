@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from redislock.cli._common import Output, argument, integer, with_stock
+from redislock.cli._common import Output, argument, integer
 from redislock.cli._group import AmountCommand, Group, show_help
-from redislock.cli.accounts import IfMissing, show_change, show_result
+from redislock.cli.accounts import IfMissing, show_change, show_result, with_stock
 
 if TYPE_CHECKING:
     import redislock

@@ -14,11 +14,12 @@ import functools
 import secrets
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from redislock import Client, ConfigurationError, Error, OutcomeUnknownError, _core
+from redislock import Client, ConfigurationError, Error, OutcomeUnknownError
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.options import environment_prefix, read_default
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock.load.settings import check_integer
+from redislock.probe import delete_keys
 from redislock.race.buyer import open_buyers
 from redislock.race.model import USER, Race, logger, name_buyers
 from redislock.race.redis_steps import RoundTrip, StepDescriber
@@ -101,7 +102,7 @@ def run(
             with open_buyers(url, race.buyers, prefix=working_prefix, timeout=timeout) as opened:
                 return _Runner(client, opened, keys, race, timeout).run(on_interrupted)
         finally:
-            _delete_keys(client, list(keys.values()), working_prefix)
+            _clean_up(client, list(keys.values()), working_prefix)
 
 
 def check_url(url: str) -> None:
@@ -200,18 +201,13 @@ def _decode(value: Any) -> Any:
     return value.decode(errors="backslashreplace") if isinstance(value, bytes) else value
 
 
-def _delete_keys(client: Client, keys: list[str], prefix: str) -> None:
+def _clean_up(client: Client, keys: list[str], prefix: str) -> None:
     """Delete the keys. After a first Ctrl-C this is completed; a second one is raised immediately."""
-
-    def delete() -> None:
-        # `Client.delete` would leave the lock and the stored results.
-        client._run(_core.Probe(client._options).command(["DEL", *keys]))  # noqa: SLF001
-
     try:
         try:
-            delete()
+            delete_keys(client, keys)
         except (KeyboardInterrupt, SystemExit):
-            delete()
+            delete_keys(client, keys)
             raise
     except Error as error:
         logger.warning("could not delete the keys that begin with %s: %s", prefix, error)

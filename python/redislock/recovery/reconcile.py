@@ -40,25 +40,26 @@ class Difference(NamedTuple):
     in_database: Image | None
 
 
-def trust_redis(relay: Relay, layout: str, confirm: Callable[[str], object]) -> bool:
+def trust_redis(relay: Relay, confirm: Callable[[str], object]) -> bool:
     """Switch recovery on, and make the first copy. Clients continue meanwhile. Return whether it found keys.
 
-    `layout` is that of the clients. `confirm` gets a warning, and raises an exception to stop.
+    The relay's client needs the same `balance_key` and `stock_key` as the other clients. `confirm` gets a
+    warning, and raises an exception to stop.
     """
     stream = relay.stream
     state, view = _retry(_read, relay)
     _check_other_streams(stream, view)
-    if warning := _dangers_of_trusting_redis(relay, state, view, layout):
+    if warning := _dangers_of_trusting_redis(relay, state, view):
         confirm(warning)
     view = _take_over(stream, view)
-    start = _retry(_reset, relay, view, layout)
+    start = _retry(_reset, relay, view)
     # Only now: as long as the old copy can be trusted, it needs the writes of these entries.
     while _retry(lambda: relay.append(stream.read(ZERO, relay.batch, expected=view))):
         pass
-    view = view._replace(guard=stream.open(view, start, layout))
+    view = view._replace(guard=stream.open(view, start, stream.layout))
     # The images go through the stream, so they are in the right order with the writes of clients.
     keys: list[str] = []
-    for keys in stream.scan(view, layout):
+    for keys in stream.scan(view, stream.layout):
         stream.images(view, keys, append=True)
         _catch_up(relay, view)
     stream.call("complete", view)
@@ -82,7 +83,7 @@ def _check_other_streams(stream: Stream, view: View) -> None:
         )
 
 
-def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View, layout: str) -> str:
+def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) -> str:
     found = []
     others, default = relay.tables.states(), Stream(relay.stream.client).key
     if state is None and (default in others if relay.stream.tag else others):  # Redis may have lost its hash
@@ -93,18 +94,18 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View, la
         found.append("The complete copy in the database will be deleted.")
     if state is not None and (state.complete or state.digest) and not refusals.follows(state, view):
         found.append("Redis may have lost changes that only this copy contains.")
-    if state is not None and state.layout != layout:
+    if state is not None and state.layout != relay.stream.layout:
         found.append("--balance-key or --stock-key is not the same as last time.")
     if view.restoring:
         found.append("Redis is only half restored, so its accounts do not fit together.")
     return " ".join(found)
 
 
-def _reset(relay: Relay, view: View, layout: str) -> str:
+def _reset(relay: Relay, view: View) -> str:
     """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
     stream, old = relay.stream, relay.tables.state()
     start = next_epoch(max(stream.read_again(view).copied, old.position if old else ZERO))
-    new = State(stream.key, stream.prefix, stream.address, layout, view.guard.token, start, "", "")
+    new = State(stream.key, stream.prefix, stream.address, stream.layout, view.guard.token, start, "", "")
     relay.tables.reset(old, new)
     return start
 

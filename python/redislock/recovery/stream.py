@@ -64,20 +64,27 @@ class Stream:
     Methods that get a `View` raise `ConflictError` if the server, the guard or the cursor has changed since.
 
     Args:
-        client: its options say how to connect, and contain the prefix.
+        client: its options say how to connect, and contain the prefix and the patterns of existing keys.
         name: what the clients pass as `change_stream`.
     """
 
     def __init__(self, client: redislock.Client, name: str | None = None) -> None:
         self.client = client
-        self.prefix = client._prefix  # noqa: SLF001
-        options = client._options  # noqa: SLF001
+        self.prefix = client._prefix
+        self.layout: str = client._accounts.layout
+        """The patterns of the keys to restore, with commas between them."""
+        options = client._options
         names = _core.Accounts(options, prefix=self.prefix, change_stream=name or True)
         self.key, self.hash = names.changes, names.recovery_key
         self.tag = _hash_tag(self.key.encode().decode("latin-1"))
         self.address = _address_of(client.url)
         self._make = _core.Relay(options)
-        self._run: Any = client._run  # noqa: SLF001 - runs operations
+        self._run: Any = client._run
+
+    def owner_of(self, key: str) -> str | None:
+        """Return the name of the account, stock or quota to which a key belongs, if any."""
+        owner: str | None = self.client._accounts.owner_of(key.encode("latin-1"))
+        return owner
 
     def call(self, operation: str, view: View | None = None, keys: Iterable[str] = (), **request: Any) -> Any:
         """Call an operation of the script, and return its result."""

@@ -67,7 +67,7 @@ def make_relay(request, stack, database):
         stack.enter_context(client)
         relay = stack.enter_context(Relay(client, database, stream=stream, **options))
         if switch_on:
-            trust_redis(relay, client._accounts.layout, lambda _: None)
+            trust_redis(relay, lambda _: None)
         return relay
 
     return make

@@ -14,7 +14,7 @@ from redislock.recovery.reconcile import trust_database, trust_redis
 def switch_on(relay):
     """Trust Redis. Return the questions that the command has asked."""
     questions = []
-    trust_redis(relay, relay.stream.client._accounts.layout, questions.append)
+    trust_redis(relay, questions.append)
     return " ".join(questions)
 
 
@@ -122,7 +122,7 @@ def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch
         other.init("ann", 100, if_missing=True)
     assert "run it again" in refusal(relay)
     with pytest.raises(SystemExit, match="half restored"):
-        trust_redis(relay, bank._accounts.layout, sys.exit)
+        trust_redis(relay, sys.exit)
     trust_database(relay, print)
     assert bank.balance("ann") == 40
 

@@ -161,7 +161,7 @@ def test_interrupted_command(bank, relay, make_relay, refuses, trust, monkeypatc
     command = make_relay()
     before_next(monkeypatch, command.tables, "reset", lambda: 1 / 0)
     with pytest.raises(ZeroDivisionError):
-        trust_redis(command, bank._accounts.layout, print)
+        trust_redis(command, print)
     assert "run it again" in refuses(relay)
     trust("redis")
     assert bank.balance("ann") == 100
@@ -184,7 +184,7 @@ def test_loss_during_the_first_copy(bank, relay, make_relay, raw, own_server, re
     raw.save()
     before_next(monkeypatch, command.stream, "images", lambda: crash(own_server))
     with pytest.raises(redislock.Error, match="run the command again"):
-        trust_redis(command, bank._accounts.layout, print)
+        trust_redis(command, print)
     assert "before the first copy was complete" in refuses(relay)
     assert "no complete copy" in trust("database", code=FAULT)
     trust("redis")
@@ -196,7 +196,7 @@ def test_snapshot_from_the_time_of_the_first_copy(
 ):
     command = make_relay()
     before_next(monkeypatch, command.stream, "images", raw.save)
-    trust_redis(command, bank._accounts.layout, print)
+    trust_redis(command, print)
     assert bank.withdraw("ann", 60)
     finish(relay)
     crash(own_server)

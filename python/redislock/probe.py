@@ -1,4 +1,4 @@
-"""Finds out which features work on a server, for `redislock health`.
+"""Finds out which features work on a server, for `redislock health`, and deletes the keys of trials.
 
 Hosted servers forbid some commands. So each command that a feature needs is tried, with the keys of a random
 account and a random lock. These keys are deleted afterwards.
@@ -35,40 +35,58 @@ _NO_WITHDRAWAL: Final = "the server refuses a withdrawal"
 _NO_WITHDRAWAL_WITH_WATCH: Final = "the server refuses a withdrawal with WATCH"
 _NO_LOCK: Final = "the server refuses a lock"
 
-SCRIPTS: Final = (_NO_SCRIPTS, _NO_TIME)
+_SCRIPTS: Final = (_NO_SCRIPTS, _NO_TIME)
 """The problems that prevent nearly every call. Looking for them writes nothing."""
 
-FEATURES: Final = {
-    "withdraw": (*SCRIPTS, _NO_WITHDRAWAL),
+_FEATURES: Final = {
+    "withdraw": (*_SCRIPTS, _NO_WITHDRAWAL),
     "withdraw_watch": (_NO_TRANSACTIONS, _NO_WITHDRAWAL_WITH_WATCH),
-    "locks": (*SCRIPTS, _NO_LOCK),
-    "waiting for locks without polling": (*SCRIPTS, _NO_LOCK, _NO_PUB_SUB),
-    "deadlock detection": (*SCRIPTS, _NO_LOCK, _NO_UNDECLARED_KEYS),
+    "locks": (*_SCRIPTS, _NO_LOCK),
+    "waiting for locks without polling": (*_SCRIPTS, _NO_LOCK, _NO_PUB_SUB),
+    "deadlock detection": (*_SCRIPTS, _NO_LOCK, _NO_UNDECLARED_KEYS),
     "acks": (_NO_WAIT,),
-    "change_stream": (*SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS),
-    "recovery": (*SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS, _NO_INFO, _NO_REPLICATION_ID, _NO_RECOVERY_COMMANDS),
+    "change_stream": (*_SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS),
+    "recovery": (*_SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS, _NO_INFO, _NO_REPLICATION_ID, _NO_RECOVERY_COMMANDS),
     "protection from late requests": (_NO_KILL,),
 }
 """For each feature, the problems that prevent it."""
 
 
-class Probe:
-    """Tries what features need, each thing once."""
+def delete_keys(client: redislock.Client, keys: Sequence[str]) -> None:
+    """Delete the keys of a trial with one DEL. Never use this function for keys that other clients use.
 
-    def __init__(self, client: redislock.Client, *, is_cluster: bool) -> None:
+    Unlike `Client.delete`, it can delete the lock and the stored results of an account. It records nothing in
+    the change stream.
+    """
+    client._run(_core.Probe(client._options).command(["DEL", *keys]))
+
+
+class Probe:
+    """Tries what features need, each thing once. `health` is a result of `client.health()`.
+
+    The methods raise the errors of connections, because then the answer is unknown.
+    """
+
+    def __init__(self, client: redislock.Client, health: redislock.Health) -> None:
+        is_cluster = health.details.get("redis_mode") == "cluster"
         self._client = client
-        self._run: Callable[..., Any] = client._run  # noqa: SLF001 - runs operations
-        self._make = _core.Probe(client._options)  # noqa: SLF001
+        self._run: Callable[..., Any] = client._run
+        self._make = _core.Probe(client._options)
         self._name = f"health-{secrets.token_hex(16)}"
         self._key = client.keys(self._name)["balance"]
         self._waits = (f"{{{self._name}}}:" if is_cluster else "") + f"redislock:waits:{self._name}"
         self._refusal = functools.cache(self._try)
 
-    def find(self, problems: Sequence[str]) -> str | None:
-        """Return the first of these problems that the server has, with the server's words.
+    def try_features(self) -> dict[str, str | None]:
+        """Return for each feature why it does not work, or None if it works. The server must be a master."""
+        return {name: self._find(problems) for name, problems in _FEATURES.items()}
 
-        Raises the errors of connections, because then the answer is unknown.
-        """
+    def try_scripts(self) -> str | None:
+        """Return why the scripts of redislock cannot run, or None if they can. This writes nothing."""
+        return self._find(_SCRIPTS)
+
+    def _find(self, problems: Sequence[str]) -> str | None:
+        """Return the first of these problems that the server has, with the server's words."""
         for problem in problems:
             if refusal := self._refusal(problem):
                 return f"{problem} ({refusal})"
@@ -76,7 +94,7 @@ class Probe:
 
     def _try(self, problem: str) -> str | None:
         attempts: dict[str, Callable[[], object]] = {
-            _NO_SCRIPTS: self._try_scripts,
+            _NO_SCRIPTS: self._try_eval,
             _NO_TIME: lambda: self._script("redis.call('TIME')"),
             _NO_INFO: lambda: self._script("redis.call('INFO', 'replication')"),
             _NO_REPLICATION_ID: self._try_replication_id,
@@ -103,7 +121,7 @@ class Probe:
     def _script(self, source: str, *arguments: str) -> Any:
         return self._command("EVAL", source, "1", self._key, *arguments)
 
-    def _try_scripts(self) -> None:
+    def _try_eval(self) -> None:
         source = "return 1"
         self._script(source)
         digest = hashlib.sha1(source.encode(), usedforsecurity=False).hexdigest()
@@ -137,8 +155,8 @@ class Probe:
 
     def _try_withdrawal(self, strategy: Literal["lua", "watch"]) -> None:
         # Recovery is never on for this longer prefix. So the trial needs no relay, and adds no entries.
-        prefix = f"{self._client._prefix}:{self._name}"  # noqa: SLF001
-        accounts = _core.Accounts(self._client._options, prefix=prefix)  # noqa: SLF001
+        prefix = f"{self._client._prefix}:{self._name}"
+        accounts = _core.Accounts(self._client._options, prefix=prefix)
         run = functools.partial(self._run, acks=0)
         tomorrow = 1000 * (int(time.time()) + 86_400)  # in case it cannot be deleted
         run(accounts.init(self._name, 1, expires_at_ms=tomorrow))
@@ -156,4 +174,4 @@ class Probe:
                 pass
         finally:
             with contextlib.suppress(redislock.ServerError):
-                self._command("DEL", f"{name}:redislock:t:fence")
+                delete_keys(self._client, [f"{name}:redislock:t:fence"])
