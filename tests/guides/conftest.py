@@ -59,11 +59,12 @@ def raw(redis_server):
 
 @pytest.fixture
 def project(request, page, tmp_path):
-    """A folder with the files of the guide `NAME.md`, for `test_NAME.py`. Each block begins with its path."""
+    """A folder with the files of the guide `NAME.md`, for `test_NAME.py`. A file begins with its path."""
     for code in page(f"{request.path.stem.removeprefix('test_')}.md")["python"]:
-        path = tmp_path / code.splitlines()[0].removeprefix("# ")
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(code, encoding="utf-8")
+        if code.startswith("# "):
+            path = tmp_path / code.splitlines()[0].removeprefix("# ")
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(code, encoding="utf-8")
     return tmp_path
 
 

@@ -29,6 +29,9 @@ from redislock.race import redis as redis_race
 TOP = Path(__file__).parents[3]
 README = (TOP / "README.md").read_text(encoding="utf-8")
 USAGE = (TOP / "docs" / "how-to" / "usage.md").read_text(encoding="utf-8")
+CONNECTING = (TOP / "docs" / "how-to" / "connecting.md").read_text(encoding="utf-8")
+COMMAND_LINE = (TOP / "docs" / "how-to" / "command-line.md").read_text(encoding="utf-8")
+STOCK = (TOP / "docs" / "how-to" / "stock.md").read_text(encoding="utf-8")
 GUARANTEES = (TOP / "docs" / "reference" / "guarantees.md").read_text(encoding="utf-8")
 RECOVERY = (TOP / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8")
 TESTING = (TOP / "docs" / "how-to" / "testing.md").read_text(encoding="utf-8")
@@ -54,7 +57,7 @@ def blocks(text, language):
     return result
 
 
-SNIPPETS = dict(blocks(USAGE, "python"))
+SNIPPETS = dict(blocks(USAGE + CONNECTING + STOCK, "python"))
 
 
 @pytest.fixture
@@ -139,13 +142,13 @@ def test_tables_show_the_saved_results(monkeypatch):
         assert report.render(text) == text, f"run python -m bench --render, which changes {page.name}"
 
 
-# --- docs/how-to/usage.md --------------------------------------------------------------------------------
+# --- usage.md, connecting.md, stock.md and command-line.md ------------------------------------------
 
 
 def test_every_other_program_is_tested():
     """test_pages.py runs the other snippets."""
-    tested = {"asyncio", "gevent", "pytest", "Load tests with pytest"}
-    assert tested == {heading for heading, body in SNIPPETS.items() if OTHER_PROGRAMS.search(body)}
+    others = {heading for heading, body in SNIPPETS.items() if OTHER_PROGRAMS.search(body)}
+    assert others == {"gevent"}
 
 
 def test_snippets_are_short():
@@ -154,33 +157,15 @@ def test_snippets_are_short():
         assert len(code) <= 13, heading
 
 
-def test_fastapi(server, monkeypatch):
-    testclient = pytest.importorskip("fastapi.testclient")
-    monkeypatch.setenv("REDIS_CONN", server.url)
-    namespace = {}
-    exec(SNIPPETS["asyncio"], namespace)
-    with Client() as client, testclient.TestClient(namespace["app"]) as web:
-        client.init("alice", 5)
-        assert [web.post("/buy/alice").json()["status"] for _ in range(2)] == ["ok", "insufficient"]
-
-
 def test_gevent(server):
     expected = re.search(r"# (\d+ paid, \d+ left)", SNIPPETS["gevent"])[1]
     for _ in range(2):
         assert run_python(SNIPPETS["gevent"], REDIS_CONN=server.url) == f"{expected}\n"
 
 
-@pytest.mark.parametrize(
-    "code",
-    [
-        pytest.param(SNIPPETS["pytest"], id="pytest"),
-        pytest.param(SNIPPETS["Load tests with pytest"], id="load", marks=pytest.mark.timing),
-        pytest.param(
-            "".join(body for _, body in blocks(TESTING, "python")), id="testing.md", marks=pytest.mark.timing
-        ),
-    ],
-)
-def test_pytest(tmp_path, code):
+@pytest.mark.timing
+def test_pytest(tmp_path):
+    code = "".join(body for _, body in blocks(TESTING, "python"))
     (tmp_path / "test_page.py").write_text(code, encoding="utf-8")
     run_pytest(cwd=tmp_path).assert_outcomes(
         passed=len(re.findall("^(?:async )?def test_", code, re.MULTILINE))
@@ -201,13 +186,13 @@ def test_passwords_that_change(server, monkeypatch):
 
 
 def test_shell_commands_work_twice(server):
-    (session,) = (body for heading, body in blocks(USAGE, "sh") if heading == "Command line")
-    for now in "12":
-        for arguments in re.findall(r"^redislock (.*)$", session.replace("$now", now), re.MULTILINE):
-            result = invoke(*shlex.split(arguments), REDISLOCK_URL=server.url)
+    [(_, session)] = blocks(COMMAND_LINE, "sh")
+    for order in ("order-1", "order-2"):
+        for arguments in re.findall(r"^redislock (.*)$", session.replace("$order", order), re.MULTILINE):
+            result = invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url)
             assert result.exit_code == 0, (arguments, result.output)
         output = invoke("balance", "erin", "--json", REDISLOCK_URL=server.url).stdout
-        assert json.loads(output)["balance"] == 100 - 3 - 3 - 20 - 5  # the confirmed 31 are refunded
+        assert json.loads(output)["balance"] == 100 + 20  # the withdrawal is refunded
 
 
 # --- the other pages ------------------------------------------------------------------------------

@@ -1,6 +1,9 @@
 """The recipes on pages and in examples/ lose neither money nor goods if they are killed or repeated."""
 
+import os
 import runpy
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -12,10 +15,10 @@ from redislock import Client
 TOP = Path(__file__).parents[3]
 
 
-def section(page, first, last):
-    """Return the statements of a page from one text up to another."""
+def section(page, first, last=None):
+    """Return the statements of a page from one text up to another, or to the end."""
     text = (TOP / page).read_text(encoding="utf-8")
-    return statements(text[text.index(first) : text.index(last)])
+    return statements(text[text.index(first) : last and text.index(last)])
 
 
 PAGES = {
@@ -24,8 +27,9 @@ PAGES = {
         'from redislock import Client; client = Client(); client.init("alice", 70)',
         *section("docs/tutorial.md", "## 3.", "## 5."),
     ],
-    "credits": section("docs/how-to/credits.md", "## One account", "## Change stream"),
-    "usage": section("docs/how-to/usage.md", "## Lost connections", "## Existing keys"),
+    "credits": section("docs/how-to/credits.md", "## One account", "## When the balance is low"),
+    "usage": section("docs/how-to/usage.md", "## Lost connections"),
+    "stock": section("docs/how-to/stock.md", "# Stock"),
 }
 
 
@@ -69,7 +73,7 @@ def test_wrong_recipes_are_found(recipes, client, code, finding):
         recipes.check(code)
 
 
-@pytest.mark.parametrize("page", ["tutorial", "credits", "usage"])
+@pytest.mark.parametrize("page", ["tutorial", "credits", "stock"])
 def test_refunds_change_nothing_after_the_charge_is_forgotten(recipes, page):
     refunds = [each for each in PAGES[page] if each.startswith("client.refund(")]
     for each in PAGES[page][: PAGES[page].index(refunds[-1]) + 1]:
@@ -126,6 +130,125 @@ def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_
     tickets.add(1, "delivery")
     assert interrupted_buy("alice", "order") == "insufficient"
     assert (tickets.level(), client.balance("alice")) == (1, 100)
+
+
+# --- credits.md: when the balance is low ------------------------------------------------------------
+
+
+@pytest.fixture
+def low(recipes, client):
+    """Return the names of the recipes. Ann has 600. Warnings and payments are appended to lists in Redis."""
+    for each in section("docs/how-to/credits.md", "## When the balance is low", "## Change stream"):
+        if each.startswith(("def ", "LOW =", "TOP_UP =")):
+            recipes.run(each)
+    recipes.names["send_warning"] = lambda user: recipes.raw.rpush("warnings", user)
+    recipes.names["charge_card"] = lambda _user, _amount, key: recipes.raw.rpush("payments", key)
+    client.init("ann", 600)
+    return recipes.names
+
+
+def end_leases(raw):
+    """Free the locks of `once` that killed processes have held."""
+    for key in raw.keys("*:redislock:turn") + raw.keys("*:holders"):
+        raw.delete(key)
+
+
+@pytest.mark.ci
+def test_each_fall_warns_once_with_concurrent_and_repeated_requests(recipes, client, low):
+    for fall in (1, 2):
+        ids = [f"{fall}-{number // 2}" for number in range(40)]  # each request is sent twice
+        with ThreadPoolExecutor(8) as threads:
+            assert all(threads.map(lambda each: low["charge"]("ann", 20, each), ids))
+        assert recipes.raw.llen("warnings") == fall
+        assert client.deposit("ann", 400).balance == 600
+
+
+@pytest.mark.ci
+def test_repeated_request_sends_the_warning_of_a_killed_process(recipes, client, low):
+    recipes.kill_after(1, lambda: low["charge"]("ann", 101, "request"))
+    assert (client.balance("ann"), recipes.raw.llen("warnings")) == (499, 0)
+    for _ in range(2):
+        assert low["charge"]("ann", 101, "request").replayed
+        assert (client.balance("ann"), recipes.raw.llen("warnings")) == (499, 1)
+
+
+@pytest.mark.ci
+def test_each_fall_tops_up_once_with_concurrent_and_repeated_requests(recipes, client, low):
+    def charge_and_top_up(request_id):
+        assert low["charge"]("ann", 20, request_id)
+        low["top_up_if_low"]("ann")
+
+    for fall in (1, 2):
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(charge_and_top_up, [f"{fall}-{number // 2}" for number in range(40)]))
+        assert (client.balance("ann"), recipes.raw.llen("payments")) == (2200, fall)
+        client.withdraw("ann", 1600)
+    assert len(set(recipes.raw.lrange("payments", 0, -1))) == 2
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("method", ["init", "balance"])
+def test_caller_that_is_overtaken_after_a_read_adds_no_top_up(recipes, client, low, monkeypatch, method):
+    read = getattr(Client, method)
+
+    def read_and_let_another_caller_run(*arguments, **options):
+        found = read(*arguments, **options)
+        monkeypatch.setattr(Client, method, read)
+        low["top_up_if_low"]("ann")
+        return found
+
+    client.withdraw("ann", 200)
+    monkeypatch.setattr(Client, method, read_and_let_another_caller_run)
+    low["top_up_if_low"]("ann")
+    assert (client.balance("ann"), recipes.raw.llen("payments")) == (2400, 1)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("call", range(1, 10))  # all calls to the server
+def test_next_caller_completes_the_top_up_of_a_killed_process(recipes, client, low, call):
+    def charge_and_top_up():
+        client.withdraw("ann", 200, idempotency_key="request")
+        low["top_up_if_low"]("ann")
+
+    recipes.kill_after(call, charge_and_top_up)
+    end_leases(recipes.raw)
+    for _ in range(2):
+        low["top_up_if_low"]("ann")
+        assert (client.balance("ann"), recipes.raw.llen("payments")) == (2400, 1)
+
+
+@pytest.mark.ci
+def test_payment_of_a_killed_process_is_repeated_with_the_same_key(recipes, client, low):
+    def pay_and_die(_user, _amount, key):
+        recipes.raw.rpush("payments", key)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    def top_up():
+        low["charge_card"] = pay_and_die
+        low["top_up_if_low"]("ann")
+
+    client.withdraw("ann", 200)
+    recipes.kill_after(None, top_up)
+    end_leases(recipes.raw)
+    client.deposit("ann", 1000)  # the credits that were paid for wait until the balance is low again
+    low["top_up_if_low"]("ann")
+    assert client.withdraw("ann", 1000).balance == 400
+    low["top_up_if_low"]("ann")
+    first, second = recipes.raw.lrange("payments", 0, -1)
+    assert (client.balance("ann"), second) == (2400, first)
+
+
+@pytest.mark.ci
+def test_declined_card_adds_no_credits(client, low):
+    def decline(*_):
+        raise RuntimeError("declined")
+
+    low["charge_card"] = decline
+    client.withdraw("ann", 200)
+    for _ in range(2):
+        with pytest.raises(RuntimeError, match="declined"):
+            low["top_up_if_low"]("ann")
+    assert client.balance("ann") == 400
 
 
 # --- examples/cart.py -----------------------------------------------------------------------------
