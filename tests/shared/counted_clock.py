@@ -1,7 +1,6 @@
 """A fixture and pytest plugin that makes the `duration` of `check_strategy` independent of the machine."""
 
 import itertools
-import time
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +10,5 @@ import pytest
 def counted_clock(monkeypatch):
     """Let a millisecond pass each time the check reads its clock, which it does after each call."""
     readings = itertools.count()
-    clock = SimpleNamespace(monotonic=lambda: next(readings) / 1000, perf_counter=time.perf_counter)
-    for module in ("_check", "_round"):
-        monkeypatch.setattr(f"redislock.testing.{module}.time", clock)
+    clock = SimpleNamespace(monotonic=lambda: next(readings) / 1000)
+    monkeypatch.setattr("redislock.testing._check.time", clock)

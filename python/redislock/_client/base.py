@@ -82,6 +82,11 @@ class BaseClient(OnlyCopyable):
         """The server's address, without the password."""
         return self._options.url
 
+    @property
+    def prefix(self) -> str:
+        """The option `prefix`, with which the keys of accounts begin. Use it for keys of your own, too."""
+        return self._prefix
+
     def stats(self) -> Statistics:
         """Return how many calls this client has made and how they ended, and the times of its locks.
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from redislock.load.settings import LoadSettings
 
-__all__ = ["MultiProcessGenerator", "add_counts", "add_errors", "add_money", "count_errors"]
+__all__ = ["MultiProcessGenerator", "add_counts", "add_errors", "add_money"]
 
 _ADDED: Final = ("operations", "attempts", "round_trips", "statements", "missed")
 _MONEY: Final = ("taken", "unknown", "taken_count", "unknown_count")
@@ -85,11 +85,6 @@ def add_errors(reports: Iterable[Mapping[str, Mapping[str, Any]]]) -> dict[str, 
         for kind, each in errors.items():
             total.setdefault(kind, {"count": 0, "first": each["first"]})["count"] += each["count"]
     return total
-
-
-def count_errors(errors: Iterable[Exception]) -> dict[str, dict[str, Any]]:
-    """Return exceptions by kind: ``count``, and ``first``, the message of the first one."""
-    return add_errors({type(each).__name__: {"count": 1, "first": str(each)}} for each in errors)
 
 
 def add_money(parts: Iterable[tuple[int, Mapping[str, int]]], accounts: int) -> list[dict[str, int]]:

@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING, Any, Final
 from redislock import Client
 from redislock.load.settings import check_integer
 from redislock.scenarios.bank.plan import BUILT_IN, Plan
-from redislock.scenarios.bank.run import MAX_RUNS, PlanRun, execute
-from redislock.testing._callables import is_async, name_of, read_balance, run_in_new_loop, run_in_threads
+from redislock.scenarios.bank.run import MAX_RUNS, Functions, PlanRun
+from redislock.testing import _callables
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from redislock.scenarios.bank.plan import Operation
     from redislock.scenarios.bank.report import BankReport
     from redislock.testing._types import Bank
 
@@ -68,12 +67,12 @@ def check_bank(
 
     A run in which no two calls overlapped is repeated.
     """
-    check = _Check(withdraw, deposit, transfer, bank, plan, concurrency, timeout, fixed_names)
+    check = _Check(Functions(withdraw, deposit, transfer), bank, plan, concurrency, timeout, fixed_names)
     if check.is_async:
-        return run_in_new_loop(_run_async(check), "check_bank_async")
+        return _callables.run_in_new_loop(_run_async(check), "check_bank_async")
     while True:
         plan_run = check.start()
-        _run_in_threads(check, plan_run)
+        plan_run.run_in_threads()
         if (report := check.finish(plan_run)) is not None:
             return report
 
@@ -93,105 +92,72 @@ async def check_bank_async(
 
     The methods of `bank` block, so they are called in another thread.
     """
-    check = _Check(withdraw, deposit, transfer, bank, plan, concurrency, timeout, fixed_names)
+    check = _Check(Functions(withdraw, deposit, transfer), bank, plan, concurrency, timeout, fixed_names)
     return await _run_async(check)
 
 
 async def _run_async(check: _Check) -> BankReport:
     while True:
         plan_run = await asyncio.to_thread(check.start)
-        await execute(plan_run, check.call, check.concurrency)
-        if plan_run.interrupted:
-            raise KeyboardInterrupt
+        await plan_run.run_in_tasks()
         if (report := await asyncio.to_thread(check.finish, plan_run)) is not None:
             return report
-
-
-def _run_in_threads(check: _Check, plan_run: PlanRun) -> None:
-    fatal: list[BaseException] = []
-
-    def work(index: int) -> None:
-        while (operation := plan_run.begin(index)) is not None:
-            try:
-                plan_run.add_result(operation, check.call(operation))
-            except Exception as error:  # noqa: BLE001 - the result of the call
-                plan_run.add_error(operation, error)
-            except BaseException as error:  # noqa: BLE001 - raised below
-                fatal.append(error)
-                plan_run.stop()
-            plan_run.end(index)
-
-    run_in_threads(check.concurrency, work, plan_run.stop)
-    if fatal:
-        raise fatal[0]
 
 
 @dataclasses.dataclass
 class _Check:
     """The accounts of one check, and the runs on them."""
 
-    withdraw: Callable[[str, int], Any]
-    deposit: Callable[[str, int], Any]
-    transfer: Callable[[str, str, int], Any] | None
+    functions: Functions
     bank: Bank
     plan: Plan
-    concurrency: Any
-    timeout: Any
+    concurrency: int
+    timeout: float
     fixed_names: bool
     runs: int = 0
 
     def __post_init__(self) -> None:
-        for name, function in (("withdraw", self.withdraw), ("deposit", self.deposit)):
+        withdraw, deposit, transfer = self.functions
+        for name, function in (("withdraw", withdraw), ("deposit", deposit)):
             if not callable(function):
                 raise TypeError(f"{name} must be a callable with a user and an amount, not {function!r}")
-        if self.transfer is not None and not callable(self.transfer):
-            raise TypeError(
-                f"transfer must be a callable with two users and an amount, not {self.transfer!r}"
-            )
+        if transfer is not None and not callable(transfer):
+            raise TypeError(f"transfer must be a callable with two users and an amount, not {transfer!r}")
         if not isinstance(self.plan, Plan):
             raise TypeError(f"plan must be a Plan, as read_plan(path) returns, not {self.plan!r}")
         check_integer(self.concurrency, "concurrency", 1, MAX_CONCURRENCY)
-        if not isinstance(self.timeout, (int, float)) or not 0 < self.timeout < float("inf"):
-            raise ValueError(f"timeout must be a positive number of seconds, not {self.timeout!r}")
-        if self.transfer is None:
-            self.plan = self.plan.without_transfers()
+        _callables.check_seconds(self.timeout, "timeout")
         self.prefix = f"check-{secrets.token_hex(4)}"
-        if self.transfer is not None and _allows_braces(self.bank):
+        if transfer is None:
+            self.plan = self.plan.without_transfers()
+        elif _allows_braces(self.bank):
             self.prefix = f"{{{self.prefix}}}"  # a hash tag, which transfers need on a cluster
 
     @property
     def is_async(self) -> bool:
         """Whether the callables are coroutine functions."""
-        functions = (self.withdraw, self.deposit, self.transfer or self.deposit)
-        kinds = set(map(is_async, functions))
+        kinds = {_callables.is_async(each) for each in self.functions if each is not None}
         if len(kinds) > 1:
             raise TypeError("either all functions must be coroutine functions, or none")
         return kinds.pop()
-
-    def call(self, operation: Operation) -> Any:
-        """Make one call."""
-        user, is_deposit, amount, target = operation
-        if self.transfer is not None and target is not None:
-            return self.transfer(self._account(user), self._account(target), amount)
-        return (self.deposit if is_deposit else self.withdraw)(self._account(user), amount)
 
     def start(self) -> PlanRun:
         """Create the accounts of the next run."""
         self.runs += 1
         for each in self.plan.users:
             self.bank.init(self._account(each.name), each.start)
-        return PlanRun(self.plan, timeout=self.timeout)
+        return PlanRun(
+            self.plan, self.functions, self._account, concurrency=self.concurrency, timeout=self.timeout
+        )
 
     def finish(self, plan_run: PlanRun) -> BankReport | None:
         """Check a run and delete its accounts; return None if it has to be repeated."""
-        balances: dict[str, int | str | None] = {}
-        for each in self.plan.users:
-            balance, unreadable = read_balance(self.bank.balance, self._account(each.name))
-            balances[each.name] = unreadable or balance
-        if not self.fixed_names and (delete := getattr(self.bank, "delete", None)) is not None:
-            for each in self.plan.users:
-                delete(self._account(each.name))
-        report = plan_run.report(name_of(self.withdraw), balances, runs=self.runs)
+        users = [each.name for each in self.plan.users]
+        balances = {user: _callables.read_balance(self.bank, self._account(user)) for user in users}
+        if not self.fixed_names:
+            for user in users:
+                _callables.delete_account(self.bank, self._account(user))
+        report = plan_run.report(_callables.name_of(self.functions.withdraw), balances, runs=self.runs)
         if report.correct and not report.raced and self.runs < MAX_RUNS:
             return None
         if not report:

@@ -7,31 +7,31 @@ finds lost updates as well as two buyers that both get the last unit.
 from __future__ import annotations
 
 import asyncio
+import functools
 import inspect
-import math
 import secrets
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock import Result
 from redislock._base.limits import MAX_BALANCE
+from redislock.load.callers import Call, Callers
 from redislock.load.consistency import AccountRecord, check_account, combine
-from redislock.load.multi_process import count_errors
 from redislock.load.report import Latency
 from redislock.load.settings import check_integer
-from redislock.testing._callables import is_async, name_of, run_in_new_loop, run_in_threads
+from redislock.testing import _callables
 from redislock.testing._report import LostMoneyError, StrategyReport
-from redislock.testing._round import MAX_CALLS, Round
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from redislock.testing._types import Bank
 
 __all__ = ["check_strategy", "check_strategy_async"]
 
 MAX_USERS: Final = 1000
-MAX_AMOUNT: Final = MAX_BALANCE // (MAX_CALLS * MAX_USERS + 1)  # so that the initial balance of a round fits
-_QUANTILES: Final = {"min": 0.0, "p50": 0.5, "p95": 0.95, "p99": 0.99, "p999": 0.999, "max": 1.0}
+MAX_CALLS: Final = 16  # number of calls per user that the initial balance of an account allows
+MAX_AMOUNT: Final = MAX_BALANCE // (MAX_CALLS * MAX_USERS + 1)  # so that the initial balance fits
 
 
 def check_strategy(
@@ -62,14 +62,15 @@ def check_strategy(
         A report with `consistency`, `lost`, `throughput` and `latency`.
     """
     check = _Check(fn, bank, users, duration, amount)
-    if is_async(fn) or _returns_awaitable(check):
-        return run_in_new_loop(_run_async(check), "check_strategy_async")
-    try:
-        while check.has_next_round:
-            _run_in_threads(fn, check.next_round())
-            check.finish_round()
-    finally:
-        check.delete_account()
+    if _callables.is_async(fn) or check.returns_awaitable():
+        return _callables.run_in_new_loop(_run_async(check), "check_strategy_async")
+    while check.needs_account():
+        try:
+            check.create_account()
+            check.run_in_threads()
+            check.read_account()
+        finally:
+            check.delete_account()
     return check.finish()
 
 
@@ -89,166 +90,133 @@ async def check_strategy_async(
 
 
 async def _run_async(check: _Check) -> StrategyReport:
-    try:
-        while check.has_next_round:
-            await _run_in_tasks(check.fn, await asyncio.to_thread(check.next_round))
-            await asyncio.to_thread(check.finish_round)
-    finally:
-        await asyncio.to_thread(check.delete_account)
-    if check.users > 1 and check.overlap == 1:
-        check.invalid_reason = (
-            "the callable blocks the event loop: no two calls were in flight at the same time"
-        )
-    return check.finish()
+    while check.needs_account():
+        try:
+            await asyncio.to_thread(check.create_account)
+            await check.run_in_tasks()
+            await asyncio.to_thread(check.read_account)
+        finally:
+            await asyncio.to_thread(check.delete_account)
+    return check.finish(blocked=check.count > 1 and check.overlap == 1)
 
 
-# ---- the users
+class _Check(Callers):
+    """The users of one check. They run once for each account."""
 
-
-def _run_in_threads(fn: Callable[[str, int], Any], round_: Round) -> None:
-    def work(index: int) -> None:
-        more = True
-        while more:
-            started = round_.begin(index)
-            try:
-                more = round_.add_result(index, fn(round_.account, round_.amount), started)
-            except BaseException as error:  # noqa: BLE001 - checked with the balance, or raised below
-                more = round_.add_error(index, error)
-
-    run_in_threads(len(round_.users), work, round_.stop)
-    if round_.fatal is not None:
-        raise round_.fatal
-
-
-async def _run_in_tasks(fn: Callable[[str, int], Any], round_: Round) -> None:
-    async def work(index: int) -> None:
-        more = True
-        while more:
-            started = round_.begin(index)
-            try:
-                more = round_.add_result(index, await fn(round_.account, round_.amount), started)
-            except asyncio.CancelledError:
-                raise
-            except BaseException as error:  # noqa: BLE001 - checked with the balance, or raised below
-                more = round_.add_error(index, error)
-
-    await asyncio.gather(*(work(index) for index in range(len(round_.users))))
-    if round_.fatal is not None:
-        raise round_.fatal
-
-
-def _returns_awaitable(check: _Check) -> bool:
-    """Call a callable once, on a separate account, to find out whether it returns an awaitable."""
-    round_ = check.next_round()
-    try:
-        result = check.fn(round_.account, 1)
-    except Exception:  # noqa: BLE001 - the check itself will record it
-        return False
-    finally:
-        check.delete_account()
-    if inspect.iscoroutine(result):
-        result.close()  # it has not started
-    return inspect.isawaitable(result)
-
-
-# ---- the rounds
-
-
-class _Check:
-    """The rounds of one check. Each round uses a new account."""
-
-    def __init__(
-        self, fn: Callable[[str, int], Any], bank: Bank, users: Any, duration: Any, amount: Any
-    ) -> None:
+    def __init__(self, fn: Callable[..., Any], bank: Bank, users: int, duration: float, amount: int) -> None:
         if not callable(fn):
             raise TypeError(f"fn must be a callable with a user and an amount, not {fn!r}")
-        for name, value, largest in (("users", users, MAX_USERS), ("amount", amount, MAX_AMOUNT)):
-            check_integer(value, name, 1, largest)
-        if not (isinstance(duration, (int, float)) and 0 < duration < math.inf):
-            raise ValueError(f"duration must be a positive number of seconds, not {duration!r}")
-        self.fn = fn
-        self.users = users
-        self.overlap = 0
-        self.invalid_reason = ""
-        """Why the results prove nothing; empty if they do."""
+        check_integer(users, "users", 1, MAX_USERS)
+        check_integer(amount, "amount", 1, MAX_AMOUNT)
+        _callables.check_seconds(duration, "duration")
+        super().__init__(users)
+        self._fn = fn
         self._bank = bank
         self._amount = amount
-        self._name = f"check-{secrets.token_hex(4)}"
+        # The remainder is one unit too small for another withdrawal, which must be refused.
+        self._initial_balance = amount * MAX_CALLS * users + amount - 1
         self._duration = duration
         self._started = 0.0
-        self._round: Round | None = None
-        self._finished: list[tuple[AccountRecord, Round]] = []
-        self._accounts = 0
+        self._account = ""
+        self._records: list[AccountRecord] = []
 
-    @property
-    def has_next_round(self) -> bool:
-        """Whether another round has to follow. There is only one if all of its calls raise exceptions."""
-        if not self._finished:
+    def returns_awaitable(self) -> bool:
+        """Call the function once, on a separate account, to find out whether it returns an awaitable."""
+        self.create_account()
+        try:
+            result = self._fn(self._account, 1)
+        except Exception:  # noqa: BLE001 - the check itself will record it
+            return False
+        finally:
+            self.delete_account()
+        if inspect.iscoroutine(result):
+            result.close()  # it has not started
+        return inspect.isawaitable(result)
+
+    def needs_account(self) -> bool:
+        """Return whether another account has to follow. There is only one if all calls raise exceptions."""
+        if not self._records:
             self._started = time.monotonic()
             return True
-        answered = any(user.seconds or user.refused for _, round_ in self._finished for user in round_.users)
-        return answered and time.monotonic() < self._started + self._duration
+        return bool(self.statuses) and self._has_time()
 
-    def next_round(self) -> Round:
-        """Create the next account."""
-        self._accounts += 1
-        account = f"{self._name}-{self._accounts}"
-        until = self._started + self._duration
-        round_ = self._round = Round(account, users=self.users, amount=self._amount, until=until)
-        self._bank.init(account, round_.start)
-        return round_
+    def create_account(self) -> None:
+        """Create the account from which the users withdraw next."""
+        self._account = f"check-{secrets.token_hex(6)}"
+        self._bank.init(self._account, self._initial_balance)
 
-    def finish_round(self) -> None:
-        """Read the balance, and delete the account."""
-        round_ = self._round
-        if round_ is not None:
-            self._finished.append((round_.record(self._bank.balance), round_))
-            self.overlap = max(self.overlap, round_.overlap)
-        self.delete_account()
+    def read_account(self) -> None:
+        """Record the balance of the current account, and what was withdrawn from it."""
+        account = self._account
+        end, unreadable = _callables.read_balance(self._bank, account)
+        record = AccountRecord(
+            user=account,
+            start=self._initial_balance,
+            end=end,
+            unreadable=unreadable,
+            ok=self.withdrawn[account],
+            unknown=self.unknown[account],
+            unknown_count=self.unknown_count[account],
+        )
+        self._records.append(record)
 
     def delete_account(self) -> None:
-        """Delete the account of the current round, if any."""
-        round_, self._round = self._round, None
-        delete = getattr(self._bank, "delete", None)
-        if round_ is not None and delete is not None:
-            delete(round_.account)
+        """Delete the current account."""
+        _callables.delete_account(self._bank, self._account)
 
-    def finish(self) -> StrategyReport:
+    def calls(self, _caller: int) -> Iterator[Call]:
+        """Yield withdrawals until one fails on an empty account, so that all users compete for the last."""
+        account, amount = self._account, self._amount
+        while True:
+            call = Call(functools.partial(self._fn, account, amount), {account: amount})
+            yield call
+            left = self._initial_balance - self.withdrawn[account]
+            is_empty = call.status != "ok" and left - self.unknown[account] < amount
+            is_overdrawn = left < 0  # the function may never refuse
+            if is_empty or is_overdrawn or not self._has_time():
+                return
+
+    def status_of(self, result: object) -> str:
+        """Return whether the money was withdrawn. Raises TypeError for an ambiguous result."""
+        # bool() would be wrong for a remaining balance of 0, and for redis-py's b"refused".
+        if not isinstance(result, (bool, Result)):
+            raise TypeError(
+                "the callable must return True if the money was withdrawn and False if not, "
+                f"or a redislock Result; it returned {result!r}"
+            )
+        return "ok" if result else "refused"
+
+    def is_fatal(self, error: BaseException) -> bool:
+        """Return whether this is a failure of the test itself, not the result of a withdrawal."""
+        return isinstance(error, (AssertionError, TypeError)) or super().is_fatal(error)
+
+    def finish(self, *, blocked: bool = False) -> StrategyReport:
         """Return the report. Raise LostMoneyError if money was lost, or if nothing could be checked."""
-        report = self._report()
+        report = StrategyReport(
+            name=_callables.name_of(self._fn),
+            users=self.count,
+            amount=self._amount,
+            accounts=len(self._records),
+            elapsed=time.monotonic() - self._started,
+            ok=self.statuses["ok"],
+            refused=self.statuses["refused"],
+            raised=sum(each["count"] for each in self.errors.values()),
+            errors=self.errors,
+            withdrawn=self.withdrawn.total(),
+            deducted=sum(each.start - each.end for each in self._records if each.end is not None),
+            latency=Latency(**self.latency.summary()),
+            overlap=self.overlap,
+            consistency=combine(map(check_account, self._records)),
+            notes=("no conflict possible: one user",) if self.count == 1 else (),
+        )
         if not report.consistency:
             raise LostMoneyError(report)
-        if not (self.invalid_reason or report.ok):
-            self.invalid_reason = "no withdrawal succeeded, so nothing was checked"
-        if self.invalid_reason:
-            raise LostMoneyError(report, self.invalid_reason)
+        if blocked:
+            reason = "the callable blocks the event loop: no two calls were in flight at the same time"
+            raise LostMoneyError(report, reason)
+        if not report.ok:
+            raise LostMoneyError(report, "no withdrawal succeeded, so nothing was checked")
         return report
 
-    def _report(self) -> StrategyReport:
-        users = [user for _, round_ in self._finished for user in round_.users]
-        records = [record for record, _ in self._finished]
-        seconds = sorted(each for user in users for each in user.seconds)
-        return StrategyReport(
-            name=name_of(self.fn),
-            users=self.users,
-            amount=self._amount,
-            accounts=len(records),
-            elapsed=time.monotonic() - self._started,
-            ok=len(seconds),
-            refused=sum(user.refused for user in users),
-            raised=sum(len(user.raised) for user in users),
-            errors=count_errors(error for user in users for error in user.raised),
-            withdrawn=sum(each.ok for each in records),
-            deducted=sum(each.start - each.end for each in records if each.end is not None),
-            latency=_to_latency(seconds),
-            overlap=self.overlap,
-            consistency=combine(map(check_account, records)),
-            notes=("no conflict possible: one user",) if self.users == 1 else (),
-        )
-
-
-def _to_latency(ordered: list[float]) -> Latency:
-    values = ordered or [0.0]
-    size = len(values)
-    quantiles = {name: values[max(0, math.ceil(share * size) - 1)] for name, share in _QUANTILES.items()}
-    return Latency(count=len(ordered), mean=sum(values) / size, **quantiles)
+    def _has_time(self) -> bool:
+        return time.monotonic() < self._started + self._duration

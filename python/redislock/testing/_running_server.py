@@ -36,7 +36,8 @@ class RunningServer:
         import redis
 
         with Client(self.url) as client:
-            health, server = client.health(), client._options  # noqa: SLF001
+            health = client.health()
+        server = _core.Options(self.url)
         if "refused db=" in health.error:
             raise _error(
                 f"{health.error}; each pytest-xdist worker needs its own database: start fewer workers, "

@@ -220,7 +220,7 @@ USAGE_ERRORS = [
     ("flash-sale --process A --join memory://", "'--join'", "one process"),
     ("flash-sale --process '' --join redis://x", "'--process'", "1 to 50"),
     ("flash-sale --process A --join redis://x --strategy lock --delivery inside-lock", "'--database'"),
-    ("flash-sale --process A --join sqlite:///x --strategy lua", "lua", "not run on SQLite"),
+    ("flash-sale --process A --join sqlite:///x", "'--join'", "through Redis"),
     ("flash-sale --stock -1", "'--stock'", "from 0"),
     ("flash-sale --processes 0", "'--processes'", "1 to 64"),
     *((f"flash-sale --orders {each}", "'--orders'", "integer from 1") for each in (0, "x")),

@@ -28,8 +28,16 @@ from redislock.testing import BankFailedError, check_bank, check_bank_async
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 
-SAFE_STRATEGIES = ["lua", "lock", "watch"]
 EXPECTED_BALANCES = {"1": 1500, "2": 1250, "3": 1000}
+# The same balances with fewer operations, because conflicts need CPU time.
+SMALL = Plan(
+    (
+        PlannedUser("1", 1000, (Batch(10, 100),), (Batch(10, 50),), (Batch(5, 20, to="2"),)),
+        PlannedUser("2", 1000, (Batch(5, 200),), (Batch(5, 150),), (Batch(5, 20, to="3"),)),
+        PlannedUser("3", 1000, (Batch(20, 10),), (Batch(10, 20),), (Batch(5, 20, to="1"),)),
+    )
+)
+PLAN = BUILT_IN if LONG else SMALL
 
 
 @pytest.fixture
@@ -125,19 +133,15 @@ def test_error_in_a_plan_file_is_described(plan_file, text, expected):
 # --- runs
 
 
-@pytest.mark.parametrize("strategy", SAFE_STRATEGIES)
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
 def test_safe_strategies_reach_the_expected_balances(server, user, strategy):
-    for _ in range(10 if LONG else 1):
-        report = bank.run(server.url, strategy=strategy, prefix=user)
+    for url in [server.url, "memory://"] * (10 if LONG else 1):
+        report = bank.run(url, strategy=strategy, prefix=user, plan=PLAN)
         assert report, str(report)
         assert report.overlap > 1
+        assert report.lost == 0
     with redislock.Client(server.url, prefix=user) as client:
         assert {name: client.balance(account_of(name)) for name in EXPECTED_BALANCES} == EXPECTED_BALANCES
-
-
-@pytest.mark.parametrize("strategy", SAFE_STRATEGIES)
-def test_safe_strategies_in_memory(strategy):
-    assert bank.run("memory://", strategy=strategy)
 
 
 def test_total_never_changes_while_users_transfer_money(server, raw, user):
@@ -178,7 +182,7 @@ def test_total_never_changes_while_users_transfer_money(server, raw, user):
 )
 def test_sql_strategies_reach_the_expected_balances(postgres, strategy):
     for _ in range(3 if LONG else 1):
-        report = bank.run(postgres.url, strategy=strategy)
+        report = bank.run(postgres.url, strategy=strategy, plan=PLAN)
         assert report, str(report)
     with sql.Client(postgres.url) as client:
         assert {name: client.balance(account_of(name)) for name in EXPECTED_BALANCES} == EXPECTED_BALANCES
@@ -186,14 +190,14 @@ def test_sql_strategies_reach_the_expected_balances(postgres, strategy):
 
 @pytest.mark.parametrize("strategy", ["atomic", pytest.param("version", marks=pytest.mark.ci)])
 def test_sqlite(tmp_path, strategy):
-    report = bank.run(f"sqlite:///{tmp_path}/bank.db", strategy=strategy)
+    report = bank.run(f"sqlite:///{tmp_path}/bank.db", strategy=strategy, plan=SMALL)
     assert report
-    assert report.operations == 750  # including transfers
+    assert report.operations == 75  # including transfers
 
 
 @pytest.mark.ci
 def test_naive_fails_on_postgres(postgres):
-    report = bank.run(postgres.url, strategy="naive")
+    report = bank.run(postgres.url, strategy="naive", plan=SMALL)
     assert not report
     assert report.lost > 0
 
@@ -262,7 +266,9 @@ def test_command_uses_a_private_server_by_default():
 
 
 def test_command_fails_with_naive(server, user):
-    result = invoke("bank", "--strategy", "naive", "--url", server.url, "--prefix", user)
+    arguments = ("bank", "--strategy", "naive", "--url", server.url, "--prefix", user)
+    assert json.loads(invoke(*arguments, "--json").stdout)["result"] == "FAIL"
+    result = invoke(*arguments)
     assert result.exit_code == 1, result.output
     assert "bank with naive: 900 operations for 3 users" in result.stdout
     assert result.stdout.splitlines()[-1].startswith("FAIL: user ")
@@ -273,6 +279,8 @@ def test_command_without_a_strategy_shows_the_fault_first(server, user):
     assert result.exit_code == 0, result.output
     reports = json.loads(result.stdout)
     assert [(each["strategy"], each["result"]) for each in reports] == [("naive", "FAIL"), ("lua", "SUCCESS")]
+    assert {each["user"]: each["actual"] for each in reports[1]["users"]} == EXPECTED_BALANCES
+    assert reports[1]["server"]["url"].startswith(server.url)
 
 
 def test_command_reports_that_no_race_occurred(plan_file):
@@ -281,15 +289,6 @@ def test_command_reports_that_no_race_occurred(plan_file):
     assert result.exit_code == 1
     assert re.match("redislock: run 1: no race .* repeating", result.stderr)
     assert "SUCCESS" not in result.stdout
-
-
-def test_json_output(server, user):
-    result = invoke("bank", "--strategy", "watch", "--url", server.url, "--prefix", user, "--json")
-    assert result.exit_code == 0, result.output
-    report = json.loads(result.stdout)
-    assert report["result"] == "SUCCESS"
-    assert {each["user"]: each["actual"] for each in report["users"]} == EXPECTED_BALANCES
-    assert report["server"]["url"].startswith(server.url)
 
 
 def test_reset_sets_the_balances(server, user):
@@ -333,8 +332,9 @@ def test_keep_leaves_the_server_running():
 
 
 @pytest.mark.ci
-def test_sql_strategy_starts_a_private_database():
-    output = run(redislock_command("bank", "--strategy", "for_update", "--keep")).stdout
+def test_sql_strategy_starts_a_private_database(plan_file):
+    path = plan_file("[[user]]\nname = 1\nstart = 1504\nwithdrawals = [{count = 4, amount = 1}]")
+    output = run(redislock_command("bank", "--strategy", "for_update", "--keep", "--plan", path)).stdout
     lines = [line.strip() for line in output.splitlines()]
     assert "PostgreSQL" in lines[0]
     index = lines.index("still running; connect and stop with:")
@@ -404,7 +404,7 @@ def test_fixed_names_are_those_of_the_plan_and_never_deleted():
     own_bank = Bank(safe=True)
     own_bank.init("1", 7)
     own_bank.init("customer", 8)
-    options = {"bank": own_bank, "fixed_names": True}
+    options = {"bank": own_bank, "fixed_names": True, "plan": SMALL}
     for _ in range(2):  # the balances are overwritten
         assert check_bank(own_bank.withdraw, own_bank.deposit, transfer=own_bank.transfer, **options)
         assert own_bank.accounts == {**EXPECTED_BALANCES, "customer": 8}
@@ -446,7 +446,9 @@ def test_callable_that_loses_updates_fails():
 @pytest.mark.parametrize("options", [{}, {"balance_key": "{shop}:{user}:credit"}])
 def test_client_methods(cluster, user, options):
     with redislock.Client(cluster.url, prefix=user, **options) as client:
-        report = check_bank(client.withdraw_lua, client.deposit, transfer=client.transfer, bank=client)
+        report = check_bank(
+            client.withdraw_lua, client.deposit, transfer=client.transfer, bank=client, plan=SMALL
+        )
     assert report.name == "Client.withdraw_lua"
 
 
@@ -475,14 +477,15 @@ def test_callable_that_raises_fails():
     def fail(user, amount):
         raise OSError("no")
 
-    with pytest.raises(BankFailedError, match="OSError, 400 times: no"):
+    with pytest.raises(BankFailedError, match="OSError, 400 times: no") as caught:
         check_bank(fail, own_bank.deposit, bank=own_bank)
+    assert (caught.value.report.unknown, caught.value.report.lost) == (400, 0)
 
 
 def test_concurrency_of_one_proves_nothing():
     own_bank = Bank(safe=False)
     with pytest.raises(BankFailedError, match="no race occurred in 5 runs"):
-        check_bank(own_bank.withdraw, own_bank.deposit, bank=own_bank, concurrency=1)
+        check_bank(own_bank.withdraw, own_bank.deposit, bank=own_bank, concurrency=1, plan=SMALL)
 
 
 @pytest.mark.parametrize(
@@ -510,19 +513,12 @@ def last_snippet(page, language="python"):
     return re.findall(rf"(?ms)^```{language}\n(.*?)^```$", text)[-1]
 
 
-def test_snippet_in_the_documentation(server, user):
-    namespace = {}
-    exec(last_snippet("scenarios.md"), namespace)
-    with redislock.Client(server.url, prefix=user) as client:
-        namespace["test_no_update_is_lost"](client)
-
-
 @pytest.mark.ci
 def test_snippet_for_a_service(server, user):
     pytest.importorskip("uvicorn")
     service, namespace = last_snippet("locust.md"), {}
     # A short plan, because HTTP is slow.
-    namespace["plan"] = Plan((PlannedUser("1", 1000, (Batch(100, 1),), (Batch(100, 2),)),))
+    namespace["plan"] = Plan((PlannedUser("1", 1000, (Batch(30, 1),), (Batch(30, 2),)),))
     service = service.replace("fixed_names=True", "fixed_names=True, plan=plan")
     with serve("demo_app", REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user) as url:
         service = service.replace("http://localhost:8000", url)

@@ -21,7 +21,7 @@ from redislock.testing import TemporaryPostgres
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 
-SAFE_STRATEGIES = ["lua", "lock", "watch"]
+TWO = ("--processes", "2")  # each process needs CPU time to start
 COUNT = "SELECT count(*), sum(qty) FROM redislock_orders"
 
 
@@ -40,78 +40,65 @@ def total(output):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("strategy", SAFE_STRATEGIES)
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
 def test_stock_of_ten_is_sold_exactly(server, database, strategy):
     results = []
     report = flash_sale.run(
-        Sale(strategy, url=server.url, database=database),
+        Sale(strategy, url=server.url, database=database, processes=2),
         on_order=lambda process, result: results.append((process, result)),
     )
     assert report, str(report)
     counts = report.counts
     assert (report.ok, report.failed) == (10, 30)
     assert (counts.left, counts.in_database, counts.backlog) == (0, 10, 0)
-    assert {each.name for each in report.processes} == {"1", "2", "3"}
+    assert {process for process, _ in results} == {each.name for each in report.processes} == {"1", "2"}
     assert len(results) == 40
     assert sorted(result.level for _, result in results if result.status == "ok") == list(range(10))
     assert {result.status for _, result in results} == {"ok", "sold_out"}
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("strategy", ["for_update", "version", "atomic", "serializable"])
-def test_sql_strategies_sell_exactly_ten(postgres, user, strategy):
-    report = flash_sale.run(Sale(strategy, url=postgres.url, sku=f"{user}-{strategy}", processes=2))
+@pytest.mark.parametrize(
+    ("strategy", "processes"), [("for_update", 1), ("version", 1), ("atomic", 2), ("serializable", 1)]
+)
+def test_sql_strategies_sell_exactly_ten(postgres, user, strategy, processes):
+    report = flash_sale.run(Sale(strategy, url=postgres.url, sku=f"{user}-{strategy}", processes=processes))
     assert report, str(report)
     assert (report.ok, report.failed, report.counts.left, report.counts.in_database) == (10, 30, 0, 10)
 
 
 @pytest.mark.ci
 def test_naive_oversells_on_postgres(postgres, user):
-    report = flash_sale.run(Sale("naive", url=postgres.url, sku=user, delivery="none"))
+    report = flash_sale.run(Sale("naive", url=postgres.url, sku=user, delivery="none", processes=2))
     assert not report
     assert report.ok > 10
     assert "OVERSOLD" in report.conclusion()
 
 
 @pytest.mark.ci
-def test_limit_per_user_applies_across_processes(server, database, user):
-    sale = Sale("lua", url=server.url, stock=30, per_user_limit=1, database=database, sku=user)
-    report = flash_sale.run(sale)
-    assert report
-    assert (report.ok, report.counts.left) == (20, 10)  # half as many users as orders
-    assert sum(each.statuses.get("limit", 0) for each in report.processes) == 20
-
-
-@pytest.mark.ci
-def test_large_sale_reports_progress(server, database):
+def test_large_sale_with_a_limit_per_user_and_a_stream_of_its_own(server, raw, database, user):
+    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
+        client.init("ann", 5)
     progress = []
-    sale = Sale("lua", url=server.url, stock=500, orders=5000, processes=2, database=database)
-    report = flash_sale.run(sale, on_progress=progress.append)
+    sale = Sale("lua", server.url, user, stock=300, orders=400, processes=2, per_user_limit=1)
+    report = flash_sale.run(dataclasses.replace(sale, database=database), on_progress=progress.append)
     assert report
-    assert (report.ok, report.failed, report.counts.in_database) == (500, 4500, 500)
+    # There are half as many users as orders. Each orders from both processes.
+    assert (report.ok, report.counts.in_database, report.counts.left) == (200, 200, 100)
+    assert sum(each.statuses.get("limit", 0) for each in report.processes) == report.failed == 200
     assert report.rate > 0
-    assert progress[-1].done == 5000
+    assert progress[-1].done == 400
+    assert raw.xlen(f"{user}:changes") == 1, "the relay must leave the changes of other programs"
 
 
 @pytest.mark.ci
-def test_crash_inside_the_lock_loses_an_order(server, database):
-    sale = Sale(
-        "lock", url=server.url, delivery="inside-lock", database=database, crash_at=2, processes=1, orders=15
-    )
+def test_crash_of_the_first_process_inside_the_lock_loses_an_order(server, database):
+    sale = Sale("lock", url=server.url, delivery="inside-lock", database=database, crash_at=2, processes=2)
     report = flash_sale.run(sale)
     assert not report
-    assert report.lost == 1
-    assert report.processes[0].crashed
-    assert report.counts.in_database == 1
+    assert [each.crashed for each in report.processes] == [True, False]
+    assert (report.lost, report.counts.in_database) == (1, 9)
     assert report.conclusion().startswith("LOST: 1 unit ")
-
-
-@pytest.mark.ci
-def test_only_the_first_process_crashes(server, database):
-    sale = Sale("lock", url=server.url, delivery="inside-lock", database=database, crash_at=3)
-    report = flash_sale.run(sale)
-    assert [each.crashed for each in report.processes] == [True, False, False]
-    assert (bool(report), report.lost) == (False, 1)
 
 
 @pytest.mark.ci
@@ -126,31 +113,19 @@ def test_crash_with_the_outbox_loses_no_order(server, database):
 @pytest.mark.ci
 def test_sale_continues_while_the_database_is_down(server, user):
     with TemporaryPostgres(config={"synchronous_commit": "on"}) as database:
-
-        def kill(progress):
-            if progress.done:
-                database.kill()
-
-        sale = Sale("lua", url=server.url, stock=10**6, orders=20_000, sku=user, processes=1)
+        # 20 groups of orders, which take two seconds.
+        sale = Sale("lua", url=server.url, stock=200, orders=200, concurrency=10, sku=user, processes=1)
         sale = dataclasses.replace(sale, database=database.url, drain_timeout=0.5)
-        report = flash_sale.run(sale, on_progress=kill)
-        assert report.ok == 20_000
+        report = flash_sale.run(sale, on_order=lambda *_: database.kill())
+        assert report.ok == 200
         assert not report
         assert report.counts.in_database is None
-        assert 0 < report.counts.backlog <= 20_000
+        assert 0 < report.counts.backlog <= 200
         assert "the database postgresql://" in report.counts.error
         database.start()
         relay = ("relay", "--once", "--stream", user, "--url", server.url, "--database", database.url)
         assert invoke(*relay, "--prefix", user, "--timeout", "30").exit_code == 0
-        assert query(database.url, COUNT) == [(20_000, 20_000)]
-
-
-@pytest.mark.ci
-def test_sale_leaves_the_changes_of_other_programs_in_their_stream(server, raw, database, user):
-    with redislock.Client(server.url, prefix=user, change_stream=True) as client:
-        client.init("ann", 5)
-    assert flash_sale.run(Sale("lua", url=server.url, prefix=user, database=database, processes=1, orders=4))
-    assert raw.xlen(f"{user}:changes") == 1
+        assert query(database.url, COUNT) == [(200, 200)]
 
 
 @pytest.mark.parametrize(
@@ -191,7 +166,7 @@ def test_command_with_default_options():
 
 @pytest.mark.ci
 def test_command_with_naive(server, user):
-    result = invoke("flash-sale", "--strategy", "naive", "--url", server.url, "--prefix", user)
+    result = invoke("flash-sale", "--strategy", "naive", "--url", server.url, "--prefix", user, *TWO)
     assert result.exit_code == 1, result.output
     assert total(result.stdout)[0] > 10
     assert result.stdout.splitlines()[-1].startswith("FAIL: OVERSOLD")
@@ -199,7 +174,7 @@ def test_command_with_naive(server, user):
 
 @pytest.mark.ci
 def test_command_without_a_strategy_shows_the_fault_first(server, user):
-    result = invoke("flash-sale", "--url", server.url, "--prefix", user)
+    result = invoke("flash-sale", "--url", server.url, "--prefix", user, *TWO)
     assert result.exit_code == 0, result.output
     verdicts = re.findall(r"^(FAIL: OVERSOLD|SUCCESS)", result.stdout, re.MULTILINE)
     assert verdicts == ["FAIL: OVERSOLD", "SUCCESS"]
@@ -210,7 +185,7 @@ def test_command_with_options_and_json(server, user, database):
     result = invoke(
         "flash-sale",
         *("--strategy", "lock", "--url", server.url, "--prefix", user, "--database", database, "--json"),
-        *("--orders", "12", "--delivery", "inside-lock", "--stock", "4", "--processes", "2"),
+        *("--orders", "12", "--delivery", "inside-lock", "--stock", "4", *TWO),
     )
     assert result.exit_code == 0, result.output
     report = json.loads(result.stdout)

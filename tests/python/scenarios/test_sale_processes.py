@@ -1,9 +1,9 @@
 """Processes of a flash sale that are started separately, with `--process NAME --join URL`."""
 
 import contextlib
+import dataclasses
 import re
 import signal
-import time
 
 import programs
 import pytest
@@ -11,28 +11,26 @@ from matrix import LONG
 from waiting import in_background, wait_until
 
 import redislock
-from redislock import sql
-from redislock.scenarios.sale.log import SaleLog
+from redislock.scenarios.sale.backends import open_backend
 from redislock.scenarios.sale.model import Sale
-from redislock.scenarios.sale.run import join
+from redislock.scenarios.sale.participant import Participant
+from redislock.scenarios.sale.run import ignore, join
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 
 
-@pytest.fixture(params=["server", "postgres", "sqlite"])
-def sale(request, tmp_path, user):
-    """The settings of a small sale on each kind of server."""
-    if request.param == "sqlite":
-        return Sale("atomic", url=f"sqlite:///{tmp_path}/sale.db", sku=user)
-    strategy = "lua" if request.param == "server" else "atomic"
-    return Sale(strategy, url=request.getfixturevalue(request.param).url, sku=user)
+@pytest.fixture
+def sale(server, user):
+    return Sale("lua", url=server.url, sku=user)
 
 
 @contextlib.contextmanager
-def connect(sale):
-    client = sql.Client(sale.url) if sale.on_sql else redislock.Client(sale.url)
-    with client:
-        yield client
+def joined(sale, name):
+    """Yield a process that has joined the sale, and does only what the test lets it do."""
+    with open_backend(sale) as backend:
+        participant = Participant(sale, backend, name, ignore)
+        participant.join()
+        yield participant
 
 
 def start(name, url, *arguments):
@@ -63,10 +61,8 @@ def sell(sale, *names, **callbacks):
 # --- the command
 
 
-@pytest.mark.parametrize("backend", ["server", pytest.param("postgres", marks=pytest.mark.ci)])
-def test_processes_compete_and_print_the_results_of_all(request, backend, user):
-    url = request.getfixturevalue(backend).url
-    codes, outputs = finish([start(name, url, "--sku", user, "--processes", "2") for name in "AB"])
+def test_processes_compete_and_print_the_results_of_all(server, user):
+    codes, outputs = finish([start(name, server.url, "--sku", user, "--processes", "2") for name in "AB"])
     assert codes == [0, 0], outputs
     for name, output in zip("AB", outputs, strict=True):
         assert output.count(f"Process {name}: order created, ") == ordered(output)[name]
@@ -142,11 +138,8 @@ def test_ctrl_c_ends_one_process(server, user):
 @pytest.mark.ci
 def test_next_sale_begins_with_the_stock_that_is_there(sale):
     assert [each.ok for each in sell(sale, "A", "B", "C")] == [10, 10, 10]
-    with connect(sale) as client:
-        if sale.on_sql:
-            client.init(sale.sku, 4)
-        else:
-            client.stock(sale.sku).set(4)
+    with redislock.Client(sale.url) as client:
+        client.stock(sale.sku).set(4)
     for report in sell(sale, "A", "B", "C"):
         assert report, str(report)
         assert (report.sale.stock, report.ok, report.counts.left) == (4, 4, 0)
@@ -154,44 +147,38 @@ def test_next_sale_begins_with_the_stock_that_is_there(sale):
 
 @pytest.mark.timing
 def test_missing_processes_are_named(sale):
-    sale = Sale(**{**vars(sale), "patience": 0.7})
+    sale = dataclasses.replace(sale, patience=0.7)
     awaited = []
     [report] = sell(sale, "A", on_wait=awaited.append)
     assert awaited == ["2 more processes"]
     assert (report.ok, report.counts.left, report.unanswered) == (10, 0, 26)
 
-    with connect(sale) as client:
-        SaleLog(client, sale, "B").join()  # joins, and is killed
     awaited.clear()
-    [report] = sell(sale, "A", on_wait=awaited.append)
+    with joined(sale, "B"):
+        [report] = sell(sale, "A", on_wait=awaited.append)
     assert awaited[0] == "1 more process"
     assert [(each.name, each.crashed) for each in report.processes] == [("A", False), ("B", True)]
     assert re.search(r"^B +0 +0  no report$", str(report), re.MULTILINE)
 
 
 @pytest.mark.ci
-def test_process_that_ended_before_the_sale_does_not_count(server, user):
-    sale = Sale("lua", url=server.url, sku=user, processes=2)
+def test_process_that_ended_before_the_sale_does_not_count(sale):
     awaited = []
     first = in_background(lambda: join(sale, "A", on_wait=awaited.append))
     wait_until(lambda: awaited)
-    with redislock.Client(server.url) as client:
-        SaleLog(client, sale, "B").write(report={"statuses": {}, "elapsed": 0.0, "error": ""})
-    time.sleep(0.3)
-    assert not first.done()
-    second = join(sale, "C")
-    assert [each.name for each in second.processes if each.statuses] == ["A", "C"]
+    with joined(sale, "B") as participant:
+        participant.finish({"statuses": {}})
+    for report in sell(sale, "C", "D"):
+        assert [each.name for each in report.processes] == ["A", "C", "D"]
     assert first.result(60)
 
 
 @pytest.mark.timing
 def test_units_of_a_missing_process_do_not_add_up(server, user):
     sale = Sale("lua", url=server.url, sku=user, patience=1.0, processes=2)
+    with joined(dataclasses.replace(sale, processes=1), "B") as participant:
+        participant.begin()
     with redislock.Client(server.url) as client:
-        client.stock(user).set(10)
-        log = SaleLog(client, sale, "B")
-        log.join()
-        log.write(stock=10)
         client.stock(user).order(2, "B-1")
     [report] = sell(sale, "A")
     assert not report
@@ -200,9 +187,9 @@ def test_units_of_a_missing_process_do_not_add_up(server, user):
 
 @pytest.mark.timing
 def test_process_shows_that_it_is_alive(server, user):
-    """Others wait for a slow process as long as it writes into the log."""
+    """Others wait for a slow process as long as it writes its heartbeat."""
     sale = Sale("lua", url=server.url, sku=user, patience=0.9, processes=2, orders=20, stock=2)
-    slow = Sale(**{**vars(sale), "orders": 60})  # 15 groups: 1.5 s
+    slow = dataclasses.replace(sale, orders=60)  # 15 groups: 1.5 s
     reports = [in_background(lambda: join(sale, "A")), in_background(lambda: join(slow, "B"))]
     assert [each.crashed for each in reports[0].result(60).processes] == [False, False]
 
@@ -222,16 +209,14 @@ def test_wrong_password_is_reported_immediately(start_server, user):
     assert awaited == []
 
 
-def test_log_is_shortened(server, user):
-    """An old sale of which only the end is left is over."""
-    sale = Sale("lua", url=server.url, sku=user, processes=1)
-    with redislock.Client(server.url) as client:
-        first = SaleLog(client, sale, "A")
-        first.join()
-        SaleLog(client, sale, "B").join()
-        for _ in range(1000):
-            first.write(report={"statuses": {}})
-        second = SaleLog(client, sale, "A")
-        second.join()
-        assert list(second.read().seen) == ["A"]
-        assert second.read().id != first.read().id
+def test_entity_keeps_the_latest_ten_sales(sale, user):
+    sale = dataclasses.replace(sale, prefix=user)
+    with joined(sale, "A") as first, redislock.Client(sale.url, prefix=user) as client:
+        first.finish({"statuses": {}})
+        for _ in range(10):
+            assert first.read()["reports"] == {}  # no process of a later sale
+            with joined(sale, "B") as later:
+                later.finish({"statuses": {}})
+        assert len(client.entity(f"{client.prefix}:flash-sale:{user}").get().value) == 10
+        with pytest.raises(redislock.Error, match="start all processes again"):
+            first.read()

@@ -85,9 +85,8 @@ def flash_sale(
         str | None,
         option(
             "URL",
-            "Server on which the processes compete. The sale begins when --processes of them have joined, or "
-            "after 60 s. The stock is created only if it does not exist. The default strategy is lua or "
-            "atomic.",
+            "Redis server on which the processes compete. The sale begins when --processes of them have "
+            "joined, or after 60 s. The stock is created only if it does not exist. Default strategy: lua.",
         ),
     ] = None,
     backlog: Annotated[
@@ -125,7 +124,7 @@ def flash_sale(
     """
     if (process is None) != (join is None):
         invalid("--process", "--process and --join require each other")
-    if process is not None and not 0 < len(process) <= 50:  # noqa: PLR2004 - the log has no room for more
+    if process is not None and not 0 < len(process) <= 50:  # noqa: PLR2004 - it is a part of the order ids
         invalid("--process", "must have 1 to 50 characters")
     if join is not None and url not in (None, join):
         invalid("--url", "--join already names the server")
@@ -167,7 +166,7 @@ def _check(sale: Sale, *, joins: bool) -> None:
     from redislock.scenarios.sale.backends import open_backend
 
     with report_invalid_options(url="--join" if joins else "--url"):
-        sale.check()
+        sale.check(joins=joins)
         if joins:
             with open_backend(sale):  # checks more settings, and sends nothing
                 pass

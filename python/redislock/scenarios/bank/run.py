@@ -1,32 +1,35 @@
 """Executes the operations of a plan concurrently, and reads the final balances.
 
-`run` executes a plan on a server with one strategy. `redislock.testing` uses `PlanRun` and `execute` to call
-any coroutine function. A run in which no race occurred is repeated, because it proves nothing.
+`run` executes a plan on a server with one strategy. `redislock.testing` uses `PlanRun` with the user's
+own functions. A run in which no race occurred is repeated, because it proves nothing.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import time
-from collections import Counter, deque
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from collections import deque
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from redislock import ConfigurationError, CorruptBalanceError, Error, Result, WrongTypeError
 from redislock._base.strategies import UNSAFE
 from redislock.asyncio import Client
-from redislock.load.multi_process import count_errors
+from redislock.load.callers import Call, Callers
 from redislock.scenarios.backends import check_strategy, is_sql, open_sql
 from redislock.scenarios.bank.plan import BUILT_IN, account_of
 from redislock.scenarios.bank.report import BankReport, BankUser
-from redislock.scenarios.interrupts import stop_on_ctrl_c
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+    from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 
+    import redislock.sql.asyncio
     from redislock.scenarios.bank.plan import Operation, Plan
 
-__all__ = ["MAX_RUNS", "PlanRun", "create_accounts", "execute", "reset", "run"]
+    _Bank: TypeAlias = Client | redislock.sql.asyncio.Client
+
+__all__ = ["MAX_RUNS", "Functions", "PlanRun", "create_accounts", "reset", "run"]
 
 MAX_RUNS: Final = 5
 """Maximum number of runs if no race occurs."""
@@ -39,143 +42,92 @@ _MAX_RETRIES: Final = 1_000_000
 _CONFLICTS: Final = ("lock_busy", "conflict", "lock_lost")  # nothing was applied because of another caller
 
 
-class _Bank(Protocol):
-    """The methods that `redislock.asyncio` and `redislock.sql.asyncio` have in common."""
+class Functions(NamedTuple):
+    """The functions that execute the operations of a plan."""
 
-    async def init(self, user: str, balance: int) -> Any: ...
-    async def balance(self, user: str) -> int | None: ...
-    async def deposit(self, user: str, amount: int) -> Any: ...
-    async def deposit_naive(self, user: str, amount: int) -> Any: ...
-    async def withdraw(self, user: str, amount: int, *, strategy: Any) -> Any: ...
-    async def transfer(self, source: str, target: str, amount: int) -> Any: ...
+    withdraw: Callable[[str, int], Any]
+    deposit: Callable[[str, int], Any]
+    transfer: Callable[[str, str, int], Any] | None
 
 
-class PlanRun:
-    """The remaining operations and the results of one run, for tasks of one event loop or for threads."""
+class PlanRun(Callers):
+    """One run of a plan. `account_of` returns the name of a user's account."""
 
-    def __init__(self, plan: Plan, *, timeout: float, stop_at_error: bool = False) -> None:
-        self.plan = plan
-        self.interrupted = False
+    def __init__(
+        self,
+        plan: Plan,
+        functions: Functions,
+        account_of: Callable[[str], str],
+        *,
+        concurrency: int,
+        timeout: float,
+        stop_at_error: bool = False,
+    ) -> None:
+        super().__init__(min(concurrency, plan.count))
         self.error: Error | None = None
-        self._overlap = 0
+        """With `stop_at_error`, the error that has stopped the run."""
+        self.elapsed = 0.0
+        self._plan = plan
+        self._functions = functions
+        self._account_of = account_of
         self._remaining = deque(plan.operations())
         self._started = time.monotonic()
         self._deadline = self._started + timeout
-        self._elapsed = 0.0
-        self._stopped = False
         self._stop_at_error = stop_at_error
-        self._in_flight: set[int] = set()
-        self._results: list[tuple[Operation, str]] = []  # appending is atomic
-        self._raised: list[Exception] = []
 
-    @property
-    def done(self) -> int:
-        """Number of finished operations, without those that have to be repeated."""
-        return self.plan.count - len(self._remaining) - len(self._in_flight)
-
-    def begin(self, worker: int) -> Operation | None:
-        """Return the next operation of a worker; None if there is none or the run has stopped."""
-        if self._stopped or time.monotonic() > self._deadline:
-            return None
-        try:
-            operation = self._remaining.popleft()
-        except IndexError:
-            return None
-        self._in_flight.add(worker)
-        self._overlap = max(self._overlap, len(self._in_flight))
-        return operation
-
-    def end(self, worker: int) -> None:
-        """Record that a worker's call has ended."""
-        self._in_flight.discard(worker)
-        self._elapsed = time.monotonic() - self._started
-
-    def stop(self) -> None:
-        """Start no further operations."""
-        self._stopped = True
-
-    def add_result(self, operation: Operation, result: Any) -> None:
-        """Record the return value of a call. False or a refused result means that nothing was applied."""
-        status = "refused" if result is False else "ok"
-        if isinstance(result, Result):
-            status = str(result.status)
-            if status in _CONFLICTS:
-                status = "retried"
+    def calls(self, _caller: int) -> Iterator[Call]:
+        """Yield the operations that no other caller has taken. Repeat an operation after a conflict."""
+        while time.monotonic() <= self._deadline:
+            try:
+                operation = self._remaining.popleft()
+            except IndexError:
+                return
+            call = self._to_call(operation)
+            yield call
+            self.elapsed = time.monotonic() - self._started
+            if call.status == "retried":
                 self._remaining.append(operation)
-        self._results.append((operation, status))
+            elif self._stop_at_error and isinstance(call.error, Error):
+                self.error = self.error or call.error
+                self.stop()
 
-    def add_error(self, operation: Operation, error: Exception) -> None:
-        """Record the exception of a call."""
-        unknown = not isinstance(error, Error) or error.outcome_unknown
-        self._results.append((operation, "unknown" if unknown else "raised"))
-        self._raised.append(error)
-        if self._stop_at_error and isinstance(error, Error):
-            self.error = self.error or error
-            self.stop()
+    def status_of(self, result: object) -> str:
+        """Return the status of an operation. False or a refused `Result` means that nothing was applied."""
+        if isinstance(result, Result):
+            return "retried" if str(result.status) in _CONFLICTS else str(result.status)
+        return "refused" if result is False else "ok"
 
-    def add_cancelled(self, operation: Operation) -> None:
-        """Record that a call was cancelled."""
-        self._results.append((operation, "unknown"))
-
-    def report(self, name: str, balances: Mapping[str, int | str | None], **more: Any) -> BankReport:
-        """Compare the results with the balances. A str says why a balance cannot be read."""
-        statuses = Counter(status for _, status in self._results)
-        changes: Counter[str] = Counter()
-        for (account, is_deposit, amount, target), status in self._results:
-            if status == "ok":
-                changes[account] += amount if is_deposit else -amount
-                if target is not None:
-                    changes[target] += amount
+    def report(self, name: str, balances: Mapping[str, tuple[int | None, str]], **more: Any) -> BankReport:
+        """Compare the results with each user's balance, which comes with the reason if it cannot be read."""
         users = []
-        for user in self.plan.users:
-            balance = balances[user.name]
-            actual, unreadable = (None, balance) if isinstance(balance, str) else (balance, "")
-            users.append(BankUser(user, actual, user.start + changes[user.name], unreadable))
+        for user in self._plan.users:
+            balance, unreadable = balances[user.name]
+            users.append(BankUser(user, balance, user.start - self.withdrawn[user.name], unreadable))
+        refused = dict(self.statuses)
         return BankReport(
             name=name,
             users=tuple(users),
-            operations=self.plan.count,
-            ok=statuses.pop("ok", 0),
-            unknown=statuses.pop("unknown", 0),
-            retried=statuses.pop("retried", 0),
-            refused={status: count for status, count in statuses.items() if status != "raised"},
-            errors=count_errors(self._raised),
-            overlap=self._overlap,
-            elapsed=self._elapsed,
-            interrupted=self.interrupted,
+            operations=self._plan.count,
+            ok=refused.pop("ok", 0),
+            retried=refused.pop("retried", 0),
+            refused=refused,
+            unknown=self.unknown_count.total(),
+            errors=self.errors,
+            overlap=self.overlap,
+            elapsed=self.elapsed,
             **more,
         )
 
-
-async def execute(
-    plan_run: PlanRun, call: Callable[[Operation], Awaitable[Any]], concurrency: int = _CONCURRENCY
-) -> None:
-    """Execute all operations of a plan in this event loop, up to `concurrency` at the same time."""
-
-    async def work(worker: int) -> None:
-        while (operation := plan_run.begin(worker)) is not None:
-            try:
-                plan_run.add_result(operation, await call(operation))
-            except asyncio.CancelledError:
-                plan_run.add_cancelled(operation)
-                raise
-            except Exception as error:  # noqa: BLE001 - the result of the call
-                plan_run.add_error(operation, error)
-            plan_run.end(worker)
-
-    workers = [asyncio.ensure_future(work(index)) for index in range(concurrency)]
-
-    def cancel_all() -> None:
-        for each in workers:
-            each.cancel()
-
-    def stop() -> None:
-        plan_run.interrupted = True
-        plan_run.stop()
-        asyncio.get_running_loop().call_later(_STOP_TIMEOUT, cancel_all)
-
-    with stop_on_ctrl_c(stop):
-        await asyncio.gather(*workers, return_exceptions=True)
+    def _to_call(self, operation: Operation) -> Call:
+        user, is_deposit, amount, target = operation
+        withdraw, deposit, transfer = self._functions
+        account = self._account_of(user)
+        if transfer is not None and target is not None:
+            function = functools.partial(transfer, account, self._account_of(target), amount)
+            return Call(function, {user: amount, target: -amount})
+        if is_deposit:
+            return Call(functools.partial(deposit, account, amount), {user: -amount})
+        return Call(functools.partial(withdraw, account, amount), {user: amount})
 
 
 def run(
@@ -248,40 +200,44 @@ async def _run_once(  # noqa: PLR0917 - has one caller
     number: int,
     on_progress: Callable[[int, float], object] | None,
 ) -> BankReport:
+    withdraw: Callable[..., Any] = bank.withdraw
     deposit = bank.deposit_naive if strategy in UNSAFE else bank.deposit
-
-    def call(operation: Operation) -> Awaitable[Any]:
-        user, is_deposit, amount, target = operation
-        account = account_of(user)
-        if target is not None:
-            return bank.transfer(account, account_of(target), amount)
-        return deposit(account, amount) if is_deposit else bank.withdraw(account, amount, strategy=strategy)
-
+    functions = Functions(functools.partial(withdraw, strategy=strategy), deposit, bank.transfer)
     await create_accounts(bank, plan)
-    plan_run = PlanRun(plan, timeout=timeout, stop_at_error=True)
-    reporter = None if on_progress is None else asyncio.create_task(_report_progress(plan_run, on_progress))
+    plan_run = PlanRun(
+        plan, functions, account_of, concurrency=_CONCURRENCY, timeout=timeout, stop_at_error=True
+    )
+    interrupted = await _execute(plan_run, on_progress)
+    error = plan_run.error
     try:
-        await execute(plan_run, call, min(_CONCURRENCY, plan.count))
-    finally:
-        if reporter is not None:
-            reporter.cancel()
-    try:
-        balances = {each.name: await _balance(bank, each.name) for each in plan.users}
-    except Error as error:
-        plan_run.error = plan_run.error or error
-        balances = {each.name: f"the balance cannot be read: {error}" for each in plan.users}
-    report = plan_run.report(strategy, balances, runs=number, unsafe=strategy in UNSAFE)
-    if plan_run.error is not None and not report.interrupted:
-        plan_run.error.report = report  # type: ignore[attr-defined]
-        raise plan_run.error
+        balances = {each.name: await _read_balance(bank, each.name) for each in plan.users}
+    except Error as unreadable:
+        error = error or unreadable
+        balances = {each.name: (None, f"the balance cannot be read: {unreadable}") for each in plan.users}
+    report = plan_run.report(
+        strategy, balances, runs=number, unsafe=strategy in UNSAFE, interrupted=interrupted
+    )
+    if error is not None and not interrupted:
+        error.report = report  # type: ignore[attr-defined]
+        raise error
     return report
 
 
-async def _report_progress(plan_run: PlanRun, on_progress: Callable[[int, float], object]) -> None:
-    started = time.monotonic()
-    while True:
-        await asyncio.sleep(_PROGRESS_INTERVAL)
-        on_progress(plan_run.done, time.monotonic() - started)
+async def _execute(plan_run: PlanRun, on_progress: Callable[[int, float], object] | None) -> bool:
+    """Execute all operations. Return True if Ctrl-C ended the run early."""
+    running = asyncio.create_task(plan_run.run_in_tasks())
+    try:
+        while not running.done():
+            await asyncio.wait([running], timeout=_PROGRESS_INTERVAL)
+            if on_progress is not None:
+                on_progress(plan_run.statuses.total() - plan_run.statuses["retried"], plan_run.elapsed)
+    except asyncio.CancelledError:  # `asyncio.run` cancels this task at the first Ctrl-C
+        plan_run.stop()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(running, _STOP_TIMEOUT)
+        return True
+    running.result()
+    return False
 
 
 async def create_accounts(bank: _Bank, plan: Plan = BUILT_IN) -> dict[str, int]:
@@ -291,11 +247,11 @@ async def create_accounts(bank: _Bank, plan: Plan = BUILT_IN) -> dict[str, int]:
     return balances
 
 
-async def _balance(bank: _Bank, user: str) -> int | str | None:
+async def _read_balance(bank: _Bank, user: str) -> tuple[int | None, str]:
     try:
-        return await bank.balance(account_of(user))
+        return await bank.balance(account_of(user)), ""
     except (CorruptBalanceError, WrongTypeError) as error:
-        return str(error)
+        return None, str(error)
 
 
 def reset(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias, get_arg
 
 from redislock import BudgetName
 from redislock._base.limits import MAX_AMOUNT
+from redislock._base.strategies import is_sql_url
 from redislock.scenarios.backends import InvalidOptionError, check_strategy, is_sql, require_sql
 
 if TYPE_CHECKING:
@@ -130,8 +131,10 @@ class Sale:
         """
         return str(number // 2 % self.customers + 1) if self.customers else None
 
-    def check(self) -> None:
-        """Raise InvalidOptionError if the settings contradict each other."""
+    def check(self, *, joins: bool = False) -> None:
+        """Raise InvalidOptionError if the settings contradict each other. `joins`: for a single process."""
+        if joins and is_sql_url(self.url):
+            raise InvalidOptionError("url", "the processes find each other through Redis; use redis://...")
         check_strategy(self.strategy, self.url)
         if self.delivery not in DELIVERIES:
             raise InvalidOptionError("delivery", f"must be {', '.join(DELIVERIES)}, not {self.delivery!r}")

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 __all__ = ["ProcessReport", "SaleReport", "table"]
 
 _DERIVED: Final = ("ok", "failed", "unanswered", "oversold", "lost", "extra", "consistent", "rate")
-_OMITTED: Final = ("url", "prefix", "database", "report_orders")  # from the JSON: URLs may contain passwords
+_OMITTED: Final = ("url", "prefix", "database")  # from the JSON: URLs may contain passwords
 
 
 @dataclasses.dataclass(frozen=True)

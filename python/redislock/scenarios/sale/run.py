@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import functools
+import secrets
 import threading
 import time
 from collections import Counter
@@ -17,15 +18,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from redislock import Error
 from redislock.load.processes import WorkerPool, WorkerProcess
 from redislock.scenarios.sale.backends import Counts, RelayThread, open_backend
-from redislock.scenarios.sale.log import SaleLog
 from redislock.scenarios.sale.model import OrderResult, Progress, Sale
+from redislock.scenarios.sale.participant import Participant
 from redislock.scenarios.sale.process import SaleProcess
 from redislock.scenarios.sale.report import ProcessReport, SaleReport
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
-
-    from redislock.scenarios.sale.backends import Backend
 
     OnOrder = Callable[[str, OrderResult], object]
     OnProgress = Callable[[Progress], object]
@@ -82,17 +81,22 @@ def run(sale: Sale, *, on_order: OnOrder = ignore, on_progress: OnProgress = ign
     with contextlib.ExitStack() as stack:
         backend = stack.enter_context(open_backend(sale))
         backend.prepare(new=True)
-        names = [str(number + 1) for number in range(sale.processes)]
-        logs = [SaleLog(backend.client, sale, each) for each in names]
-        for each in logs:
-            each.join(new=each is logs[0])
-        jobs = [{"sale": dataclasses.asdict(sale), "name": each} for each in names]
+        sale_id = secrets.token_hex(4)
+        job = {"sale": dataclasses.asdict(sale), "id": sale_id}
+        jobs = [{**job, "position": each, "name": str(each + 1)} for each in range(sale.processes)]
         relay = stack.enter_context(backend.relay())
         pool = WorkerPool(functools.partial(_ChildProcess, on_order), jobs, "flash sale", may_crash=True)
         stack.callback(pool.close)
         interrupted = _sell(pool, relay, on_progress)
         relay.finish(min(1.0, sale.drain_timeout) if interrupted else sale.drain_timeout)
-        return _make_report(sale, backend, logs[0], pool.workers, relay, interrupted=interrupted)
+        counts = Counts(error=relay.error)
+        try:
+            counts.left = backend.level()
+            backend.count_orders(counts, sale_id)
+        except Error as error:
+            counts.error = str(error)
+        processes = tuple(_to_report(each.name, each.report, each.statuses) for each in pool.workers)
+        return SaleReport(sale, processes, _longest(processes), counts, interrupted=interrupted)
 
 
 def join(
@@ -109,28 +113,40 @@ def join(
     relay. The other arguments and exceptions are those of `run`.
 
     Args:
-        sale: the settings. All processes need the same.
+        sale: the settings, with a Redis server. All processes need the same.
         name: the name of the process, of at most 50 characters. After a restart, it must be the same.
         on_order: called for the orders of this process.
         on_progress: called 20 times a second with the progress of this process.
         on_wait: called with a text that says what the process waits for.
     """
+    sale.check(joins=True)
     started = time.monotonic()
 
-    def report(result: OrderResult | None) -> None:
-        if result is not None:
-            on_order(name, result)
-        else:
-            on_progress(_progress([process], time.monotonic() - started, RelayThread()))
+    def on_step() -> None:
+        participant.keep_alive()
+        with process.lock:
+            progress = _progress([process], time.monotonic() - started, RelayThread())
+        on_progress(progress)
 
     with open_backend(sale) as backend:
-        process = SaleProcess(sale, backend, name, report, on_wait)
-        process.take_part()
+        process = SaleProcess(sale, backend, functools.partial(on_order, name))
+        participant = Participant(sale, backend, name, on_wait)
+        participant.join()
         try:
-            process.wait_for_results()
-        except KeyboardInterrupt:
-            process.stopped.set()
-        return _make_report(sale, backend, process.log, interrupted=process.stopped.is_set())
+            state = participant.begin()
+            process.sell(state["id"], name, list(state["reports"]).index(name), on_step)
+        finally:  # also after Ctrl-C or an error, so that the others do not wait
+            participant.finish(process.report())
+        interrupted = process.stopped.is_set() or not participant.wait_for_results()
+        try:
+            state = participant.read()
+            counts = Counts(left=backend.level())
+        except Error as error:
+            counts = Counts(error=str(error))
+    names = sorted(state["reports"], key=lambda each: (len(each), each))
+    processes = tuple(_to_report(each, state["reports"][each], {}) for each in names)
+    sale = dataclasses.replace(sale, stock=state["stock"] or 0)
+    return SaleReport(sale, processes, _longest(processes), counts, interrupted=interrupted)
 
 
 def _sell(pool: WorkerPool[_ChildProcess], relay: RelayThread, on_progress: OnProgress) -> bool:
@@ -164,31 +180,10 @@ def _progress(
     )
 
 
-def _make_report(
-    sale: Sale,
-    backend: Backend,
-    log: SaleLog,
-    children: Sequence[_ChildProcess] = (),
-    relay: RelayThread | None = None,
-    *,
-    interrupted: bool,
-) -> SaleReport:
-    """Compare the stock with the results in the log and, if there is a relay, with the orders."""
-    counts = Counts(error="" if relay is None else relay.error)
-    known = {each.name: dict(each.statuses) for each in children}
-    reports: dict[str, Any] = {}
-    try:
-        state = log.read()
-        reports = state.reports
-        sale = dataclasses.replace(sale, stock=sale.stock if state.stock is None else state.stock)
-        counts.left = backend.level()
-        if relay is not None:
-            backend.count_orders(counts, state.id)
-    except Error as error:
-        counts.error = str(error)
-    processes = tuple(
-        ProcessReport(name, **(reports.get(name) or {"statuses": known.get(name, {}), "crashed": True}))
-        for name in sorted({**known, **reports}, key=lambda name: (len(name), name))
-    )
-    elapsed = max((each.elapsed for each in processes), default=0.0)
-    return SaleReport(sale, processes, elapsed, counts, interrupted=interrupted)
+def _to_report(name: str, report: Mapping[str, Any] | None, known: Mapping[str, int]) -> ProcessReport:
+    """Return the results of a process. If it has sent no report, use the statuses that are `known`."""
+    return ProcessReport(name, dict(known), crashed=True) if report is None else ProcessReport(name, **report)
+
+
+def _longest(processes: Sequence[ProcessReport]) -> float:
+    return max((each.elapsed for each in processes), default=0.0)

@@ -1,0 +1,199 @@
+"""Runs concurrent callers, in threads or in asyncio tasks, and counts their results.
+
+The bank, the flash sale, `check_bank`, `check_strategy` and the load on SQL databases all use `Callers`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import threading
+import time
+from collections import Counter
+from typing import TYPE_CHECKING, Any
+
+from redislock import Error, _core
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
+__all__ = ["Call", "Callers"]
+
+
+@dataclasses.dataclass
+class Call:
+    """One call of a function. `Callers` sets the fields from `result` on. Times are from `time.monotonic`."""
+
+    function: Callable[[], Any]
+    amounts: Mapping[str, int] = dataclasses.field(default_factory=dict)
+    """What the call withdraws from each account. A deposit is negative. The account that pays is first."""
+    due: float | None = None
+    """When its latency begins. Default: when it starts."""
+    measured: bool = True
+    """Whether its status and its latency are counted. Errors and money are always counted."""
+    result: Any = None
+    status: str = ""
+    """Empty if the function raised `error`. Only ``ok`` means that the amounts were withdrawn."""
+    error: BaseException | None = None
+    started: float = 0.0
+    ended: float = 0.0
+
+    @property
+    def latency(self) -> float:
+        """Seconds until the call ended."""
+        return self.ended - (self.started if self.due is None else self.due)
+
+
+class Callers:
+    """A number of callers, and their results. Each caller makes one call after the other.
+
+    A subclass defines `calls` and `status_of`. While threads are running, hold `lock` to read the results.
+    """
+
+    def __init__(self, count: int) -> None:
+        self.count = count
+        self.lock = threading.Lock()
+        self.stopped = threading.Event()
+        self.fatal: BaseException | None = None
+        """The exception that has stopped all callers."""
+        self.statuses: Counter[str] = Counter()
+        self.latency = _core.Histogram()
+        """Latencies of the successful calls."""
+        self.errors: dict[str, dict[str, Any]] = {}
+        """Exceptions by kind: ``count``, and ``first``, the message of the first one."""
+        self.withdrawn: Counter[str] = Counter()
+        """Sum of the successful calls, by account."""
+        self.unknown: Counter[str] = Counter()
+        """Sum of the calls that may or may not have been applied, by account."""
+        self.unknown_count: Counter[str] = Counter()
+        """Number of these calls, by account. A transfer counts for the account that pays."""
+        self.overlap = 0
+        """Maximum number of calls in flight at the same time."""
+        self._in_flight = 0
+        self._running: set[int] = set()  # the callers whose threads have not ended
+        # Locked while threads are running. If Ctrl-C interrupts `Thread.join`, Python 3.11 and 3.12 believe
+        # that the thread has ended.
+        self._busy = threading.Lock()
+
+    def calls(self, caller: int, /) -> Iterator[Call]:
+        """Yield the calls of the caller with this index. When `yield` returns, the call has been counted."""
+        raise NotImplementedError
+
+    def status_of(self, result: Any) -> str:
+        """Return the status of what a function has returned."""
+        raise NotImplementedError
+
+    def is_fatal(self, error: BaseException) -> bool:
+        """Return whether this exception of a function stops all callers."""
+        return not isinstance(error, Exception)
+
+    def stop(self, fatal: BaseException | None = None) -> None:
+        """Start no further calls."""
+        if self.fatal is None:
+            self.fatal = fatal
+        self.stopped.set()
+
+    async def run_in_tasks(self) -> None:
+        """Run each caller in a task until all have ended, and await the functions. Raises `fatal`."""
+        async with asyncio.TaskGroup() as tasks:
+            for caller in range(self.count):
+                tasks.create_task(self._run_task(caller))
+        if self.fatal is not None:
+            raise self.fatal
+
+    def run_in_threads(self) -> None:
+        """Run each caller in a thread until all have ended. Raises `fatal`, which can be Ctrl-C."""
+        try:
+            self.start()
+            self._wait_for_end()
+        except BaseException as error:  # noqa: BLE001 - raised after the calls in flight have ended
+            self.stop(error)
+            self._wait_for_end()
+        if self.fatal is not None:
+            raise self.fatal
+
+    def start(self) -> None:
+        """Start a thread for each caller, or a greenlet if gevent has patched `threading`."""
+        gate = threading.Event()  # lets all begin together
+        self._busy.acquire(blocking=False)
+        try:
+            for caller in range(self.count):
+                # Daemon threads, because Python waits for others at exit, even after a second Ctrl-C.
+                threading.Thread(target=self._run_thread, args=[caller, gate], daemon=True).start()
+                self._running.add(caller)
+        except BaseException:
+            self.stop()
+            raise
+        finally:
+            gate.set()
+
+    def wait(self, seconds: float) -> bool:
+        """Wait until all threads have ended, for at most `seconds`. Return whether some are still running."""
+        if self._running:
+            self._busy.acquire(timeout=seconds)
+        with self.lock:
+            return bool(self._running)
+
+    def _wait_for_end(self) -> None:
+        while self.wait(0.1):  # Python handles Ctrl-C only while the main thread runs
+            pass
+
+    async def _run_task(self, caller: int) -> None:
+        for call in self.calls(caller):
+            if self.stopped.is_set():
+                break
+            with self._measure(call):
+                call.result = await call.function()
+
+    def _run_thread(self, caller: int, gate: threading.Event) -> None:
+        gate.wait()
+        try:
+            for call in self.calls(caller):
+                if self.stopped.is_set():
+                    break
+                with self._measure(call):
+                    call.result = call.function()
+        except BaseException as error:  # noqa: BLE001 - raised in the thread that waits
+            self.stop(error)
+        with self.lock:
+            self._running.discard(caller)
+            if not self._running and self._busy.locked():
+                self._busy.release()
+
+    @contextlib.contextmanager
+    def _measure(self, call: Call) -> Iterator[None]:
+        """Count the call that the `with` block makes. Of its exceptions, only a cancellation is raised."""
+        with self.lock:
+            self._in_flight += 1
+            self.overlap = max(self.overlap, self._in_flight)
+        call.started = time.monotonic()
+        try:
+            yield
+            call.status = self.status_of(call.result)
+        except BaseException as error:
+            call.error = error
+            if isinstance(error, asyncio.CancelledError):
+                raise
+            if self.is_fatal(error):
+                self.stop(error)
+        finally:
+            call.ended = time.monotonic()
+            with self.lock:
+                self._in_flight -= 1
+                self._count(call)
+
+    def _count(self, call: Call) -> None:
+        error = call.error
+        if call.status == "ok":
+            self.withdrawn.update(call.amounts)
+        if call.measured and error is None:
+            self.statuses[call.status] += 1
+            if call.status == "ok":
+                self.latency.record(call.latency)
+        if isinstance(error, Exception):
+            self.errors.setdefault(type(error).__name__, {"count": 0, "first": str(error)})["count"] += 1
+        # Only redislock's own errors can prove that nothing was applied.
+        if error is not None and (not isinstance(error, Error) or error.outcome_unknown):
+            self.unknown.update(call.amounts)
+            self.unknown_count.update(list(call.amounts)[:1])
