@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import redislock
 from redislock import _core
 from redislock.load.processes import WorkerPool, WorkerProcess
+from redislock.load.report import COUNTERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 
 __all__ = ["MultiProcessGenerator", "add_counts", "add_errors", "add_money", "count_errors"]
 
-_ADDED: Final = ("operations", "attempts", "round_trips", "statements", "missed")
 _MONEY: Final = ("taken", "unknown", "taken_count", "unknown_count")
 _PHASES: Final = ("fresh", "warming", "measuring", "draining", "over")
 _NOT_STARTED: Final[dict[str, Any]] = {
@@ -108,7 +108,7 @@ def _merge(reports: Sequence[dict[str, Any]], accounts: int) -> dict[str, Any]:
     return {
         "elapsed": elapsed,
         "throughput": ok / elapsed if elapsed > 0 else 0.0,
-        **{name: sum(each[name] for each in reports) for name in _ADDED if name in reports[0]},
+        **{name: sum(each[name] for each in reports) for name in COUNTERS if name in reports[0]},
         "statuses": add_counts(each["statuses"] for each in reports),
         **_merge_latencies([each["histograms"] for each in reports]),
         "faults": add_errors(each["faults"] for each in reports),

@@ -9,8 +9,14 @@ if TYPE_CHECKING:
     from redislock.load.consistency import Consistency
     from redislock.load.settings import LoadSettings
 
-__all__ = ["Latency", "Progress", "Report"]
+__all__ = ["COUNTERS", "Latency", "Progress", "Report"]
 
+COUNTERS: Final = ("attempts", "round_trips", "statements", "transactions", "missed")
+"""The fields of `Report` that a load generator counts. They are summed over processes and over rounds.
+
+A generator reports each counter under the same name. If some generator lacks a counter, give the field the
+default None. A row in `metrics` shows the counter in the table, JSON and CSV of `compare`.
+"""
 _DECIDED: Final = ("ok", "insufficient", "missing")  # the other statuses mean that the caller gave up
 
 

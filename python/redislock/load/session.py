@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 from redislock import CorruptBalanceError, Error, WrongTypeError
 from redislock.load.consistency import AccountRecord, check_account, combine
 from redislock.load.multi_process import MultiProcessGenerator
-from redislock.load.report import Latency, Progress, Report
+from redislock.load.report import COUNTERS, Latency, Progress, Report
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -155,14 +155,13 @@ class Session:
             raise results["fatal"]
         money = dict(zip(self._names, results["accounts"], strict=True))
         findings = _for_each(lambda name: check_account(self._read_account(name, money[name])), self._names)
-        names = ("throughput", "elapsed", "statuses", "attempts", "round_trips", "statements", "missed")
         return Report(
             strategy=self._settings.strategy,
-            **{name: results[name] for name in names},
+            **{name: results[name] for name in ("throughput", "elapsed", "statuses")},
+            **{name: results[name] for name in COUNTERS if name in results},
             latency=Latency(**results["latency"]),
             latency_all=Latency(**results["latency_all"]),
             service=Latency(**results["service"]),
-            transactions=results.get("transactions"),
             withdrawn=sum(each["taken"] for each in money.values()),
             errors=results["faults"],
             consistency=combine(findings),

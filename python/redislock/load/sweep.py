@@ -14,7 +14,7 @@ from redislock._base.text import show_duration
 from redislock.load.consistency import Consistency
 from redislock.load.metrics import METRICS
 from redislock.load.multi_process import add_counts, add_errors
-from redislock.load.report import Latency, Report
+from redislock.load.report import COUNTERS, Latency, Report
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -145,7 +145,7 @@ def _combine(reports: Sequence[Report]) -> Report:
     first = reports[0]
     if len(reports) == 1:
         return first
-    sums = ("elapsed", "attempts", "round_trips", "statements", "missed", "withdrawn")
+    sums = [name for name in ("elapsed", "withdrawn", *COUNTERS) if getattr(first, name) is not None]
     return dataclasses.replace(
         first,
         throughput=statistics.median(each.throughput for each in reports),
@@ -154,7 +154,6 @@ def _combine(reports: Sequence[Report]) -> Report:
         service=_median([each.service for each in reports]),
         latency_all=_median([each.latency_all for each in reports]),
         statuses=add_counts(each.statuses for each in reports),
-        transactions=None if first.transactions is None else sum(each.transactions or 0 for each in reports),
         errors=add_errors(each.errors for each in reports),
         consistency=_worst([each.consistency for each in reports]),
         notes=tuple(dict.fromkeys(note for each in reports for note in each.notes)),

@@ -15,6 +15,7 @@ from redislock import load
 from redislock._base.text import show_duration
 from redislock.cli.compare.checks import Baseline
 from redislock.load.metrics import METRICS
+from redislock.load.report import COUNTERS
 
 # An invalid result (throughput is not a number), and valid settings.
 FAST = json.dumps({"metrics": {**dict.fromkeys(METRICS, 1), "throughput": "fast"}})
@@ -76,6 +77,9 @@ def test_rounds_alternate_and_report_median_and_spread(compare):
             assert report["latency"]["p99"] == p99[1]
             assert report["statuses"]["ok"] == sum(each["statuses"]["ok"] for each in report["rounds"])
             assert report["latency"]["count"] == report["statuses"]["ok"]
+            for name in COUNTERS:
+                counts = [each[name] for each in report["rounds"]]
+                assert report[name] == (None if name == "transactions" else sum(counts))
 
 
 def test_table_shows_round_trips_and_commands(compare):

@@ -38,7 +38,7 @@ def test_results_of_processes_are_combined(server, strategy):
     assert report.settings.users == 17
     assert report.latency.count == report.statuses["ok"]
     assert report.latency_all.count == sum(report.statuses.values()) == 778
-    assert report.attempts >= sum(report.statuses.values())
+    assert report.statements >= report.round_trips >= report.attempts >= 778
     latency = report.latency
     assert 0 < latency.min <= latency.p50 <= latency.p99 <= latency.p999 <= latency.max < 5
     # The processes do not start to measure at exactly the same time.
