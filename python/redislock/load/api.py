@@ -145,12 +145,11 @@ def _open_redis_session(stack: contextlib.ExitStack, url: str | None, settings: 
     client = stack.enter_context(open_client(url, settings))
     generator = make_generator(client, settings)  # checks the arguments; does not connect
     settings = settings.with_balance()
-    connections = client._options.max_connections  # noqa: SLF001 - from the URL, or the default
     if settings.processes == 1:
-        return Session(client, generator, settings, connections=connections)
+        return Session(client, generator, settings)
     generator.close()
     _check_processes(client, settings)
-    return Session(client, MultiProcessGenerator(url, settings), settings, connections=connections)
+    return Session(client, MultiProcessGenerator(url, settings), settings)
 
 
 def _check_processes(client: Client, settings: LoadSettings) -> None:

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from redislock import CorruptBalanceError, Error, WrongTypeError
+from redislock._base.strategies import ON_SQL_ONLY
 from redislock.load.consistency import AccountRecord, check_account, combine
 from redislock.load.multi_process import MultiProcessGenerator
 from redislock.load.report import COUNTERS, Latency, Progress, Report
@@ -34,6 +35,11 @@ _DRAIN_TIMEOUT: Final = 1.0  # seconds to wait for withdrawals in flight after a
 _SEQUENTIAL_LIMIT: Final = 64  # up to this number of accounts, no thread pool is used
 _THREADS: Final = 16
 _MAX_READS: Final = 10  # number of times that a balance is read while it may still change
+_BUSY: Final = 0.75  # share of one core from which Python threads mostly wait for the GIL
+_CLIENT_LIMIT: Final = (
+    "the client was the limit, because its Python threads used most of the one core that they share; "
+    "the database may be faster"
+)
 _T = TypeVar("_T")
 
 
@@ -76,7 +82,6 @@ class Session:
         generator: Generator,
         settings: LoadSettings,
         *,
-        connections: int = 0,
         notes: Sequence[str] = (),
         name_prefix: str = "",
     ) -> None:
@@ -85,7 +90,6 @@ class Session:
         self._settings = settings
         self._names = [name_prefix + each for each in settings.account_names]
         self._balance = settings.balance or 0
-        self._connections = connections
         self._notes = notes
         self._name_prefix = name_prefix
         self._created: list[str] = []  # accounts that exist, or may exist
@@ -96,8 +100,10 @@ class Session:
             _for_each(self._create_account, self._names)
             if isinstance(self._generator, MultiProcessGenerator):
                 self._generator.start()  # Ctrl-C does not raise `Interrupted` yet: there are no results
+            started, cpu_before = time.monotonic(), time.process_time()
             interrupted = self._step_to_end(on_progress)
-            report = self._make_report(interrupted=interrupted)
+            cpu_share = (time.process_time() - cpu_before) / (time.monotonic() - started)
+            report = self._make_report(cpu_share, interrupted=interrupted)
         except BaseException:
             try:
                 self._drain()
@@ -149,7 +155,7 @@ class Session:
             **{name: snapshot[name] for name in ("phase", "elapsed", "throughput", "operations", "statuses")},
         )
 
-    def _make_report(self, *, interrupted: bool) -> Report:
+    def _make_report(self, cpu_share: float, *, interrupted: bool) -> Report:
         results = self._generator.report()
         if results["fatal"] is not None:
             raise results["fatal"]
@@ -165,7 +171,7 @@ class Session:
             withdrawn=sum(each["taken"] for each in money.values()),
             errors=results["faults"],
             consistency=combine(findings),
-            notes=tuple(self._make_notes(results)),
+            notes=tuple(self._make_notes(results, cpu_share)),
             interrupted=interrupted,
             settings=self._settings,
             url=self._client.url,
@@ -196,16 +202,18 @@ class Session:
             entries = self._client.history(name)
         return end, entries
 
-    def _make_notes(self, results: dict[str, Any]) -> Iterator[str]:
+    def _make_notes(self, results: dict[str, Any], cpu_share: float) -> Iterator[str]:
+        """Yield the notes. `cpu_share` is the CPU time of this process, divided by the length of the run."""
         users = self._settings.users
         if users == 1 or self._settings.count == 1:
             yield NO_CONFLICT
         yield from self._notes
+        if self._settings.strategy in ON_SQL_ONLY and cpu_share >= _BUSY:
+            yield _CLIENT_LIMIT
         if results["longest_queue"] > 0:
             yield (
-                f"{users:,} users shared {self._connections:,} exclusive connections, and up to "
-                f"{results['longest_queue']:,} waited for one; raise max_connections, "
-                f"as in redis://host:6379/0?max_connections={users}"
+                f"up to {results['longest_queue']:,} of {users:,} users waited for an exclusive connection; "
+                f"raise max_connections, as in redis://host:6379/0?max_connections={users}"
             )
         if results["missed"]:
             yield (

@@ -163,7 +163,7 @@ def test_exhausted_balance_is_reported(compare):
 
 def test_shared_connections_are_reported(compare, server):
     result = compare("--url", f"{server.url}?max_connections=4", "--strategies", "watch")
-    assert "16 users shared 4 exclusive connections" in result.stdout
+    assert "up to 12 of 16 users waited for an exclusive connection" in result.stdout
     assert "?max_connections=16" in result.stdout
 
 

@@ -79,6 +79,16 @@ def test_no_withdrawal_starts_after_ctrl_c(tmp_path):
     assert (report.statuses, report.errors, report.missed) == ({"ok": 1}, {}, 0)
 
 
+def test_compare_says_if_the_client_was_the_limit(postgres, monkeypatch):
+    command = ["compare", "--url", postgres.url, "--strategies", "atomic", "--users", "1", "--warmup", "0"]
+    waiting = invoke(*command, "--count", "2", "--rtt", "50ms").stdout
+    assert "consistency check passed" in waiting
+    assert "the limit" not in waiting
+    # A busy machine gives no process a whole core, so replace the clock of the CPU time.
+    monkeypatch.setattr(time, "process_time", time.monotonic)
+    assert "the client was the limit" in invoke(*command, "--count", "2").stdout
+
+
 def test_sqlite_runs_only_its_strategies(tmp_path):
     url = f"sqlite:///{tmp_path}/x.db"
     with sql.connect(url) as client:
