@@ -1,111 +1,139 @@
-"""Draws a comparison to an image file: throughput, p99 and conflicts.
+"""Draws the charts of a comparison, for an image file or a web page: lines for a sweep, otherwise bars.
 
 Needs matplotlib: ``pip install 'redislock[plots]'``. Opens no window.
 """
 
 from __future__ import annotations
 
+import io
+import re
+from html import escape
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.strategies import STRATEGIES, UNSAFE
-from redislock.load.metrics import CHARTS, RATE, SECONDS
-from redislock.load.sweep import AXIS_LABELS, panels, tick
+from redislock.load.metrics import CHARTS
+from redislock.load.sweep import tick, varying
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from redislock.load.metrics import Metric
-    from redislock.load.sweep import Cell, GridPoint
+    from redislock.load.sweep import Cell
 
-__all__ = ["SUFFIXES", "draw", "is_available"]
+__all__ = ["COLOURS", "SUFFIXES", "as_svg", "draw", "is_available", "panels"]
 
 SUFFIXES: Final = (".png", ".svg")
+COLOURS: Final = {"soft": "#5b626b", "rule": "#d9dde2", "bad": "#b3261e"}
+"""The colours of texts, grid lines and warnings, by their names in the style sheet of the web page."""
 
+_WIDTH, _HEIGHT = 4.2, 2.7  # of one chart, in inches
 _LOG_SCALE_FROM: Final = 30.0  # ratio of the greatest to the smallest value
+_X_LABELS: Final = {"users": "users", "accounts": "accounts", "rtt": "latency added to each round trip"}
 
 
 def is_available() -> bool:
     """Return whether matplotlib is installed, without importing it."""
-    from importlib.util import find_spec
-
     return find_spec("matplotlib") is not None
 
 
+def panels(cells: Sequence[Cell]) -> tuple[str | None, dict[str, list[Cell]]]:
+    """Return the dimension of the x axis, if any, and the cells of each row of charts by its title."""
+    varied = varying([each.point for each in cells])
+    rows: dict[str, list[Cell]] = {}
+    for each in cells:
+        rows.setdefault(each.point.describe(varied[1:]), []).append(each)
+    return varied[0] if varied else None, rows
+
+
 def draw(cells: Sequence[Cell], file: str | Path, caption: str = "") -> None:
-    """Write a chart of these cells. The suffix of the file determines the format."""
+    """Write all charts to one file, whose suffix determines the format."""
     from matplotlib.figure import Figure
 
-    dimension, columns = panels(list(dict.fromkeys(each.point for each in cells)))
-    width = 3.6 * len(columns) if dimension else 1.1 * len(cells)
-    figure = Figure(figsize=(2.2 + width, 2.8 * len(CHARTS)), layout="constrained")
-    axes = figure.subplots(len(CHARTS), len(columns), squeeze=False, sharex="col", sharey="row")
-    for column, (title, chosen) in enumerate(columns.items()):
-        axes[0][column].set_title(title, fontsize="medium")
-        for row, metric in enumerate(CHARTS):
-            mine = [each for each in cells if each.point in chosen]
-            _fill(axes[row][column], mine, chosen, dimension, metric)
-    for row, metric in enumerate(CHARTS):
-        axes[row][0].set_ylabel(metric.label)
+    dimension, rows = panels(cells)
+    figure = Figure(figsize=(_WIDTH * len(CHARTS), 1 + _HEIGHT * len(rows)), layout="constrained")
+    axes = figure.subplots(len(rows), len(CHARTS), squeeze=False, sharey="col")
+    for column, metric in enumerate(CHARTS):
+        for row, (title, chosen) in enumerate(rows.items()):
+            axes[row][column].set_title(f"{title}\n{metric.label}".strip(), fontsize="medium")
+            _fill(axes[row][column], chosen, dimension, metric)
         if dimension is not None:
-            _scale(axes[row][0], metric, [each.value(metric.name) for each in cells])
-        axes[row][0].yaxis.set_major_formatter(lambda value, _, show=metric.unit.number: show(value))
-        # The row shares this axis. Set the limit after drawing, because it disables automatic scaling.
-        if axes[row][0].get_yscale() == "linear":
-            axes[row][0].set_ylim(bottom=0)
-    figure.align_ylabels(axes[:, 0])
-    handles, labels = axes[0][0].get_legend_handles_labels()
+            _scale(axes[0][column], metric, [each.value(metric.name) for each in cells])
     if dimension is not None:
-        for each in axes[-1]:
-            each.set_xlabel(AXIS_LABELS[dimension])
-        figure.legend(handles, labels, loc="outside upper center", ncols=3, frameon=False)
-    if caption:
-        figure.supxlabel(caption, fontsize="small", color="#555555")
+        handles, labels = axes[0][0].get_legend_handles_labels()
+        figure.legend(handles, labels, loc="outside upper center", ncols=5, frameon=False)
+    figure.supxlabel(caption, fontsize="small", color=COLOURS["soft"])
     # Without a date, equal results give equal files.
-    svg = Path(file).suffix == ".svg"
-    figure.savefig(file, dpi=150, metadata={"Date": None} if svg else None)
+    figure.savefig(file, dpi=150, metadata={"Date": None} if Path(file).suffix == ".svg" else None)
 
 
-def _fill(
-    axes: Any, cells: Sequence[Cell], points: Sequence[GridPoint], dimension: str | None, metric: Metric
-) -> None:
+def as_svg(cells: Sequence[Cell], dimension: str | None, metric: Metric) -> str:
+    """Return one chart as an element for a web page. Its colours are CSS variables, such as ``--lua``."""
+    from matplotlib import rc_context
+    from matplotlib.figure import Figure
+
+    # Fixed margins align the charts of a page, and matplotlib draws them faster.
     if dimension is None:
-        names = [f"{each.strategy}\nlost money" if each.lost else each.strategy for each in cells]
-        heights = [each.value(metric.name) or 0.0 for each in cells]
-        colours = [STRATEGIES[each.strategy].colour for each in cells]
-        pale = [
-            (colour, 0.25 if each.strategy in UNSAFE else 1)
-            for colour, each in zip(colours, cells, strict=True)
-        ]
-        bars = axes.bar(names, heights, color=pale, edgecolor=colours)
-        axes.bar_label(bars, map(metric.unit.column(heights), heights))
-        axes.margins(y=0.15)
+        figure = Figure(figsize=(_WIDTH, 0.36 * len(cells)))
+        axes = figure.add_axes((0.29, 0, 0.7, 1))
     else:
-        for strategy in dict.fromkeys(each.strategy for each in cells):
-            _line(axes, [each for each in cells if each.strategy == strategy], points, metric.name)
-        axes.set_xticks(range(len(points)), [tick(each, dimension) for each in points])
-    axes.grid(visible=True, axis="y", color="#dddddd", linewidth=0.6)
-    axes.set_axisbelow(True)
-    axes.spines[["top", "right"]].set_visible(False)
+        figure = Figure(figsize=(_WIDTH, _HEIGHT))
+        axes = figure.add_axes((0.18, 0.18, 0.8, 0.78))
+    _fill(axes, cells, dimension, metric)
+    if dimension is not None:
+        _scale(axes, metric, [each.value(metric.name) for each in cells])
+    file = io.StringIO()
+    with rc_context({"svg.fonttype": "none"}):  # text instead of outlines
+        figure.savefig(file, format="svg", transparent=True)
+    # Remove the header of the file, and the ids of groups, which all charts would have in common.
+    start = rf'<svg \1 role="img" aria-label="{escape(metric.label)}">'
+    svg = re.sub(r'(?s)\A.*?(viewBox=".*?").*?</metadata>', start, file.getvalue())
+    svg = re.sub(r'<g id=".*?"', "<g", svg)
+    for name, colour in (COLOURS | {each.name: each.colour for each in STRATEGIES.values()}).items():
+        svg = svg.replace(f": {colour}", f": var(--{name})")
+    return svg
 
 
-def _scale(axes: Any, metric: Metric, values: Sequence[float | None]) -> None:
-    """Choose the scale of a row: logarithmic for latencies, and for rates that differ widely."""
-    present = [each for each in values if each]
-    wide = bool(present) and max(present) > _LOG_SCALE_FROM * min(present)
-    if present and (metric.unit is SECONDS or (metric.unit is RATE and wide)):
-        axes.set_yscale("log", nonpositive="mask")  # a logarithmic axis cannot show 0
-        axes.yaxis.set_minor_formatter("")
+def _fill(axes: Any, cells: Sequence[Cell], dimension: str | None, metric: Metric) -> None:
+    axes.spines[:].set_visible(False)
+    axes.tick_params(which="both", length=0, pad=6, labelcolor=COLOURS["soft"])
+    if dimension is None:
+        _bars(axes, cells, metric)
+        return
+    points = dict.fromkeys(each.point for each in cells)
+    axes.set_xticks(range(len(points)), [tick(each, dimension) for each in points])
+    axes.set_xlim(-0.5, len(points) - 0.5)
+    axes.set_xlabel(_X_LABELS[dimension], color=COLOURS["soft"])
+    axes.grid(visible=True, axis="y", color=COLOURS["rule"], clip_on=False)
+    for strategy in dict.fromkeys(each.strategy for each in cells):
+        _line(axes, [each for each in cells if each.strategy == strategy], metric.name)
 
 
-def _line(axes: Any, cells: Sequence[Cell], points: Sequence[GridPoint], metric: str) -> None:
+def _bars(axes: Any, cells: Sequence[Cell], metric: Metric) -> None:
+    values = [each.value(metric.name) for each in cells]
+    show = metric.unit.column(filter(None, values))
+    for cell, value in zip(cells, values, strict=True):
+        name = f"{cell.strategy}\nlost money" if cell.lost else cell.strategy
+        colour = STRATEGIES[cell.strategy].colour
+        opacity = 0.25 if cell.strategy in UNSAFE else 1
+        bar = axes.barh(name, value or 0.0, height=0.7, color=(colour, opacity), edgecolor=colour)
+        axes.bar_label(bar, [show(value)], padding=4, color=COLOURS["soft"])
+    for cell, label in zip(cells, axes.get_yticklabels(), strict=True):
+        label.set_color(COLOURS["bad" if cell.lost else "soft"])
+    right = 1.4 * max(filter(None, values), default=1.0)  # with room for the numbers
+    axes.set(xticks=[], xlim=(0, right), ylim=(len(cells) - 0.5, -0.5))
+
+
+def _line(axes: Any, cells: Sequence[Cell], metric: str) -> None:
+    """Draw the cells of one strategy, which are in the order of the x axis."""
     x, y, below, above = [], [], [], []
-    for cell in cells:
+    for position, cell in enumerate(cells):
         value = cell.value(metric)
         if value is None:
             continue
         low, high = cell.spread(metric) or (value, value)
-        x.append(points.index(cell.point))
+        x.append(position)
         y.append(value)
         below.append(value - low)
         above.append(high - value)
@@ -119,8 +147,18 @@ def _line(axes: Any, cells: Sequence[Cell], points: Sequence[GridPoint], metric:
         marker=strategy.marker,
         linestyle=":" if strategy.name in UNSAFE else "-",
         markersize=5,
-        linewidth=1.6,
-        capsize=3,
         clip_on=False,  # do not cut off markers at 0
         zorder=3,
     )
+
+
+def _scale(axes: Any, metric: Metric, values: Sequence[float | None]) -> None:
+    """Make the y axis logarithmic if the values differ widely. Call this after drawing all lines."""
+    present = [each for each in values if each]
+    if present and 0 not in values and max(present) > _LOG_SCALE_FROM * min(present):
+        axes.set_yscale("log", nonpositive="mask")  # the range of several rounds may begin at 0
+        axes.minorticks_off()
+    else:
+        axes.set_ylim(0, 1.05 * axes.get_ylim()[1])
+        axes.locator_params(axis="y", nbins=5, steps=[1, 2, 5, 10])
+    axes.yaxis.set_major_formatter(lambda value, _: metric.unit.number(value))

@@ -22,10 +22,9 @@ if TYPE_CHECKING:
     from redislock._base.strategies import AnyStrategy
     from redislock.load.settings import LoadSettings
 
-__all__ = ["Cell", "GridPoint", "Run", "panels", "plan"]
+__all__ = ["Cell", "GridPoint", "Run", "plan"]
 
 DIMENSIONS: Final = ("users", "accounts", "rtt")
-AXIS_LABELS: Final = {"users": "users", "accounts": "accounts", "rtt": "latency added to each round trip"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -122,17 +121,6 @@ def plan(points: Sequence[GridPoint], strategies: Sequence[AnyStrategy], rounds:
 def varying(points: Sequence[GridPoint]) -> list[str]:
     """Return the dimensions that take more than one value."""
     return [name for name in DIMENSIONS if len({getattr(each, name) for each in points}) > 1]
-
-
-def panels(points: Sequence[GridPoint]) -> tuple[str | None, dict[str, list[GridPoint]]]:
-    """Return the dimension of the x axis, and a dict from the title of each chart to its grid points."""
-    varied = varying(points)
-    if not varied:
-        return None, {"": list(points)}
-    charts: dict[str, list[GridPoint]] = {}
-    for each in points:
-        charts.setdefault(each.describe(varied[1:]), []).append(each)
-    return varied[0], charts
 
 
 def tick(point: GridPoint, dimension: str) -> str:

@@ -93,7 +93,9 @@ JsonFile = Annotated[str | None, option("FILE", "Write all results as JSON; - me
 CsvFile = Annotated[
     str | None, option("FILE", "Write one row for each strategy and combination; - means standard output.")
 ]
-HtmlFile = Annotated[str | None, option("FILE", "Write one web page with charts and tables.")]
+HtmlFile = Annotated[
+    str | None, option("FILE", "Write one web page with charts and tables; needs matplotlib.")
+]
 PlotFile = Annotated[str | None, option("FILE", "Draw the charts as .png or .svg; needs matplotlib.")]
 Checks = Annotated[
     list[str] | None,
@@ -232,18 +234,14 @@ class OutputFiles:
             invalid("--html", "must be a file")
         if self.json == self.csv == "-":
             invalid("--csv", "only one of --json and --csv can be standard output")
-        self._check_plot()
+        if self.plot is not None and Path(self.plot).suffix not in plots.SUFFIXES:
+            invalid("--plot", f"{self.plot} must end in .png or .svg")
         paths: dict[Path, str] = {}
         for name, file in files.items():
             if file is None or file == "-" or (Path(file).exists() and not Path(file).is_file()):
                 continue  # several options may write to the same device, e.g. /dev/null
             if (other := paths.setdefault(Path(file).resolve(), name)) != name:
                 invalid(f"--{name}", f"{file} is the same file as --{other}")
-
-    def _check_plot(self) -> None:
-        if self.plot is None:
-            return
-        if Path(self.plot).suffix not in plots.SUFFIXES:
-            invalid("--plot", f"{self.plot} must end in .png or .svg")
-        if not plots.is_available():
-            invalid("--plot", "matplotlib is not installed: pip install 'redislock[plots]'")
+        for name in ("html", "plot"):
+            if files[name] is not None and not plots.is_available():
+                invalid(f"--{name}", "matplotlib is not installed: pip install 'redislock[plots]'")

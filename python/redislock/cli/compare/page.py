@@ -10,18 +10,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.strategies import STRATEGIES
 from redislock._base.text import show_duration
-from redislock.cli.compare.charts import Line, Point, bar_chart, line_chart
 from redislock.cli.compare.conclusion import conclude, notes
 from redislock.cli.compare.table import columns, tables
-from redislock.load.metrics import CHARTS, SECONDS
-from redislock.load.sweep import AXIS_LABELS, panels, tick
+from redislock.load import plots
+from redislock.load.metrics import CHARTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from redislock.cli.compare.record import Results
-    from redislock.load.metrics import Metric
-    from redislock.load.sweep import Cell, GridPoint
+    from redislock.load.sweep import Cell
 
 _STYLE: Final = """
 :root { color-scheme: light dark; --page: #ffffff; --ink: #1c1f23; --soft: #5b626b; --rule: #d9dde2;
@@ -39,10 +37,7 @@ p { margin: .25rem 0; } .soft { color: var(--soft); } code { overflow-wrap: anyw
 .charts { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 18rem), 1fr)); gap: 1rem; }
 figure { margin: 0; min-width: 0; } figcaption { font-size: .9rem; color: var(--soft); }
 svg { display: block; width: 100%; max-width: 30rem; height: auto; }
-svg text { font: 12px system-ui, sans-serif; fill: var(--soft); }
-svg .lost { fill: var(--bad); font-weight: 400; }
-.grid { stroke: var(--rule); } polyline.line { fill: none; stroke-width: 2; } .spread { stroke-width: 1.5; }
-.naive { fill-opacity: .25; } .bar.naive, .line.naive { stroke-dasharray: 3 2; }
+svg text { font-family: inherit !important; }
 .legend span { display: inline-block; margin-right: 1rem; }
 .legend svg { display: inline-block; width: .9rem; height: .9rem; margin-right: .3rem; vertical-align: -2px; }
 .scroll { overflow-x: auto; }
@@ -83,13 +78,9 @@ def page(results: Results, facts: Mapping[str, Any]) -> str:
 
 def _colours(names: Sequence[str]) -> str:
     """Return the rules that give each strategy its colour, in light and dark mode."""
-
-    def rules(name: str, colour: str) -> str:
-        return f".{name} {{ fill: {colour}; stroke: {colour}; }}\n"
-
-    light = "".join(rules(each, STRATEGIES[each].colour) for each in names)
-    dark = "".join(rules(each, STRATEGIES[each].dark_colour) for each in names)
-    return f"{light}@media (prefers-color-scheme: dark) {{\n{dark}}}\n"
+    light = " ".join(f"--{each}: {STRATEGIES[each].colour};" for each in names)
+    dark = " ".join(f"--{each}: {STRATEGIES[each].dark_colour};" for each in names)
+    return f":root {{ {light} }}\n@media (prefers-color-scheme: dark) {{ :root {{ {dark} }} }}\n"
 
 
 def _conclusion(results: Results) -> Iterator[str]:
@@ -114,54 +105,25 @@ def _conclusion(results: Results) -> Iterator[str]:
 def _charts(cells: Sequence[Cell]) -> Iterator[str]:
     if not cells:
         return
-    dimension, charts = panels(list(dict.fromkeys(each.point for each in cells)))
+    dimension, charts = plots.panels(cells)
     lost_money = {each.strategy for each in cells if each.lost}
     yield "<h2>Charts</h2>\n"
     if dimension is not None:
         names = dict.fromkeys(each.strategy for each in cells)
         yield f'<p class="legend">{"".join(_legend(each, each in lost_money) for each in names)}</p>\n'
-    for title, points in charts.items():
+    for title, chosen in charts.items():
         yield f"<h3>{escape(title)}</h3>\n" if title else ""
         yield '<div class="charts">\n'
-        chosen = [each for each in cells if each.point in points]
         for metric in CHARTS:
             yield f"<figure><figcaption>{metric.label}</figcaption>"
-            if dimension is None:
-                rows = [(each.strategy, each.value(metric.name)) for each in chosen]
-                show = metric.unit.column([value for _, value in rows if value is not None])
-                yield bar_chart(rows, show, metric.label, lost_money)
-            else:
-                yield _lines(chosen, points, dimension, metric)
-            yield "</figure>\n"
+            yield f"{plots.as_svg(chosen, dimension, metric)}</figure>\n"
         yield "</div>\n"
 
 
 def _legend(name: str, has_loss: bool) -> str:
-    marker = f'<path class="dot {name}" d="{STRATEGIES[name].marker_path}"/>'
+    marker = f'<path style="fill: var(--{name})" d="{STRATEGIES[name].marker_path}"/>'
     loss = ' <b class="lost">lost money</b>' if has_loss else ""
     return f'<span><svg viewBox="-6 -6 12 12" aria-hidden="true">{marker}</svg>{escape(name)}{loss}</span>'
-
-
-def _lines(cells: Sequence[Cell], points: Sequence[GridPoint], dimension: str, metric: Metric) -> str:
-    found = {(each.strategy, each.point): each for each in cells}
-    lines = [
-        Line(
-            name,
-            STRATEGIES[name].marker_path,
-            [_point(found.get((name, each)), metric.name) for each in points],
-        )
-        for name in dict.fromkeys(each.strategy for each in cells)
-    ]
-    x_label = AXIS_LABELS[dimension]
-    ticks = [tick(each, dimension) for each in points]
-    label = f"{metric.label} by {x_label}"
-    return line_chart(ticks, x_label, lines, metric.unit.number, log=metric.unit is SECONDS, label=label)
-
-
-def _point(cell: Cell | None, metric: str) -> Point | None:
-    if cell is None or (value := cell.value(metric)) is None:
-        return None
-    return Point(value, *(cell.spread(metric) or ()))
 
 
 # ---- tables
