@@ -23,6 +23,7 @@ MAX_SEED: Final = 2**63 - 1
 MAX_ACCOUNTS: Final = 1_000_000
 MAX_PROCESSES: Final = 256
 HISTORY_LIMIT: Final = 1000
+DURATIONS: Final = ("duration", "warmup", "rtt", "lock_wait", "lock_lease", "timeout")
 SLOWEST: Final = 0.001  # withdrawals per second; the core does not accept less
 FASTEST: Final = 3_000_000  # withdrawals per second; more than any machine can make
 
@@ -32,38 +33,49 @@ class LoadSettings:
     """The settings of one load run. Durations are seconds. All values can be stored as JSON."""
 
     strategy: AnyStrategy = "lua"
+    """The strategy of all withdrawals."""
     users: int = 64
-    """Withdrawals in flight."""
+    """Number of withdrawals in flight. Each user starts the next one when the previous one has ended."""
     accounts: int = 1
+    """Number of accounts."""
     keys: AccountChoice = "hot"
-    """How withdrawals are spread over the accounts."""
+    """How withdrawals are spread over the accounts: ``hot`` (always the first one), ``uniform`` or ``zipf``
+    (s = 0.99, the first account is used most)."""
     amount: int = 3
+    """Amount of each withdrawal."""
     jitter: int = 0
-    """Each amount is changed by a random number between ``-jitter`` and ``jitter``."""
+    """Amounts vary by a uniform integer within ±`jitter`, and are at least 1."""
     balance: int | None = None
     """Initial balance of each account; None: more than the run can withdraw."""
     duration: float = 5.0
+    """How long to measure."""
     warmup: float = 1.0
+    """How long to run before measuring."""
     count: int | None = None
     """Withdrawals to measure, instead of a duration."""
     rate: float | None = None
-    """Withdrawals to start per second (open loop); None: as fast as possible (closed loop)."""
+    """Withdrawals to start per second, at constant intervals, with at most `users` in flight (open loop).
+    `Report.latency` then begins when a withdrawal was due. None: as fast as possible (closed loop)."""
     rtt: float = 0.0
-    """Latency added to each round trip."""
+    """Latency added to each round trip, to simulate a distant server."""
     seed: int | None = None
-    """None: random."""
+    """Seed for drawing accounts and amounts; None: random."""
     processes: int = 1
+    """Number of processes that generate the load together. Must be 1 for SQL strategies."""
     prefix: str | None = None
-    """Key prefix; None: from the environment."""
+    """Key prefix, to which a random part is added; None: that of `Client`."""
     max_retries: int | None = None
-    """None: from the environment."""
+    """Retries of `watch`, `version` and `serializable` after a conflict; None: as in `Client`."""
     lock_wait: float = 1.0
+    """How long to wait for the lock or the row."""
     lock_lease: float = 5.0
+    """Time after which the lock expires."""
     timeout: float = 5.0
+    """Total time of each withdrawal, including retries."""
     acks: int = 0
-    """Replicas that must acknowledge each withdrawal."""
+    """Replicas that must acknowledge each withdrawal. Only for Redis."""
     max_connections: int | None = None
-    """None: from the URL, or the default."""
+    """Maximum number of connections for `watch` or for SQL strategies; None: from the URL, or the default."""
 
     def resolve(self) -> LoadSettings:
         """Return the settings with values instead of None, and with a unique key prefix.

@@ -19,7 +19,7 @@ from redislock.load.report import COUNTERS
 
 # An invalid result (throughput is not a number), and valid settings.
 FAST = json.dumps({"metrics": {**dict.fromkeys(METRICS, 1), "throughput": "fast"}})
-HOT = '{"users": 64, "keys": "hot", "accounts": 1}'
+HOT = '{"users": 64, "keys": "hot", "accounts": 1, "rtt": 0, "rate": null}'
 
 
 @pytest.fixture
@@ -203,11 +203,9 @@ def test_baseline_is_compared_cell_by_cell(compare_as_json, tmp_path):
     assert "1 user," not in check["detail"]
 
 
-def test_baseline_without_recent_settings(compare_as_json, tmp_path):
+def test_baseline_may_lack_some_cells(compare_as_json, tmp_path):
     old = tmp_path / "old.json"
     comparison = compare_as_json("--users", "2", "--strategies", "lua")
-    for name in ("rtt", "rate", "processes", "repeat"):
-        del comparison["settings"][name]
     comparison["strategies"]["lua"]["metrics"]["throughput"] *= 10**6
     old.write_text(json.dumps(comparison), encoding="utf-8")
     arguments = ["--users", "2,3", "--strategies", "lua", "--baseline", str(old)]

@@ -107,6 +107,8 @@ def test_invalid_options_are_refused_before_anything_starts(postgres, server):
             load.run(url, strategy="atomic")
     with pytest.raises(ValueError, match="processes must be 1"):
         load.run(postgres.url, strategy="atomic", processes=2)
+    with pytest.raises(ValueError, match="acks must be 0"):
+        load.run(postgres.url, strategy="atomic", acks=1)
     with pytest.raises(ValueError, match="users"):
         load.run(postgres.url, strategy="atomic", users=0)
     with pytest.raises(redislock.ConnectionError, match="cannot connect"):

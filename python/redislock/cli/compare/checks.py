@@ -203,9 +203,7 @@ class Baseline:
 
 def _key(strategy: str, settings: dict[str, Any]) -> _Key:
     keys = settings["keys"] if settings["accounts"] > 1 else "hot"  # one account is always hot
-    # Files of earlier versions lack these settings. Use their defaults.
-    rtt, rate = settings.get("rtt", 0.0), settings.get("rate")
-    return strategy, settings["users"], settings["accounts"], rtt, rate, keys
+    return strategy, settings["users"], settings["accounts"], settings["rtt"], settings["rate"], keys
 
 
 def _number(value: float | None) -> float | None:
