@@ -11,6 +11,7 @@ _MODULES: Final = {
     "redis_py": ("redis", "hiredis"),
     "locust_run": ("redis", "locust"),
     "memory": ("redis",),
+    "pgbench": ("psycopg", "sqlalchemy"),
     "recovery": ("redis", "sqlalchemy"),
     "server_cost": ("redis",),
 }
@@ -109,16 +110,16 @@ def _strategies(title: str, *names: str, users: int = 64, accounts: int = 1, **o
 
 
 def _databases(title: str, accounts: int) -> Row:
-    on_redis, on_sql = ("lua", "lock", "watch"), ("atomic", "for_update", "version", "serializable")
-    servers = {
-        "Redis, no persistence": ("redis", on_redis),
-        "Redis, appendfsync always": ("disk", on_redis),
-        "PostgreSQL": ("postgres", on_sql),
-    }
-    clients = (
-        Client(f"{strategy}, {name}", "timed", "timed", {"strategy": strategy}, server=server)
-        for name, (server, strategies) in servers.items()
-        for strategy in strategies
+    """Return a benchmark with native clients, in which both servers write each change to disk."""
+    clients = [
+        Client(
+            f"{each}, Redis", "strategies", "strategy", {"strategy": each, "keys": "uniform"}, server="disk"
+        )
+        for each in ("lua", "lock", "watch")
+    ]
+    clients += (
+        Client(f"{each}, PostgreSQL", "pgbench", "pgbench", {"strategy": each}, server="postgres")
+        for each in ("atomic", "for_update")
     )
     return Row(title, tuple(clients), 16, accounts, check_balance=False)
 

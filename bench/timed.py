@@ -1,4 +1,4 @@
-"""redislock's asyncio clients for Redis and PostgreSQL, with the latency of each call."""
+"""redislock's asyncio client, with the latency of each call."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from bench.loops import run_asyncio
 from bench.work import AMOUNT, user_name
-from redislock import asyncio as on_redis
-from redislock.sql import asyncio as on_sql
+from redislock.asyncio import Client
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -30,12 +29,7 @@ def run_timed(job: Job) -> Sample:
 
     @contextlib.asynccontextmanager
     async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
-        client: Any
-        if job.url.startswith("postgresql:"):
-            client = on_sql.Client(job.url, timeout=TIMEOUT)
-            await client.migrate()
-        else:
-            client = on_redis.Client(job.url, timeout=TIMEOUT)
+        client = Client(job.url, timeout=TIMEOUT)
 
         async def withdraw() -> Any:
             start = time.perf_counter()
@@ -47,7 +41,7 @@ def run_timed(job: Job) -> Sample:
             for each in users:
                 await client.init(each, BALANCE)
             yield lambda _: withdraw
-            left = sum([await client.balance(each) for each in users])
+            left = sum([await client.balance(each) or 0 for each in users])
             if left != BALANCE * len(users) - AMOUNT * sum(bool(result) for result, _ in results):
                 raise RuntimeError(f"{job.options['strategy']} lost money")
 

@@ -1,6 +1,9 @@
 """bench/: every kind of benchmark runs, and wrong balances are found. The figures are not checked."""
 
+import argparse
+import dataclasses
 import importlib
+import re
 import sys
 from pathlib import Path
 
@@ -10,38 +13,46 @@ from programs import run
 from redislock._servers.redis import TemporaryServer
 
 TOP = Path(__file__).parents[3]
-SHORT = ["--rounds", "1", "--warmup", "0.05", "--duration", "0.2"]
 
 pytestmark = pytest.mark.ci  # not a part of the package
 
 
-def run_benchmarks(*arguments):
-    """Run `python -m bench` and return its output."""
-    return run([sys.executable, "-m", "bench", *SHORT, *arguments], cwd=TOP).stdout
-
-
-@pytest.mark.parametrize(
-    ("rows", "title"),
-    [
-        (["sync", "threads", "keys", "http", "gevent", "order-refused", "order-limit"], "64 greenlets"),
-        (["locust", "swarm"], "64 Locust users"),
-        (["lock-sync", "lock-asyncio", "lock-turns"], "8 processes"),
-        (["cluster-asyncio", "acks-16"], "3 masters"),
-        (["accounts", "open"], "64 users, 1,000 accounts"),
-        (["databases"], "16 callers"),
-        (["recovery", "recovery-copy"], "one relay copies"),
-    ],
-    ids=str,
-)
-def test_benchmarks_run(rows, title):
-    output = run_benchmarks("--only", *rows)
-    assert title in output
-    assert output.count("per second") >= len(rows)
-
-
-def test_memory_of_each_request_is_measured(monkeypatch, start_server):
+@pytest.fixture
+def bench(monkeypatch):
+    """Return a function that imports a module of bench."""
     monkeypatch.syspath_prepend(str(TOP))
-    job, memory, rows = (importlib.import_module(f"bench.{name}") for name in ("job", "memory", "rows"))
+    return lambda name: importlib.import_module(f"bench.{name}")
+
+
+# These runs continue until a call has succeeded, so they can be shorter than the others.
+CLOSED_LOOPS = [
+    "sync",
+    "threads",
+    "keys",
+    "http",
+    "gevent",
+    "order-refused",
+    "order-limit",
+    "locust",
+    "swarm",
+]
+CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-16", "recovery"]
+
+
+@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts", "recovery-copy"])
+def test_benchmarks_run(bench, name):
+    row = bench("rows").ROWS[name]
+    row = dataclasses.replace(row, accounts=min(row.accounts, 8), users=min(row.users, 8))
+    duration = 0.01 if name in CLOSED_LOOPS else 0.2
+    options = argparse.Namespace(rounds=1, warmup=0.01, duration=duration, idle_timeout=0)
+    _, samples = bench("runner").run_row(row, options)
+    title, _, figures = bench("report").describe(row.title, samples).partition("\n")
+    assert title == row.title
+    assert figures.count("per second") == len(samples) > 0
+
+
+def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
+    job, memory, rows = map(bench, ("job", "memory", "rows"))
     monkeypatch.setattr(memory, "COUNT", 10)
     url, keys = start_server(port=0).url, []
     for each in rows.ROWS["memory"].clients:
@@ -51,14 +62,17 @@ def test_memory_of_each_request_is_measured(monkeypatch, start_server):
 
 
 def test_two_builds_are_compared():
-    output = run_benchmarks("--only", "asyncio", "--old-build", sys.executable)  # this build with itself
+    command = [sys.executable, "-m", "bench", "--rounds", "1", "--warmup", "0.01", "--duration", "0.01"]
+    output = run(
+        [*command, "--only", "asyncio", "--old-build", sys.executable], cwd=TOP
+    ).stdout  # with itself
+    assert output.startswith("64 asyncio tasks\n")
     assert "  old build\n" in output
     assert "  redislock\n" in output
 
 
-def test_saved_results_appear_in_pages(monkeypatch, tmp_path):
-    monkeypatch.syspath_prepend(str(TOP))
-    report = importlib.import_module("bench.report")
+def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
+    report = bench("report")
     monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
     report.write({})
     runs = {"redislock": [{"rate": 3000}, {"rate": 1000}, {"rate": 2000}], "redis-py": [{"cpu": 5}]}
@@ -70,11 +84,14 @@ def test_saved_results_appear_in_pages(monkeypatch, tmp_path):
     table += "| redislock | 2,000 | - |\n| redis-py | - | 5 µs |"
     assert report.render(page.format("rate,cpu", "old")) == page.format("rate,cpu", table)
     assert report.render(page.format("conditions", "old")) == page.format("conditions", "today")
+    for name, rate in (("databases", 1234), ("databases-accounts", 5678)):
+        report.save(name, "", {"atomic, PostgreSQL": [{"rate": rate}], "lua, Redis": [{"rate": 10 * rate}]})
+    sentence = report.DATABASES.search((TOP / "README.md").read_text(encoding="utf-8"))[0]
+    assert re.findall(r"\d[\d,]*", report.render(sentence)) == ["1,200", "12,000", "5,700", "57,000"]
 
 
-def test_wrong_balance_is_detected(monkeypatch):
-    monkeypatch.syspath_prepend(str(TOP))
-    job, work = (importlib.import_module(f"bench.{name}") for name in ("job", "work"))
+def test_wrong_balance_is_detected(bench):
+    job, work = bench("job"), bench("work")
     with TemporaryServer(port=0) as server:
         task = job.Job("", "", server.url, [], None, 0, 0, users=1, accounts=1, cluster=False, options={})
         with work.checked_accounts(task) as sample:

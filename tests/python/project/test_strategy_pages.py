@@ -70,28 +70,18 @@ def test_statements_about_strategies_match_the_results(measured):
 
 
 def test_statements_about_databases_match_the_results(measured):
-    memory, disk = "Redis, no persistence", "Redis, appendfsync always"
+    def rate(row, client):
+        return measured(row, client, "rate")
 
-    def rate(row, strategy, server="PostgreSQL"):
-        return measured(row, f"{strategy}, {server}", "rate")
-
-    hot, spread = "databases", "databases-accounts"
-    # "the strategies on Redis lose a third to a half of their throughput"
-    for name in ("lua", "lock", "watch"):
-        assert 0.45 < rate(spread, name, disk) / rate(spread, name, memory) < 0.7
-    # "atomic on PostgreSQL is then about two thirds as fast as lock and watch, and a third as fast as lua"
-    for name in ("lock", "watch"):
-        assert 0.55 < rate(spread, "atomic") / rate(spread, name, disk) < 0.75
-    assert 0.3 < rate(spread, "atomic") / rate(spread, "lua", disk) < 0.4
-    # "lua is several times as fast"; "for_update ... is slower than atomic"
-    assert rate(hot, "lua", disk) > 4 * rate(hot, "atomic")
-    assert rate(hot, "for_update") < 0.9 * rate(hot, "atomic")
-    # "With version and serializable, more than half of the attempts fail, and some callers give up"
-    for name in ("version", "serializable"):
-        assert measured(hot, f"{name}, PostgreSQL", "attempts") > 2
-        assert measured(hot, f"{name}, PostgreSQL", "gave_up") > 0
+    hot, spread, lua, atomic = "databases", "databases-accounts", "lua, Redis", "atomic, PostgreSQL"
+    # On one account, "lua is several times as fast as atomic"
+    assert rate(hot, lua) > 3 * rate(hot, atomic)
+    # "With many accounts ... PostgreSQL is much faster"
+    assert rate(spread, atomic) > 2 * rate(hot, atomic)
+    # "for_update needs more round trips than atomic, and is slower"
+    assert all(rate(row, "for_update, PostgreSQL") < rate(row, atomic) for row in (hot, spread))
     # README shows these rates, rounded to two digits.
     readme = " ".join((TOP / "README.md").read_text(encoding="utf-8").split())
     for row in (hot, spread):
-        for value in (rate(row, "atomic"), rate(row, "lua", disk)):
+        for value in (rate(row, atomic), rate(row, lua)):
             assert f" {float(f'{value:.2g}'):,.0f}" in readme
