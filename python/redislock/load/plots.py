@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.strategies import STRATEGIES, UNSAFE
 from redislock.load.metrics import CHARTS
-from redislock.load.sweep import tick, varying
+from redislock.load.sweep import group, tick, varying
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -41,10 +41,7 @@ def is_available() -> bool:
 def panels(cells: Sequence[Cell]) -> tuple[str | None, dict[str, list[Cell]]]:
     """Return the dimension of the x axis, if any, and the cells of each row of charts by its title."""
     varied = varying([each.point for each in cells])
-    rows: dict[str, list[Cell]] = {}
-    for each in cells:
-        rows.setdefault(each.point.describe(varied[1:]), []).append(each)
-    return varied[0] if varied else None, rows
+    return varied[0] if varied else None, group(cells, varied[1:])
 
 
 def draw(cells: Sequence[Cell], file: str | Path, caption: str = "") -> None:
@@ -127,36 +124,22 @@ def _bars(axes: Any, cells: Sequence[Cell], metric: Metric) -> None:
 
 def _line(axes: Any, cells: Sequence[Cell], metric: str) -> None:
     """Draw the cells of one strategy, which are in the order of the x axis."""
-    x, y, below, above = [], [], [], []
-    for position, cell in enumerate(cells):
-        value = cell.value(metric)
-        if value is None:
-            continue
-        low, high = cell.spread(metric) or (value, value)
-        x.append(position)
-        y.append(value)
-        below.append(value - low)
-        above.append(high - value)
     strategy = STRATEGIES[cells[0].strategy]
-    axes.errorbar(
-        x,
-        y,
-        yerr=[below, above] if any(below) or any(above) else None,
-        label=f"{strategy.name} (lost money)" if any(each.lost for each in cells) else strategy.name,
-        color=strategy.colour,
-        marker=strategy.marker,
-        linestyle=":" if strategy.name in UNSAFE else "-",
-        markersize=5,
-        clip_on=False,  # do not cut off markers at 0
-        zorder=3,
-    )
+    label = f"{strategy.name} (lost money)" if any(each.lost for each in cells) else strategy.name
+    values = [each.value(metric) for each in cells]  # matplotlib leaves a gap for None
+    [line] = axes.plot(values, label=label, color=strategy.colour, marker=strategy.marker, markersize=5)
+    line.set_linestyle(":" if strategy.name in UNSAFE else "-")
+    line.set(clip_on=False, in_layout=False, zorder=3)  # do not cut off markers at 0
+    for position, cell in enumerate(cells):
+        if spread := cell.spread(metric):
+            axes.vlines(position, *spread, color=strategy.colour)
 
 
 def _scale(axes: Any, metric: Metric, values: Sequence[float | None]) -> None:
     """Make the y axis logarithmic if the values differ widely. Call this after drawing all lines."""
     present = [each for each in values if each]
     if present and 0 not in values and max(present) > _LOG_SCALE_FROM * min(present):
-        axes.set_yscale("log", nonpositive="mask")  # the range of several rounds may begin at 0
+        axes.set_yscale("log")
         axes.minorticks_off()
     else:
         axes.set_ylim(0, 1.05 * axes.get_ylim()[1])

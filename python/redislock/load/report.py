@@ -33,10 +33,6 @@ class Latency:
     p999: float
     max: float
 
-    def as_dict(self) -> dict[str, float]:
-        """Return the fields as a new dict."""
-        return dataclasses.asdict(self)
-
 
 @dataclasses.dataclass(frozen=True)
 class Progress:
@@ -110,12 +106,6 @@ class Report:
         """Share of the withdrawals that ended because of conflicts or a lock. None if there were none."""
         total = sum(self.statuses.values())
         return 1 - sum(self.statuses.get(each, 0) for each in _DECIDED) / total if total else None
-
-    @property
-    def attempts_per_success(self) -> float | None:
-        """None if no withdrawal succeeded."""
-        ok = self.statuses.get("ok")
-        return self.attempts / ok if ok else None
 
     def as_dict(self) -> dict[str, Any]:
         """Return the fields as a new dict that fits JSON."""

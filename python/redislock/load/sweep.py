@@ -123,6 +123,14 @@ def varying(points: Sequence[GridPoint]) -> list[str]:
     return [name for name in DIMENSIONS if len({getattr(each, name) for each in points}) > 1]
 
 
+def group(cells: Sequence[Cell], dimensions: Sequence[str]) -> dict[str, list[Cell]]:
+    """Return the cells that have the same values of these dimensions, by a text with these values."""
+    groups: dict[str, list[Cell]] = {}
+    for each in cells:
+        groups.setdefault(each.point.describe(dimensions), []).append(each)
+    return groups
+
+
 def tick(point: GridPoint, dimension: str) -> str:
     """Return the label of a value on the x axis."""
     value = getattr(point, dimension)

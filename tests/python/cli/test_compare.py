@@ -105,13 +105,10 @@ def test_json_report_is_complete(compare, server, out):
     latency = lua["latency"]
     assert 0 < latency["p50"] <= latency["p95"] <= latency["p99"] <= latency["p999"] <= latency["max"] < 5
     assert lua["statuses"]["ok"] == lua["attempts"] > 0
+    assert lua["round_trips"] == lua["statements"] == lua["attempts"]
     assert lua["consistency"]["passed"]
-
-
-def test_json_to_standard_output(compare):
-    result = compare("--strategies", "lua", "--json", "-")
-    assert list(json.loads(result.stdout)["strategies"]) == ["lua"]
-    assert "consistency" in result.stderr
+    assert "cells" not in report
+    assert "rounds" not in lua
 
 
 def test_server_from_the_environment(compare, server):
@@ -153,12 +150,6 @@ def test_default_balance_does_not_run_out(compare, out):
     compare("--amount", "1000000", "--jitter", "999999", "--json", out)
     for each in read(out)["strategies"].values():
         assert "insufficient" not in each["statuses"]
-
-
-def test_exhausted_balance_is_reported(compare):
-    result = compare("--strategies", "lua", "--balance", "10")
-    assert "insufficient" in result.stdout
-    assert "ran out" in result.stdout
 
 
 def test_shared_connections_are_reported(compare, server):

@@ -50,15 +50,6 @@ def test_lists_span_a_grid_of_cells(compare_as_json, raw, user):
     assert raw.keys(f"{user}*") == []
 
 
-def test_report_of_a_single_cell(compare_as_json):
-    comparison = compare_as_json("--users", "4", "--strategies", "lua")
-    assert "cells" not in comparison
-    assert comparison["settings"]["users"] == 4
-    lua = comparison["strategies"]["lua"]
-    assert "rounds" not in lua
-    assert lua["round_trips"] == lua["statements"] == lua["statuses"]["ok"]
-
-
 def test_rounds_alternate_and_report_median_and_spread(compare):
     result = compare("--users", "4,2", "--repeat", "3", "--strategies", "lua,lock", "--json", "-")
     order = [line.split(": ")[0] for line in result.stderr.splitlines() if " per second, p99 " in line]
@@ -96,6 +87,7 @@ def test_rows_with_exhausted_balances_are_marked(compare):
     table = result.stdout.split("consistency\ncheck", 1)[-1]
     assert table.count("\nlua ! ") == 2
     assert "moved no money: insufficient" in table
+    assert "ran out" in table
 
 
 def test_rows_with_missing_accounts_are_marked(compare, on_progress, raw, user):
@@ -114,7 +106,7 @@ def test_rows_with_missing_accounts_are_marked(compare, on_progress, raw, user):
 def test_processes_share_an_open_loop(compare):
     result = compare("--rate", "400", "--processes", "2", "--strategies", "lua", "--json", "-", count=40)
     assert "open loop: 400 withdrawals" in result.stderr
-    assert "since start" in result.stderr
+    assert "since start" in result.stderr  # the table
     comparison = json.loads(result.stdout)
     lua = comparison["strategies"]["lua"]
     assert (comparison["settings"]["processes"], lua["settings"]["rate"]) == (2, 400)

@@ -26,10 +26,9 @@ FLAGS = [
 ]  # fmt: skip
 
 # Opens the page in a frame of the given width, and writes the measured layout into the document.
-PROBE = """<!doctype html><meta charset="utf-8"><body><iframe width="WIDTH" height="2000"></iframe>
-<script type="application/json" id="page">PAGE</script><script>
-const frame = document.querySelector("iframe");
-frame.srcdoc = JSON.parse(document.getElementById("page").textContent);
+PROBE = """<iframe width="WIDTH" height="2000"></iframe><script>{
+const frame = document.currentScript.previousElementSibling;
+frame.srcdoc = PAGE;
 frame.onload = () => {
   const page = frame.contentDocument, box = each => each.getBoundingClientRect();
   const overlap = (a, b) => a.left < b.right - 1 && b.left < a.right - 1
@@ -59,12 +58,11 @@ frame.onload = () => {
     overlaps, outside, smallest: Math.min(...[...page.querySelectorAll("p, td, dd")]
       .map(each => parseFloat(style(each).fontSize))),
   };
-  document.title = "layout";
   const out = document.createElement("pre");
-  out.id = "layout"; out.textContent = JSON.stringify(layout);
+  out.className = "layout"; out.textContent = JSON.stringify(layout);
   document.body.append(out);
 };
-</script>"""
+}</script>"""
 
 
 @pytest.fixture(scope="module")
@@ -162,19 +160,22 @@ def contrast(one, other):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("scheme", "width"), [("dark", 360), ("light", 1280)])
-@pytest.mark.parametrize("name", ["page", "page_without_sweep"])
-def test_page_is_readable_in_a_browser(request, browser, tmp_path, name, scheme, width):
-    page = request.getfixturevalue(name)
-    text = json.dumps(page.read_text(encoding="utf-8")).replace("</", "<\\/")
+def test_pages_are_readable_in_a_browser(page, page_without_sweep, browser, tmp_path, scheme, width):
+    texts = (json.dumps(each.read_text("utf-8")).replace("</", "<\\/") for each in (page, page_without_sweep))
+    frames = "".join(PROBE.replace("WIDTH", str(width)).replace("PAGE", each) for each in texts)
     probe = tmp_path / "probe.html"
-    probe.write_text(PROBE.replace("WIDTH", str(width)).replace("PAGE", text), encoding="utf-8")
+    probe.write_text(f'<!doctype html><meta charset="utf-8"><body>{frames}', encoding="utf-8")
     scheme_option = f"--blink-settings=preferredColorScheme={0 if scheme == 'dark' else 1}"
     window = f"--window-size={max(width, 800)},2000"
     options = [scheme_option, window, f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=5000"]
     result = run([browser, *FLAGS, *options, "--dump-dom", probe.as_uri()])
-    match = re.search(r'<pre id="layout">(.*?)</pre>', result.stdout, re.DOTALL)
-    assert match, result.stderr
-    layout = json.loads(match[1].replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"))
+    layouts = re.findall(r'<pre class="layout">(.*?)</pre>', result.stdout, re.DOTALL)
+    assert len(layouts) == 2, result.stderr
+    for each in layouts:
+        check_layout(json.loads(html.unescape(each)), scheme, width)
+
+
+def check_layout(layout, scheme, width):
     assert layout["scroll"] <= layout["width"]  # only the table scrolls horizontally
     assert all(is_visible for _, is_visible in layout["checks"])  # without scrolling
     shown, full = layout["table"]

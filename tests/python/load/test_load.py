@@ -49,7 +49,6 @@ def test_safe_strategy_passes_under_contention(url, strategy):
     assert report.statuses["ok"] > 0
     assert set(report.statuses) <= {"ok", "conflict", "lock_busy"}
     assert report.attempts >= sum(report.statuses.values())
-    assert report.attempts_per_success == report.attempts / report.statuses["ok"]
     assert report.errors == {}
     assert not report.interrupted
 
@@ -66,7 +65,7 @@ def test_naive_loses_money_under_contention(url):
 def test_single_user_has_no_conflicts(url, strategy):
     report = load.run(url, strategy=strategy, users=1, count=50, warmup=0)
     assert report.consistency.summary == "passed"
-    assert report.attempts_per_success == 1
+    assert report.attempts == report.statuses["ok"] == 50
     assert load.NO_CONFLICT in report.notes
 
 
@@ -219,7 +218,7 @@ def test_report_can_be_converted_to_json(url):
         "detail": "",
     }
     assert parsed["latency"]["p999"] == report.latency.p999
-    assert parsed["latency"] == report.latency.as_dict()
+    assert parsed["latency"] == vars(report.latency)
     assert parsed["settings"]["strategy"] == "watch"
 
 

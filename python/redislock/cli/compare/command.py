@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import random
 import secrets
+from json import dumps
 from typing import TYPE_CHECKING, Final
 
 import typer
@@ -139,7 +140,9 @@ def compare(
             invalid("--processes", "memory:// exists only inside this process; use a server with --url")
         if acks and target.temporary:
             invalid("--acks", "needs a server with replicas: use --url")
-        suggest_increx = not only_sql and "increx" not in names and _has_increx(target.url, timeout)
+        suggest_increx = False
+        with contextlib.suppress(redislock.Error):  # a missing hint is no reason to end the comparison
+            suggest_increx = not (only_sql or "increx" in names or _why_not_increx(target.url, timeout))
         if "increx" in names and (reason := _why_not_increx(target.url, timeout)):
             if names == ["increx"]:
                 invalid("--strategies", reason)
@@ -155,14 +158,6 @@ def compare(
             printer.print(_INCREX_HINT)
         written = _write(files, record.as_dict(target, database, results), results)
     _exit(results, written=written)
-
-
-def _has_increx(url: str, timeout: float) -> bool:
-    """Return whether the server accepts the command INCREX. An error does not end the comparison."""
-    try:
-        return not _why_not_increx(url, timeout)
-    except redislock.Error:
-        return False
 
 
 def _why_not_increx(url: str, timeout: float) -> str:
@@ -268,7 +263,7 @@ def _write(files: options.OutputFiles, facts: dict[str, object], results: record
     """Write the files; return False if one could not be written."""
     written = True
     if files.json is not None:
-        written &= record.write_json(files.json, facts)
+        written &= record.write(files.json, dumps(facts, indent=2) + "\n")
     if files.csv is not None:
         written &= record.write(files.csv, record.as_csv(results.cells))
     if files.html is not None:

@@ -12,7 +12,6 @@ import csv
 import dataclasses
 import datetime as dt
 import io
-import json
 import os
 import platform
 import re
@@ -174,7 +173,7 @@ def _row(cell: Cell) -> dict[str, Any]:
         "throughput_max": high,
         "min": report.latency.min,
         "mean": report.latency.mean,
-        **{f"service_{name}": value for name, value in report.service.as_dict().items() if name != "count"},
+        **{f"service_{name}": value for name, value in vars(report.service).items() if name != "count"},
         **{name: report.statuses.get(name, 0) for name in _STATUSES},
         "errors": sum(each["count"] for each in report.errors.values()),
         "missed": report.missed,
@@ -187,8 +186,3 @@ def write(name: str, text: str) -> bool:
         sys.stdout.write(text)
         return True
     return write_file(name, lambda: Path(name).write_text(text, encoding="utf-8"))
-
-
-def write_json(name: str, value: dict[str, Any]) -> bool:
-    """Write a value as JSON."""
-    return write(name, json.dumps(value, indent=2) + "\n")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from redislock.load.metrics import METRICS
-from redislock.load.sweep import DIMENSIONS, tick, varying
+from redislock.load.sweep import DIMENSIONS, group, tick, varying
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -16,11 +16,7 @@ if TYPE_CHECKING:
 def tables(cells: Sequence[Cell]) -> dict[str, list[Cell]]:
     """Return the cells of each table by its title, which describes what they have in common."""
     varied = varying([each.point for each in cells])
-    common = [name for name in DIMENSIONS if name == "rtt" or name not in varied]
-    found: dict[str, list[Cell]] = {}
-    for each in cells:
-        found.setdefault(each.point.describe(common), []).append(each)
-    return found
+    return group(cells, [name for name in DIMENSIONS if name == "rtt" or name not in varied])
 
 
 def columns(cells: Sequence[Cell], level: int = 1) -> Iterator[tuple[str, list[str]]]:
