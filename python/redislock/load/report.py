@@ -9,8 +9,14 @@ if TYPE_CHECKING:
     from redislock.load.consistency import Consistency
     from redislock.load.settings import LoadSettings
 
-__all__ = ["Latency", "Progress", "Report"]
+__all__ = ["COUNTERS", "Latency", "Progress", "Report"]
 
+COUNTERS: Final = ("attempts", "round_trips", "statements", "transactions", "missed")
+"""The fields of `Report` that a load generator counts. They are summed over processes and over rounds.
+
+A generator reports each counter under the same name. If some generator lacks a counter, give the field the
+default None. A row in `metrics` shows the counter in the table, JSON and CSV of `compare`.
+"""
 _DECIDED: Final = ("ok", "insufficient", "missing")  # the other statuses mean that the caller gave up
 
 
@@ -26,10 +32,6 @@ class Latency:
     p99: float
     p999: float
     max: float
-
-    def as_dict(self) -> dict[str, float]:
-        """Return the fields as a new dict."""
-        return dataclasses.asdict(self)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -104,12 +106,6 @@ class Report:
         """Share of the withdrawals that ended because of conflicts or a lock. None if there were none."""
         total = sum(self.statuses.values())
         return 1 - sum(self.statuses.get(each, 0) for each in _DECIDED) / total if total else None
-
-    @property
-    def attempts_per_success(self) -> float | None:
-        """None if no withdrawal succeeded."""
-        ok = self.statuses.get("ok")
-        return self.attempts / ok if ok else None
 
     def as_dict(self) -> dict[str, Any]:
         """Return the fields as a new dict that fits JSON."""

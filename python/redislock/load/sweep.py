@@ -14,7 +14,7 @@ from redislock._base.text import show_duration
 from redislock.load.consistency import Consistency
 from redislock.load.metrics import METRICS
 from redislock.load.multi_process import add_counts, add_errors
-from redislock.load.report import Latency, Report
+from redislock.load.report import COUNTERS, Latency, Report
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -22,10 +22,9 @@ if TYPE_CHECKING:
     from redislock._base.strategies import AnyStrategy
     from redislock.load.settings import LoadSettings
 
-__all__ = ["Cell", "GridPoint", "Run", "panels", "plan"]
+__all__ = ["Cell", "GridPoint", "Run", "plan"]
 
 DIMENSIONS: Final = ("users", "accounts", "rtt")
-AXIS_LABELS: Final = {"users": "users", "accounts": "accounts", "rtt": "latency added to each round trip"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -124,15 +123,12 @@ def varying(points: Sequence[GridPoint]) -> list[str]:
     return [name for name in DIMENSIONS if len({getattr(each, name) for each in points}) > 1]
 
 
-def panels(points: Sequence[GridPoint]) -> tuple[str | None, dict[str, list[GridPoint]]]:
-    """Return the dimension of the x axis, and a dict from the title of each chart to its grid points."""
-    varied = varying(points)
-    if not varied:
-        return None, {"": list(points)}
-    charts: dict[str, list[GridPoint]] = {}
-    for each in points:
-        charts.setdefault(each.describe(varied[1:]), []).append(each)
-    return varied[0], charts
+def group(cells: Sequence[Cell], dimensions: Sequence[str]) -> dict[str, list[Cell]]:
+    """Return the cells that have the same values of these dimensions, by a text with these values."""
+    groups: dict[str, list[Cell]] = {}
+    for each in cells:
+        groups.setdefault(each.point.describe(dimensions), []).append(each)
+    return groups
 
 
 def tick(point: GridPoint, dimension: str) -> str:
@@ -145,7 +141,7 @@ def _combine(reports: Sequence[Report]) -> Report:
     first = reports[0]
     if len(reports) == 1:
         return first
-    sums = ("elapsed", "attempts", "round_trips", "statements", "missed", "withdrawn")
+    sums = [name for name in ("elapsed", "withdrawn", *COUNTERS) if getattr(first, name) is not None]
     return dataclasses.replace(
         first,
         throughput=statistics.median(each.throughput for each in reports),
@@ -154,7 +150,6 @@ def _combine(reports: Sequence[Report]) -> Report:
         service=_median([each.service for each in reports]),
         latency_all=_median([each.latency_all for each in reports]),
         statuses=add_counts(each.statuses for each in reports),
-        transactions=None if first.transactions is None else sum(each.transactions or 0 for each in reports),
         errors=add_errors(each.errors for each in reports),
         consistency=_worst([each.consistency for each in reports]),
         notes=tuple(dict.fromkeys(note for each in reports for note in each.notes)),

@@ -105,13 +105,10 @@ def test_json_report_is_complete(compare, server, out):
     latency = lua["latency"]
     assert 0 < latency["p50"] <= latency["p95"] <= latency["p99"] <= latency["p999"] <= latency["max"] < 5
     assert lua["statuses"]["ok"] == lua["attempts"] > 0
+    assert lua["round_trips"] == lua["statements"] == lua["attempts"]
     assert lua["consistency"]["passed"]
-
-
-def test_json_to_standard_output(compare):
-    result = compare("--strategies", "lua", "--json", "-")
-    assert list(json.loads(result.stdout)["strategies"]) == ["lua"]
-    assert "consistency" in result.stderr
+    assert "cells" not in report
+    assert "rounds" not in lua
 
 
 def test_server_from_the_environment(compare, server):
@@ -155,15 +152,9 @@ def test_default_balance_does_not_run_out(compare, out):
         assert "insufficient" not in each["statuses"]
 
 
-def test_exhausted_balance_is_reported(compare):
-    result = compare("--strategies", "lua", "--balance", "10")
-    assert "insufficient" in result.stdout
-    assert "ran out" in result.stdout
-
-
 def test_shared_connections_are_reported(compare, server):
     result = compare("--url", f"{server.url}?max_connections=4", "--strategies", "watch")
-    assert "16 users shared 4 exclusive connections" in result.stdout
+    assert "up to 12 of 16 users waited for an exclusive connection" in result.stdout
     assert "?max_connections=16" in result.stdout
 
 

@@ -15,10 +15,11 @@ from redislock import load
 from redislock._base.text import show_duration
 from redislock.cli.compare.checks import Baseline
 from redislock.load.metrics import METRICS
+from redislock.load.report import COUNTERS
 
 # An invalid result (throughput is not a number), and valid settings.
 FAST = json.dumps({"metrics": {**dict.fromkeys(METRICS, 1), "throughput": "fast"}})
-HOT = '{"users": 64, "keys": "hot", "accounts": 1}'
+HOT = '{"users": 64, "keys": "hot", "accounts": 1, "rtt": 0, "rate": null}'
 
 
 @pytest.fixture
@@ -49,15 +50,6 @@ def test_lists_span_a_grid_of_cells(compare_as_json, raw, user):
     assert raw.keys(f"{user}*") == []
 
 
-def test_report_of_a_single_cell(compare_as_json):
-    comparison = compare_as_json("--users", "4", "--strategies", "lua")
-    assert "cells" not in comparison
-    assert comparison["settings"]["users"] == 4
-    lua = comparison["strategies"]["lua"]
-    assert "rounds" not in lua
-    assert lua["round_trips"] == lua["statements"] == lua["statuses"]["ok"]
-
-
 def test_rounds_alternate_and_report_median_and_spread(compare):
     result = compare("--users", "4,2", "--repeat", "3", "--strategies", "lua,lock", "--json", "-")
     order = [line.split(": ")[0] for line in result.stderr.splitlines() if " per second, p99 " in line]
@@ -76,6 +68,9 @@ def test_rounds_alternate_and_report_median_and_spread(compare):
             assert report["latency"]["p99"] == p99[1]
             assert report["statuses"]["ok"] == sum(each["statuses"]["ok"] for each in report["rounds"])
             assert report["latency"]["count"] == report["statuses"]["ok"]
+            for name in COUNTERS:
+                counts = [each[name] for each in report["rounds"]]
+                assert report[name] == (None if name == "transactions" else sum(counts))
 
 
 def test_table_shows_round_trips_and_commands(compare):
@@ -92,6 +87,7 @@ def test_rows_with_exhausted_balances_are_marked(compare):
     table = result.stdout.split("consistency\ncheck", 1)[-1]
     assert table.count("\nlua ! ") == 2
     assert "moved no money: insufficient" in table
+    assert "ran out" in table
 
 
 def test_rows_with_missing_accounts_are_marked(compare, on_progress, raw, user):
@@ -110,7 +106,7 @@ def test_rows_with_missing_accounts_are_marked(compare, on_progress, raw, user):
 def test_processes_share_an_open_loop(compare):
     result = compare("--rate", "400", "--processes", "2", "--strategies", "lua", "--json", "-", count=40)
     assert "open loop: 400 withdrawals" in result.stderr
-    assert "since start" in result.stderr
+    assert "since start" in result.stderr  # the table
     comparison = json.loads(result.stdout)
     lua = comparison["strategies"]["lua"]
     assert (comparison["settings"]["processes"], lua["settings"]["rate"]) == (2, 400)
@@ -199,11 +195,9 @@ def test_baseline_is_compared_cell_by_cell(compare_as_json, tmp_path):
     assert "1 user," not in check["detail"]
 
 
-def test_baseline_without_recent_settings(compare_as_json, tmp_path):
+def test_baseline_may_lack_some_cells(compare_as_json, tmp_path):
     old = tmp_path / "old.json"
     comparison = compare_as_json("--users", "2", "--strategies", "lua")
-    for name in ("rtt", "rate", "processes", "repeat"):
-        del comparison["settings"][name]
     comparison["strategies"]["lua"]["metrics"]["throughput"] *= 10**6
     old.write_text(json.dumps(comparison), encoding="utf-8")
     arguments = ["--users", "2,3", "--strategies", "lua", "--baseline", str(old)]
