@@ -27,7 +27,7 @@ __all__ = ["execute", "run"]
 _SQL_CONNECTIONS: Final = 64
 _SQL_NOTE: Final = (
     "Python threads generated this load, while Redis strategies use native code: "
-    "compare the cost per withdrawal, not the rate"
+    "do not compare the rates; SQL of your own can also send several statements in one round trip"
 )
 
 

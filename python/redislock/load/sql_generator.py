@@ -11,9 +11,12 @@ import functools
 import itertools
 import math
 import random
+import threading
 import time
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import sqlalchemy as sa
 
 from redislock import AuthenticationError, Error, Result, ServerError, _core
 from redislock.load.callers import Call, Callers
@@ -22,26 +25,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from redislock.load.settings import LoadSettings
-    from redislock.sql import Client
+    from redislock.sql import Client, SqlStrategy
 
 __all__ = ["SqlGenerator"]
 
 _ZIPF: Final = 0.99
 _ABORT_TIMEOUT: Final = 5.0  # seconds to wait for withdrawals in flight
 _COSTS: Final = ("attempts", "round_trips", "statements", "transactions")
-
-
-def _withdraw(client: Client, settings: LoadSettings, user: str, amount: int, costs: Counter[str]) -> Result:
-    """Make one withdrawal with the latency `settings.rtt`. Add its `_COSTS` to `costs`, even if it raises."""
-    operation = client._withdraw(  # noqa: SLF001 - counts round trips, unlike `withdraw`
-        settings.strategy, user, amount, None, None, max_retries=settings.max_retries
-    )
-    operation.added_latency = settings.rtt
-    try:
-        result: Result = client._run(operation)  # noqa: SLF001
-        return result
-    finally:
-        costs.update({name: getattr(operation.request, name) for name in _COSTS})
 
 
 class SqlGenerator(Callers):
@@ -64,6 +54,8 @@ class SqlGenerator(Callers):
         self._costs = Counter(dict.fromkeys(("operations", *_COSTS), 0))
         self._latency_all = _core.Histogram()
         self._service = _core.Histogram()
+        self._of_thread = threading.local()  # has `costs` in the threads of the users
+        sa.event.listen(client.engine, "before_cursor_execute", self._before_statement)
 
     def step(self, seconds: float) -> bool:
         """Run for about `seconds`. Return False once the run has ended."""
@@ -129,7 +121,7 @@ class SqlGenerator(Callers):
             amount = max(1, settings.amount + jitter)
             costs = Counter(operations=1)
             call = Call(
-                functools.partial(_withdraw, self._client, settings, user, amount, costs),
+                functools.partial(self._withdraw, user, amount, costs),
                 {user: amount},
                 due=None if settings.rate is None else due,
                 measured=due >= self._window_start,
@@ -144,6 +136,21 @@ class SqlGenerator(Callers):
     def is_fatal(self, error: BaseException) -> bool:
         """Return whether all further withdrawals would fail, too."""
         return isinstance(error, (AuthenticationError, ServerError)) or not isinstance(error, Error)
+
+    def _withdraw(self, user: str, amount: int, costs: Counter[str]) -> Result:
+        self._of_thread.costs = costs
+        result = self._client.withdraw(user, amount, strategy=cast("SqlStrategy", self._settings.strategy))
+        costs["attempts"] += result.attempts
+        return result
+
+    def _before_statement(self, _connection: object, _cursor: object, text: str, *_: object) -> None:
+        """Count a round trip of a withdrawal, and add the latency `rtt` to it."""
+        if costs := getattr(self._of_thread, "costs", None):
+            costs.update(
+                round_trips=1, statements=len(text.split(";")), transactions=int(text.startswith("BEGIN"))
+            )
+            if self._settings.rtt:
+                time.sleep(self._settings.rtt)
 
     def _wait_until_due(self) -> float | None:
         """Wait until a withdrawal is due; return that time, or None at the end. Closed loops never wait."""

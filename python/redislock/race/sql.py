@@ -1,9 +1,9 @@
 """Runs several withdrawals on PostgreSQL in one fixed interleaving.
 
-Each withdrawal belongs to one *buyer*, which calls `redislock.sql` in a thread of its own. SQLAlchemy's events
-stop the buyer before each transaction, and between reading and writing the balance. A buyer that waits for a
-row lock is skipped until it gets the lock. Until then no other buyer starts, because PostgreSQL does not
-define which of two waiting buyers gets the row first. The account has a name with a random part, and is
+Each withdrawal belongs to one *buyer*, which calls `redislock.sql` in a thread of its own. SQLAlchemy's
+events stop the buyer before each transaction, and between reading and writing the balance. A buyer that waits
+for a row lock is skipped until it gets the lock. Until then no other buyer starts, because PostgreSQL does
+not define which of two waiting buyers gets the row first. The account has a name with a random part, and is
 deleted afterwards.
 """
 

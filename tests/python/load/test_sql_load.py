@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 
 import pytest
 from command_line import invoke
@@ -21,16 +20,11 @@ def test_run_counts_round_trips_and_passes_the_consistency_check(postgres, strat
     assert report.throughput > 0
     assert report.latency.count == ok
     assert set(report.statuses) <= {"ok", "conflict", "lock_busy"}
-    per_attempt = {  # round trips, statements and transactions
-        "for_update": (2, 4, 1),
-        "serializable": (2, 4, 1),
-        "atomic": (1, 1, 1),
-        "version": (2, 2, 2),
-    }[strategy]
-    totals = (report.round_trips, report.statements, report.transactions)
-    for total, minimum in zip(totals, per_attempt, strict=True):
-        # Some attempts also trim the history or roll back.
-        assert minimum * report.attempts * 0.9 <= total <= (minimum + 1) * report.attempts * 1.1
+    assert report.transactions == report.attempts
+    # BEGIN, UPDATE, INSERT and COMMIT, and a SELECT except for atomic. A failed attempt has no INSERT.
+    per_success = 4 if strategy == "atomic" else 5
+    assert per_success * ok <= report.round_trips <= (per_success + 0.1) * report.attempts
+    assert report.statements == report.round_trips + 3 * report.transactions  # BEGIN sets three time limits
     assert any("Python threads" in each for each in report.notes)
     with sql.connect(postgres.url) as client:
         assert client.balance(f"{report.settings.prefix}:1") is None
@@ -48,19 +42,13 @@ def test_count_rate_and_rtt(postgres):
 
 
 @pytest.mark.parametrize("rate", [None, 1000])
-def test_call_prepared_during_the_warmup_is_not_counted(tmp_path, monkeypatch, rate):
+def test_call_that_began_during_the_warmup_is_not_counted(tmp_path, rate):
     url = f"sqlite:///{tmp_path}/x.db"
     with sql.connect(url) as client:
         client.migrate()
-    prepare = sql.Client._withdraw
-
-    def prepare_slowly(*args, **options):
-        time.sleep(0.03)  # longer than the warm-up
-        return prepare(*args, **options)
-
-    monkeypatch.setattr(sql.Client, "_withdraw", prepare_slowly)
-    report = load.run(url, strategy="atomic", users=4, count=20, warmup=0.01, rate=rate)
-    assert (sum(report.statuses.values()), report.missed) == (20, 0)
+    # Each call takes longer than the warm-up.
+    report = load.run(url, strategy="atomic", users=4, count=8, warmup=0.01, rtt=0.003, rate=rate)
+    assert (sum(report.statuses.values()), report.missed) == (8, 0)
 
 
 def test_no_withdrawal_starts_after_ctrl_c(tmp_path):
@@ -136,7 +124,7 @@ def test_compare_shows_redis_and_sql_in_one_table(postgres, server, tmp_path):
     assert report["database"]["name"] == "postgresql"
     assert report["strategies"]["lua"]["transactions"] is None
     ok = report["strategies"]["for_update"]["statuses"]["ok"]
-    assert 2 * ok <= report["strategies"]["for_update"]["round_trips"] <= 2.2 * ok + 50
+    assert 5 * ok <= report["strategies"]["for_update"]["round_trips"] <= 5.2 * ok + 50
     assert "transactions_per_ok" in (tmp_path / "r.csv").read_text(encoding="utf-8")
     assert "transactions<br>per<br>withdrawal" in (tmp_path / "r.html").read_text(encoding="utf-8")
 
