@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 import pytest
 from command_line import invoke
