@@ -72,14 +72,15 @@ app = typer.Typer()
 def _open_account_client(
     url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
 ) -> redislock.Client:
-    """Return a client that behaves like those of the accounts: if they use `recovery`, it does, too."""
+    """Ask the server whether it has a relay and recovery. Return a client with the matching options."""
     with open_client(url, prefix, timeout, **options) as client:
         try:
             status = read_status(client, stream)
-            recorded, recovery = status is not None, status is not None and status.recovery
-        except redislock.Error:  # the command checks its arguments, and then fails for the same reason
-            recorded = recovery = True
-    return open_client(url, prefix, timeout, change_stream=stream or recorded, recovery=recovery, **options)
+            has_relay, recovery = status is not None, status is not None and status.recovery
+        except redislock.Error:
+            # Assume both, so that no change bypasses the relay. Raising now would hide invalid arguments.
+            has_relay = recovery = True
+    return open_client(url, prefix, timeout, change_stream=stream or has_relay, recovery=recovery, **options)
 
 
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
@@ -237,7 +238,7 @@ def refund(
         int | None,
         argument(
             "AMOUNT",
-            "What NAME gets back; needs --idempotency-key. Default: each budget gets all that is left.",
+            "What NAME gets back; needs --idempotency-key. Default: all who have paid get the rest back.",
             integer(1, MAX_AMOUNT),
         ),
     ] = None,
@@ -248,7 +249,8 @@ def refund(
 ) -> Output:
     """Give back what a withdrawal, a move, an order or a confirmation has charged.
 
-    No budget gets more than it has paid. If the outcome of the command is unknown, repeat it with the same
+    One request can have charged several accounts and stocks; NAME is one of them (of a tuple, the last).
+    None gets more than it has paid. If the outcome of the command is unknown, repeat it with the same
     arguments: it never refunds twice.
 
     Exit code 1 if less than AMOUNT is left, if no such charge is stored, or if an account or a stock no
@@ -264,7 +266,7 @@ def refund(
     budget = client.stock(name) if stock else name
     part = None if amount is None else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
-    refunded = _list_amounts(result.amounts, "{name} got {amount:,} back") or "no budget got anything back"
+    refunded = _list_amounts(result.amounts, "{name} got {amount:,} back") or "nothing was given back"
     lost = _list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
     state = f"is {result.state}" if result.state else "does not exist"
     return show_change(
@@ -306,7 +308,9 @@ def _describe_outcome(found: redislock.Result, budget: object) -> str:
     if found.state in ("cancelled", "expired"):
         return f"is {found.state}"
     paid, refunded = found.paid.get(budget), found.refunded.get(budget)
-    change = f"changed the balance of {name} by {-paid if paid else found.amount or 0:+,} to {balance}"
+    # `amount` is positive for a deposit, but also for a confirmed reservation. Only the latter has paid.
+    difference = -paid if paid else (found.amount or 0)
+    change = f"changed the balance of {name} by {difference:+,} to {balance}"
     return f"{change}; {refunded:,} refunded" if refunded else change
 
 

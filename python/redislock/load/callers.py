@@ -29,7 +29,7 @@ class Call:
     amounts: Mapping[str, int] = dataclasses.field(default_factory=dict)
     """What the call withdraws from each account. A deposit is negative. The account that pays is first."""
     due: float | None = None
-    """When its latency begins. Default: when it starts."""
+    """When it should have started. If set, its latency begins then, and so includes a late start."""
     measured: bool = True
     """Whether its status and its latency are counted. Errors and money are always counted."""
     result: Any = None
@@ -72,8 +72,8 @@ class Callers:
         """Maximum number of calls in flight at the same time."""
         self._in_flight = 0
         self._running: set[int] = set()  # the callers whose threads have not ended
-        # Locked while threads are running. If Ctrl-C interrupts `Thread.join`, Python 3.11 and 3.12 believe
-        # that the thread has ended.
+        # `start` acquires this lock, the last thread releases it, and `wait` waits for that. `Thread.join`
+        # would be simpler, but if Ctrl-C interrupts it, Python 3.11 and 3.12 take the thread for ended.
         self._busy = threading.Lock()
 
     def calls(self, caller: int, /) -> Iterator[Call]:
@@ -140,11 +140,14 @@ class Callers:
             pass
 
     async def _run_task(self, caller: int) -> None:
-        for call in self.calls(caller):
-            if self.stopped.is_set():
-                break
-            with self._measure(call):
-                call.result = await call.function()
+        try:
+            for call in self.calls(caller):
+                if self.stopped.is_set():
+                    break
+                with self._measure(call):
+                    call.result = await call.function()
+        except Exception as error:  # noqa: BLE001 - raised after the calls in flight have ended
+            self.stop(error)
 
     def _run_thread(self, caller: int, gate: threading.Event) -> None:
         gate.wait()

@@ -40,7 +40,7 @@ T = TypeVar("T")
 FAILURES: Final = (sa.exc.DBAPIError, sa.exc.TimeoutError, VersionChangedError)
 """The errors of an attempt that `Call.pause_after` understands. The second one comes from a full pool."""
 
-# The first and the longest pause in seconds. After conflicts, they are the same as on Redis.
+# The first and the longest pause in seconds. After conflicts, the limits are those of the Redis strategies.
 _CONFLICT_PAUSES: Final = tuple(
     _core.default_settings()[f"{each}_conflict_pause"] for each in ("least", "most")
 )
@@ -83,7 +83,7 @@ class Call(Generic[T]):
         if not isinstance(connection, sa.Connection):
             raise TypeError(f"connection must be a Connection or a Session, not {type(given).__name__}")
         if connection.dialect.driver != self.database.engine.dialect.driver:
-            raise ValueError("connection belongs to another database; use one of the client's engine")
+            raise ValueError("connection has another driver than the client; use one of the client's engine")
         if self.database.is_closed:
             raise closed_error()
         try:
@@ -115,7 +115,7 @@ class Call(Generic[T]):
         """Return the seconds until the next attempt after one of `FAILURES`, or raise the call's error."""
         if isinstance(error, VersionChangedError):
             return self._after_conflict()
-        if not isinstance(error, sa.exc.DBAPIError):
+        if not isinstance(error, sa.exc.DBAPIError):  # the pool is full, and has waited: ask again at once
             busy = TimeoutError("all connections were in use until the deadline; nothing was applied")
             return self._unless_too_late(0.0, busy)
         if not self._is_connected:
@@ -159,7 +159,9 @@ class Call(Generic[T]):
             self.database.has_tables = True
 
     def _commit(self, transaction: Transaction) -> None:
-        if not self.remaining:  # the caller may have stopped waiting, or a stored result may have expired
+        # After the deadline, an asyncio caller has already been told that nothing was applied. And the result
+        # of an earlier attempt may have expired: with a key, `timeout` is at most half of the key's TTL.
+        if not self.remaining:
             raise self.give_up()
         self._is_committing = True
         transaction.commit()
@@ -199,7 +201,7 @@ class Call(Generic[T]):
         return pause
 
     def _final(self, error: Exception) -> Exception:
-        """Return the error that ends the call. `error` says that the last attempt has applied nothing."""
+        """Return `error` to end the call, or OutcomeUnknownError if a COMMIT has not got its reply."""
         if self._may_be_applied or self._is_committing:
             return _unknown(str(error).removesuffix("; nothing was applied"))
         return error

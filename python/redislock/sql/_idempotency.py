@@ -28,9 +28,8 @@ if TYPE_CHECKING:
 
 _CLEANUP_INTERVAL: Final = 64
 """On average, one of this many requests with a key deletes expired results."""
-_MAX_DELETED: Final = (
-    4 * _CLEANUP_INTERVAL
-)  # more than these requests have stored, even if all were transfers
+_MAX_DELETED: Final = 4 * _CLEANUP_INTERVAL
+"""Each request stores at most two rows. A cleanup deletes up to twice as many, so that none pile up."""
 
 _HAS_KEY: Final = (requests.c.user_id == sa.bindparam("user")) & (
     requests.c.idempotency_key == sa.bindparam("key")
@@ -40,7 +39,10 @@ _EXPIRES_MS: Final = NOW_MS + sa.bindparam("ttl_ms")
 
 
 def _make_claim(insert: Any) -> sa.Executable:
-    """Return the statement that inserts a row, or replaces an expired one. Otherwise it returns no row."""
+    """Return the statement that inserts a row, or replaces an expired one.
+
+    If there is a row that has not expired, the statement locks it, and returns nothing.
+    """
     # `_STORE` replaces these values before the commit.
     insert = insert.values(status="", balance=0, expires_ms=_EXPIRES_MS)
     replaced = {name: insert.excluded[name] for name in ("operation", "amount", "expires_ms")}
@@ -52,7 +54,11 @@ def _make_claim(insert: Any) -> sa.Executable:
 
 
 _CLAIM: Final = {dialect: _make_claim(insert(requests)) for dialect, insert in INSERT.items()}
-_STORE: Final = sa.update(requests).where(_HAS_KEY).values(expires_ms=_EXPIRES_MS)
+_STORE: Final = (
+    sa.update(requests)
+    .where(_HAS_KEY)
+    .values(status=sa.bindparam("new_status"), balance=sa.bindparam("new_balance"), expires_ms=_EXPIRES_MS)
+)
 _READ: Final = sa.select(requests).where(_HAS_KEY)
 _READ_UNLESS_EXPIRED: Final = _READ.where(~_HAS_EXPIRED)
 _SOME_EXPIRED: Final = (
@@ -101,7 +107,7 @@ def _replay(transaction: Transaction, request: Request, users: list[str]) -> Out
 
 def _store(transaction: Transaction, request: Request, outcome: Outcome) -> None:
     for user, balance in outcome.balances.items():
-        result = {"status": outcome.status, "balance": balance, "ttl_ms": request.ttl_ms}
+        result = {"new_status": outcome.status, "new_balance": balance, "ttl_ms": request.ttl_ms}
         transaction.write(_STORE, {"user": user, "key": request.key} | result)
     if random.randrange(_CLEANUP_INTERVAL) == 0:  # noqa: S311 - not a secret
         transaction.write(_DELETE_EXPIRED, {})
@@ -114,7 +120,8 @@ def find(transaction: Transaction, user: str, key: str) -> tuple[dict[str, int],
         return None
     changes = to_changes(user, stored.operation, stored.amount)
     balances = {user: stored.balance}
-    for other in changes.keys() - {user}:  # of a transfer
+    # The row of a transfer's other account expires a moment earlier or later. It may be deleted or reused.
+    for other in changes.keys() - {user}:
         row = transaction.read(_READ, {"user": other, "key": key}).one_or_none()
         if row is not None and row.operation == stored.operation:
             balances[other] = row.balance

@@ -57,7 +57,9 @@ def atomic(transaction: Transaction, request: Request) -> Outcome:
     refusal = request.refusal(_read_balances(transaction, request))
     if refusal is not None:
         return refusal
-    return for_update(transaction, request)  # another caller has just made the change possible
+    # The balance has changed since the UPDATE. With a row lock, this cannot happen again. SQLite never gets
+    # here, because the UPDATE has locked its file.
+    return for_update(transaction, request)
 
 
 def for_update(transaction: Transaction, request: Request) -> Outcome:

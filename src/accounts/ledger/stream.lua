@@ -6,8 +6,9 @@
 local function log_write(request, log, command, key, ...)
   local expiry = expiry_of(request, key)
   if command == 'DEL' or not expiry then
-    -- For a key that was missing already, '0' keeps the expiry that the relay knows. But it knows no histories. If a restore
-    -- has lost a history, and the account is then deleted, an older snapshot must not bring the history back: '' is for ever.
+    -- A missing key has no expiry. With '0', the relay remembers the deletion until the latest expiry that it has seen for
+    -- the key. It has seen none for a history, so `delete` sends '' for all its missing keys, which means "for ever".
+    -- Otherwise an old snapshot could bring back the history of a deleted account.
     local if_missing = request.action == 'delete' and '' or '0'
     log[#log + 1] = {'delete', key, expiry or if_missing}
   elseif command == 'SET' or command == 'INCRBY' then

@@ -167,7 +167,7 @@ USAGE_ERRORS = [
     ("compare --html same.svg --plot same.svg", "--plot", "--html", "same file"),
     ("compare --strategies lua --sql-url postgresql://x/y", "in --strategies"),
     ("compare --strategies lua --url postgresql://x/y", "'--url'", "a database needs"),
-    ("compare --strategies atomic --sql-url mysql://u:s3same@x/y", "must be postgresql://"),
+    ("compare --strategies atomic --sql-url mysql://u:s3same@x/y", "postgresql://user:password@"),
     ("compare --strategies for_update --sql-url sqlite:///x.db", "for_update", "not run on SQLite"),
     ("compare --strategies atomic --processes 2", "--processes", "one process"),
     # race
@@ -187,7 +187,7 @@ USAGE_ERRORS = [
     (f"race for_update --url {NOWHERE}", "for_update", "not run on Redis"),
     ("race lua --url postgresql://x/y", "lua", "not run on PostgreSQL"),
     ("race version --url sqlite:///x.db", "SQLite", "no row locks"),
-    ("race atomic --url postgresql://u:s3same@h:port/d", "cannot be read"),
+    ("race atomic --url postgresql://u:s3same@h:port/d", "postgresql://user:password@"),
     # bank
     ("bank --reset --keep", "omit --keep"),
     ("bank --reset --strategy atomic", "SQL database with --url"),
@@ -298,8 +298,8 @@ NO_DATABASE = "postgresql://ann:s3same@127.0.0.1:1/shop"
 
 @each_row(
     [
-        (f"compare --strategies atomic --url {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
-        (f"flash-sale --strategy atomic --url {NO_DATABASE}", "PostgreSQL at 127.0.0.1:1"),
+        (f"compare --strategies atomic --url {NO_DATABASE}", "127.0.0.1:1/shop"),
+        (f"flash-sale --strategy atomic --url {NO_DATABASE}", "127.0.0.1:1/shop"),
     ]
 )
 def test_unreachable_database_is_named(row):
