@@ -162,6 +162,21 @@ def test_an_idle_transaction_is_rolled_back_after_its_lease(connect, postgres, u
     assert client.withdraw_for_update(user, 1).balance == 7
 
 
+def test_ctrl_c_does_not_leave_an_sqlite_file_locked(connect, tmp_path):
+    client = connect(f"sqlite:///{tmp_path}/x.db")
+    client.migrate()
+    client.init("ann", 10)
+
+    @sa.event.listens_for(client.engine, "after_cursor_execute")
+    def interrupt(_connection, _cursor, text, *_):
+        if text.startswith("UPDATE"):
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt) as _kept:  # as a notebook keeps its last traceback
+        client.withdraw("ann", 1)
+    assert connect(client.url).withdraw("ann", 2, wait=0).balance == 8
+
+
 def test_atomic_takes_a_deposit_that_follows_its_refused_update(connect, postgres, user):
     client, other = connect(postgres.url), connect(postgres.url)
     client.init(user, 0)

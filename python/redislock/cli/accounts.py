@@ -72,13 +72,14 @@ app = typer.Typer()
 def _open_account_client(
     url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
 ) -> redislock.Client:
-    """Ask the server whether it has a relay and recovery. Return a client with the matching options."""
+    """Return a client whose changes `redislock relay` copies to its database, if this server has a relay."""
     with open_client(url, prefix, timeout, **options) as client:
         try:
             status = read_status(client, stream)
             has_relay, recovery = status is not None, status is not None and status.recovery
         except redislock.Error:
-            # Assume both, so that no change bypasses the relay. Raising now would hide invalid arguments.
+            # Assume both, so that no change bypasses the relay. The command checks its arguments,
+            # and only then gets this error from its own request.
             has_relay = recovery = True
     return open_client(url, prefix, timeout, change_stream=stream or has_relay, recovery=recovery, **options)
 
@@ -284,8 +285,8 @@ def refund(
 def outcome(client: redislock.Client, name: Name, request_id: RequestId, stock: IsStock = False) -> Output:
     """Print the present state of a withdrawal, a deposit, a move, a reservation or an order.
 
-    Exit code 1 if the request was refused, cancelled or completely refunded, if it has expired, or if no
-    result is stored.
+    Exit code 1 if the request was refused, cancelled or completely refunded, if it is a reservation that has
+    expired, or if no result is stored.
 
     Examples:
         redislock outcome alice order-1042

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
@@ -28,6 +29,7 @@ class Runner:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._permits = asyncio.Semaphore(database.max_calls)
 
     async def run(self, call: Call[T], connection: Connection | None) -> T:
         """Return the result of the call's work."""
@@ -58,10 +60,11 @@ class Runner:
     async def _make_attempts(self, call: Call[T]) -> T:
         engine: AsyncEngine = self._database.engine_for_calls
         while True:
-            call.prepare_attempt()
             try:
-                async with engine.connect() as own:
-                    return await own.run_sync(call.attempt)
+                async with self._permits if call.is_limited else contextlib.nullcontext():
+                    call.prepare_attempt()
+                    async with engine.connect() as own:
+                        return await own.run_sync(call.attempt)
             except FAILURES as error:
                 pause = call.pause_after(error)
             await asyncio.sleep(pause)

@@ -62,6 +62,7 @@ class Call(Generic[T]):
     """After conflicts. None: until the timeout."""
     has_key: bool = False
     needs_tables: bool = True
+    is_change: bool = False
 
     def __post_init__(self) -> None:
         self.started = time.monotonic()
@@ -77,6 +78,11 @@ class Call(Generic[T]):
         """The seconds until the deadline."""
         return max(0.0, self.started + self.timeout - time.monotonic())
 
+    @property
+    def is_limited(self) -> bool:
+        """Whether the call counts towards `Database.max_calls`."""
+        return self.is_change or self.database.dialect != "sqlite"
+
     def run_in(self, given: object) -> T:
         """Do the work once, in the transaction of the caller's connection or session."""
         connection = given.connection() if isinstance(given, Session | scoped_session) else given
@@ -86,10 +92,11 @@ class Call(Generic[T]):
             raise ValueError("connection has another driver than the client; use one of the client's engine")
         if self.database.is_closed:
             raise closed_error()
+        savepoint = Savepoint(connection, self._limits())
         try:
-            return self._run(Savepoint(connection, self._limits()))
+            return self._run(savepoint)
         except sa.exc.DBAPIError as error:
-            if _errors.state_of(error) == LOCK_TIMEOUT and not connection.invalidated:
+            if _errors.state_of(error) == LOCK_TIMEOUT and savepoint.survives_errors:
                 raise self._to_error(error) from None
             raise
 

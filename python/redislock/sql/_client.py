@@ -436,6 +436,7 @@ class Client(OnlyCopyable):
 
     def _make_change(self, strategy: Strategy, request: Request, timeout: Seconds | None) -> Call[Outcome]:
         call = self._make_call(partial(_idempotency.apply_once, strategy=strategy, request=request), timeout)
+        call.is_change = strategy is not read_then_write  # otherwise, `naive` would be safe on SQLite
         if request.key is not None:
             call.has_key = True
             # A repetition must find the stored result of the first attempt.

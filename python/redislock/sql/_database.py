@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import sqlite3
+import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,13 +31,24 @@ _pools_of_parent: list[sa.Pool] = []
 class Database:
     """An engine, and what the calls of a client have found out about its database."""
 
-    def __init__(self, engine: Any, url: str, *, is_own: bool, path: str | None = None) -> None:
+    def __init__(
+        self,
+        engine: Any,
+        url: str,
+        *,
+        is_own: bool,
+        path: str | None = None,
+        max_connections: int = sys.maxsize,
+    ) -> None:
         self.engine = engine
         """An `Engine` or an `AsyncEngine`."""
         self.url = url
         """For messages: without a password."""
         self.dialect: str = engine.dialect.name
         self.is_own = is_own
+        self.max_calls = 1 if self.dialect == "sqlite" else max_connections
+        """How many calls may run at once. SQLAlchemy's pool and SQLite do not serve waiting callers in order,
+        so some would starve. On SQLite, only changes are limited."""
         self.was_reached = False
         self.has_tables = False
         self.is_closed = False
@@ -76,6 +89,11 @@ def use_engine(engine: object, kind: type[sa.Engine | AsyncEngine]) -> Database:
             f"the driver {engine.dialect.driver} is not supported; create the engine with "
             "postgresql+psycopg://, sqlite:// or sqlite+aiosqlite://"
         )
+    if isinstance(engine.pool, sa.StaticPool | sa.SingletonThreadPool):
+        raise ConfigurationError(
+            "the engine shares one connection, so a call could roll back another transaction; "
+            "use an SQLite file instead of a database in memory, and the default poolclass"
+        )
     given = engine.url
     address = {name: given.query[name] for name in ("host", "port") if name in given.query}  # no password
     shown = sa.URL.create(engine.dialect.name, given.username, None, given.host, given.port, given.database)
@@ -106,6 +124,8 @@ def open_url(
         address = sa.URL.create("sqlite+aiosqlite" if is_async else "sqlite", database=path)
         engine = create(address, connect_args={"timeout": lock_wait}, **pool)
         sa.event.listen(_sync_engine(engine), "connect", _configure_sqlite)
+        if not is_async:
+            sa.event.listen(engine, "invalidate", _unlock_sqlite)
         return Database(engine, url, is_own=True, path=path)
     given = postgres_parameters(url)
     silence = min(math.ceil(timeout), _MAX_TCP_SECONDS)
@@ -119,7 +139,7 @@ def open_url(
         "prepare_threshold": None,  # a pooler may run the next transaction in another session
     }
     engine = create("postgresql+psycopg://", connect_args=defaults | given, use_native_hstore=False, **pool)
-    return Database(engine, show_postgres(given), is_own=True)
+    return Database(engine, show_postgres(given), is_own=True, max_connections=max_connections)
 
 
 def _sync_engine(engine: sa.Engine | AsyncEngine) -> sa.Engine:
@@ -135,6 +155,12 @@ def _configure_sqlite(connection: Any, _pooled: object) -> None:
         connection.close()
         raise
     cursor.close()
+
+
+def _unlock_sqlite(connection: sqlite3.Connection, *_: object) -> None:
+    """Roll back after Ctrl-C. Closing does not unlock the file while the traceback refers to a cursor."""
+    with contextlib.suppress(sqlite3.Error):
+        connection.rollback()
 
 
 def _after_fork_in_child() -> None:

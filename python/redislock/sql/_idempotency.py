@@ -80,8 +80,8 @@ def apply_once(transaction: Transaction, strategy: Strategy, request: Request) -
     if used:
         return _replay(transaction, request, used)
     outcome = strategy(transaction, request)
-    if outcome.status == "missing":  # not stored, so that the request can be repeated after `init`
-        return outcome
+    if outcome.status == "missing":
+        return outcome  # not `stored`, so the claim is rolled back, and the key can be used after `init`
     _store(transaction, request, outcome)
     return dataclasses.replace(outcome, stored=True)
 

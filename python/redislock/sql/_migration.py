@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import sqlalchemy as sa
@@ -28,7 +29,8 @@ def has_tables(transaction: Transaction) -> bool:
         SchemaError: they have another version, or another program has created a table with the same name.
     """
     inspector = sa.inspect(transaction.connection)
-    if inspector.has_table(schema.name):
+    has_table = partial(inspector.has_table, schema=transaction.connection.schema_for_object(schema))
+    if has_table(schema.name):
         version = transaction.read(sa.select(schema.c.version)).scalar()
         if version != VERSION:
             raise SchemaError(
@@ -36,7 +38,7 @@ def has_tables(transaction: Transaction) -> bool:
                 f"version {VERSION}; use the version that created them, or another database"
             )
         return True
-    for name in filter(inspector.has_table, sorted(metadata.tables)):
+    for name in filter(has_table, sorted(metadata.tables)):
         raise SchemaError(
             f"this database has a table {name!r} that redislock did not make; name another database or schema"
         )

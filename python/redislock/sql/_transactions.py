@@ -121,6 +121,8 @@ class OwnTransaction(Transaction):
         if self._has_sent_begin and self._is_open:
             self.connection.exec_driver_sql("ROLLBACK")
         self.connection.rollback()
+        if self._is_open:  # SQLAlchemy takes a transaction for ended if its COMMIT has failed
+            self.connection.connection.rollback()
 
 
 class Savepoint(Transaction):
@@ -133,13 +135,20 @@ class Savepoint(Transaction):
         self._savepoint: sa.NestedTransaction | None = None
         self._previous_lock_timeout: str | None = None
 
+    @property
+    def survives_errors(self) -> bool:
+        """Whether the caller's transaction continues after an error. PostgreSQL needs a savepoint for it."""
+        return self.dialect == "sqlite" or self._savepoint is not None
+
     def _is_in_autocommit_mode(self) -> bool:
         if self._is_open:
             return False
         if self.dialect == "postgresql":
             return bool(self._driver.autocommit)
-        # sqlite3 has the attribute `autocommit` since Python 3.12.
-        return self._driver.isolation_level is None or getattr(self._driver, "autocommit", None) is True
+        sqlite = getattr(self._driver, "_conn", self._driver)  # aiosqlite does not pass `autocommit` on
+        return (
+            sqlite.isolation_level is None or getattr(sqlite, "autocommit", None) is True
+        )  # since Python 3.12
 
     def prepare_to_write(self) -> None:
         if self._savepoint is not None:

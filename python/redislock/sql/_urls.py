@@ -31,6 +31,9 @@ def postgres_parameters(url: str) -> dict[str, Any]:
         # It ignores what follows a NUL character.
         if "\0" not in url and re.fullmatch(r"postgres(ql)?://([^/@?]*@)?[^/@?]*(/[^@?]*)?(\?.*)?", url):
             parameters: dict[str, Any] = conninfo_to_dict(url)
+            for host in parameters.get("host", "").split(","):
+                if not host.startswith(("/", "@")):  # except for Unix sockets
+                    host.encode("idna")  # raises ValueError for an invalid name
             if re.fullmatch(r"[\d,]*", parameters.get("port", "")):
                 return parameters
     except (psycopg.Error, ValueError):

@@ -15,7 +15,8 @@ local function log_write(request, log, command, key, ...)
     log[#log + 1] = {'set', key, expiry, call('GET', key)}
   elseif command == 'ZADD' then
     local score, member = ...
-    -- The log does not show that a set has expired, so its old members would return.
+    -- A set with one member may be new, after the old one has expired. The log does not show expiries, so it gets a
+    -- deletion first. Otherwise a restore would bring back the old members.
     if call('ZCARD', key) == 1 then log[#log + 1] = {'delete', key, '0'} end
     log[#log + 1] = {'add', key, expiry, member, score}
   elseif command == 'ZREM' then

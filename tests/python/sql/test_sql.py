@@ -223,6 +223,17 @@ def test_no_update_is_lost_under_contention(client, strategies, user):
         assert len(history) == statuses["ok"]
 
 
+def test_waiting_callers_take_turns(connect, user):
+    """Otherwise, a caller that has just finished would often be served again before the others."""
+    client = connect(max_connections=1, lock_wait=0, timeout=30)
+    client.init(user, 0)
+    results = client.run_concurrently([[call("deposit", user, 1)] * 10] * 4)
+    assert [each.status for each in results] == ["ok"] * 40
+    callers = [{each.balance for each in results[first : first + 10]} for first in range(0, 40, 10)]
+    # Two callers may have ended before the machine has started the threads of the others.
+    assert sum(max(balances) - min(balances) == 9 for balances in callers) <= 2
+
+
 def test_concurrent_requests_with_one_key_charge_once(client, strategies, user):
     for strategy in strategies:
         client.init(user, 100)
@@ -402,6 +413,7 @@ def test_closed_client_raises(api_and_database, url):
         "postgresql://u:12/sesame@h/d",  # libpq would take 12 for the port
         "postgresql://u:12\0sesame@h/d",
         "postgresql://u:sesame\udcff@h/d",
+        "postgresql://u:sesame@a..b/d",
         "sqlite://sesame/x.db",
         "sqlite:///",
         "sqlite:///:memory:",

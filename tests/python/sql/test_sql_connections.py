@@ -213,6 +213,31 @@ def test_sqlite_with_the_listeners_that_sqlalchemy_recommends(client, make_engin
     assert client.balance(user) == 99
 
 
+@only_sqlite
+def test_a_failed_commit_does_not_keep_the_file_locked(client, engine, make_engine, user):
+    impatient = make_engine(connect_args={"isolation_level": None, "timeout": 0}, pool_reset_on_return=None)
+    sa.event.listen(impatient, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
+    with engine.connect() as reader:  # without WAL, a reader blocks a commit
+        reader.exec_driver_sql("BEGIN")
+        assert client.balance(user, connection=reader) == 100
+        assert sql.connect(impatient).withdraw(user, 30).status == "lock_busy"
+    assert client.withdraw(user, 1, wait=0).balance == 99
+
+
+@only_postgres
+def test_a_lock_timeout_that_aborts_the_transaction_is_no_status(client, engine, user):
+    with engine.connect() as other, engine.connect() as connection:
+        other.exec_driver_sql("LOCK TABLE redislock_schema")
+        connection.exec_driver_sql("SET LOCAL lock_timeout = 1")
+        with pytest.raises(sa.exc.OperationalError, match="lock timeout"):
+            sql.connect(engine).withdraw(user, 1, connection=connection)  # first checks the tables
+
+
+def test_an_engine_that_shares_its_connection_is_refused():
+    with pytest.raises(redislock.ConfigurationError, match="SQLite file"):
+        sql.connect(sa.create_engine("sqlite://"))
+
+
 def test_the_password_of_an_engine_is_not_shown():
     engine = sa.create_engine("postgresql+psycopg://ann:sesame@db/shop?sslpassword=sesame")
     assert repr(sql.connect(engine)) == "<redislock.sql.Client postgresql://ann@db/shop>"
