@@ -3,11 +3,12 @@
     python tools/make_sync.py          write the generated modules
     python tools/make_sync.py --check  fail if one of them is not current
 
-Edit only the asyncio modules. This script removes `async` and `await`, replaces `Awaitable[T]` and
-`Coroutine[Any, Any, T]` by `T`, and renames the identifiers in `NAMES`. Ruff then removes unused imports and
-formats the code.
+Edit only the asyncio modules. This script removes `async`, `await` and `@for_caller`, replaces `Awaitable[T]`
+and `Coroutine[Any, Any, T]` by `T`, and renames the identifiers in `NAMES`. Ruff then removes unused imports
+and formats the code.
 
-- A statement whose first line ends with the comment `# asyncio only` is omitted.
+- A statement whose first line ends with the comment `# asyncio only` is omitted. So is a parameter that has
+  this comment and a line of its own.
 - A comment line `# blocking only: code` becomes code.
 - In comments and strings, the texts in `WORDS` are replaced. Add other differences to the `words` of the
   module.
@@ -20,6 +21,7 @@ from __future__ import annotations
 import argparse
 import dataclasses
 import pathlib
+import re
 import subprocess
 import sys
 from typing import Any
@@ -78,16 +80,23 @@ MODULES = (
         words={"\n                It may be a coroutine function.": ""},
     ),
     Module("_coordination/async_factories.py", "_coordination/factories.py"),
-    Module(
-        "_coordination/async_once.py",
-        "_coordination/once.py",
-        names={"async_caller": "caller"},
-    ),
+    Module("_coordination/async_once.py", "_coordination/once.py"),
     Module("_coordination/async_quota.py", "_coordination/quota.py"),
     Module("_coordination/async_rate_limit.py", "_coordination/rate_limit.py"),
-    Module("_locks/async_factories.py", "_locks/factories.py", names={"async_caller": "caller"}),
+    Module("_locks/async_factories.py", "_locks/factories.py"),
     Module("_locks/async_held.py", "_locks/held.py"),
-    Module("_locks/async_mutex.py", "_locks/mutex.py", names={"async_caller": "caller"}),
+    Module(
+        "_locks/async_lock.py",
+        "_locks/lock.py",
+        words={
+            "redis.asyncio": "redis",
+            "only the task": "only the thread or greenlet",
+            "any task": "any thread",
+            " It may be a coroutine function.": "",
+            '"asyncio"': '"blocking"',
+        },
+    ),
+    Module("_locks/async_mutex.py", "_locks/mutex.py"),
     Module(
         "sql/_async_client.py",
         "sql/_client.py",
@@ -104,6 +113,7 @@ MODULES = (
 NAMES = {
     # The modules import each other.
     **{pathlib.Path(each.source).stem: pathlib.Path(each.target).stem for each in MODULES},
+    "async_caller": "caller",
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
     "aclose": "close",
@@ -151,6 +161,8 @@ class ToBlocking(cst.CSTTransformer):
                 new = expression
             case cst.Subscript(value=cst.Name(value=kind), slice=types) if kind in AWAITABLES:
                 new = cst.ensure_type(types[AWAITABLES[kind]].slice, cst.Index).value
+            case cst.Decorator(decorator=cst.Name(value="for_caller")):
+                new = cst.RemoveFromParent()
             case cst.Name(value=name):
                 new = updated_node.with_changes(value=self._names.get(name, name))
             case cst.SimpleString(value=text) | cst.FormattedStringText(value=text) | cst.Comment(value=text):
@@ -184,6 +196,7 @@ def generate(module: Module) -> str:
     """Return the text of the blocking module."""
     transformer = ToBlocking(module)
     source = (PACKAGE / module.source).read_text().replace(BLOCKING_ONLY, "")
+    source = re.sub(rf"(?m)^.*,  {ASYNC_ONLY}\n", "", source)  # parameters
     tree = cst.parse_module(source).visit(transformer)
     if transformer.unused:
         raise SystemExit(f"{module.source} does not contain: {', '.join(sorted(transformer.unused))}")

@@ -15,7 +15,7 @@ from redislock import _core
 from redislock._base.errors import Error
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
 from redislock._locks.callbacks import log_losses
-from redislock._locks.caller import find_owner, find_waiter, for_caller, party_of
+from redislock._locks.caller import find_owner, find_waiter, party_of
 from redislock._locks.naming import check_finished
 from redislock._locks.target import stopped_loop_error
 
@@ -62,7 +62,6 @@ class Once(BaseOnce[T]):
         ...         turn.result = make_report()
     """
 
-    @for_caller
     def run(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> OnceResult[R]:
         """Call `fn` with these arguments, or get the result of the caller that runs it.
 
@@ -110,7 +109,6 @@ class Once(BaseOnce[T]):
         """Decorate a function so that it runs once, and all calls return this result."""
         once_of = self._make_selector(function, awaits=False)
 
-        @for_caller
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> R:
             return once_of(*args, **kwargs).run(function, *args, **kwargs).value

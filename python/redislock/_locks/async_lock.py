@@ -1,4 +1,4 @@
-"""The drop-in replacement for redis-py's asyncio `Lock`, an adapter of `Mutex`."""
+"""The drop-in replacement for redis-py's `Lock`, an adapter of `Mutex`."""
 
 from __future__ import annotations
 
@@ -22,8 +22,31 @@ if TYPE_CHECKING:
 class Lock(BaseDropIn):
     """A drop-in replacement for redis-py's `redis.asyncio.lock.Lock`.
 
-    New programs should use `redislock.asyncio.Client.lock`. The arguments are those of `redislock.Lock`;
-    `redis` is an asyncio client or a URL, the owner is a task, and `on_lost` may be a coroutine function.
+    New programs should use `redislock.asyncio.Client.lock`. Callers get the lock first come, first served,
+    and do not poll for it.
+
+        >>> r = redis.asyncio.Redis()
+        >>> async with r.lock("report", timeout=10, lock_class=redislock.asyncio.Lock):
+        ...     await write_report()
+
+    Args:
+        redis: a redis-py client, whose connection settings are used, a `redislock.asyncio.Client`, or a URL.
+        name: the key at which the lock is stored.
+        timeout: the lease in seconds, after which a lock that was not released expires. None: no lease.
+        sleep: seconds between two attempts. Only for subclasses that override `do_acquire`.
+        blocking: whether `acquire` waits.
+        blocking_timeout: maximum seconds to wait. None: no limit.
+        thread_local: only the task that acquired the lock can release it.
+            False: any task can.
+        raise_on_release_error: raise if the lock is no longer held when the `with` block ends. False: log it.
+        fair: first come, first served. False: a new caller may get the lock before those that wait.
+        auto_renew: renew the lease until the lock is released, or outside a `with` block until its owner
+            ends.
+        max_hold: seconds after which the lease is no longer renewed.
+        on_lost: called with this object when the lock is lost. It may be a coroutine function.
+        reentrant: let the holder acquire the lock again.
+        detect_deadlocks: raise `DeadlockError` if the wait would never end. The server then stores the host,
+            process and thread of the holder instead of a random UUID.
     """
 
     _mutex: Mutex
@@ -38,11 +61,12 @@ class Lock(BaseDropIn):
     @for_caller
     async def acquire(
         self,
+        # blocking only: sleep: float | None = None,
         blocking: bool | None = None,
         blocking_timeout: float | None = None,
         token: str | bytes | None = None,
-        *,
-        sleep: float | None = None,
+        *,  # asyncio only
+        sleep: float | None = None,  # asyncio only
     ) -> bool:
         """Acquire the lock, and return whether it is held. Arguments default to those of the constructor."""
         wait = self._wait_seconds(blocking, blocking_timeout)
@@ -127,6 +151,13 @@ class Lock(BaseDropIn):
     async def owned(self) -> bool:
         """Return whether the caller holds the lock, according to the server."""
         return await self._mutex.owned()
+
+    # blocking only: def raise_if_lost(self) -> None:
+    # blocking only:     """Raise `LockLostError` if the lock was lost, or `LockError` if it is not held."""
+    # blocking only:     super().raise_if_lost()
+    # blocking only:     # Nothing is known yet about a lock whose token was just assigned: ask the server.
+    # blocking only:     if self.remaining == 0.0 and not self.owned():
+    # blocking only:         raise self._target.lost()
 
     @property
     def lost(self) -> Lost:

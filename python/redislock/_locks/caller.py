@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import sys
 import time
-from typing import TYPE_CHECKING, Any, TypeVar
 
 from redislock._base.waiters import hub_of_this_thread
 from redislock._locks.callbacks import hub_or_thread_runner as callback_runner
@@ -15,12 +14,7 @@ from redislock._locks.loop_party import blocking_party as party_of
 from redislock._locks.scope import owner_here as find_owner
 from redislock._locks.scope import owner_here as find_waiter
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-__all__ = ["AWAITS", "callback_runner", "find_owner", "find_waiter", "for_caller", "party_of", "sleep"]
-
-F = TypeVar("F", bound="Callable[..., Any]")
+__all__ = ["AWAITS", "callback_runner", "find_owner", "find_waiter", "party_of", "sleep"]
 
 AWAITS = False  # whether `locked` decorates coroutine functions
 
@@ -33,8 +27,3 @@ def sleep(seconds: float) -> None:
         gevent.sleep(seconds)
     else:
         time.sleep(seconds)
-
-
-def for_caller(method: F) -> F:
-    """Return the method unchanged: the caller itself runs it."""
-    return method

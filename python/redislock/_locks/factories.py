@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.errors import LockError
-from redislock._locks.caller import AWAITS, for_caller, sleep
+from redislock._locks.caller import AWAITS, sleep
 from redislock._locks.held import explained
 from redislock._locks.listing import choose_held, read_lock
 from redislock._locks.mutex import MultiLock, Mutex, RWLock, Semaphore
@@ -105,7 +105,6 @@ class LockFactory:
         ).checked()
         return Mutex(self, (name,), options)
 
-    @for_caller
     @with_options_of(lock, wait=0)
     def try_lock(
         self,

@@ -1,4 +1,5 @@
-"""The drop-in replacement for redis-py's `Lock`, an adapter of `Mutex`. Not generated from `async_lock`."""
+# Generated from async_lock.py by tools/make_sync.py. Do not edit.
+"""The drop-in replacement for redis-py's `Lock`, an adapter of `Mutex`."""
 
 from __future__ import annotations
 
@@ -20,23 +21,24 @@ if TYPE_CHECKING:
 
 
 class Lock(BaseDropIn):
-    """A drop-in replacement for redis-py's `redis.lock.Lock`. New programs should use `Client.lock`.
+    """A drop-in replacement for redis-py's `redis.lock.Lock`.
 
-    Callers get the lock first come, first served, and do not poll for it.
+    New programs should use `redislock.Client.lock`. Callers get the lock first come, first served,
+    and do not poll for it.
 
         >>> r = redis.Redis()
         >>> with r.lock("report", timeout=10, lock_class=redislock.Lock):
         ...     write_report()
 
     Args:
-        redis: a redis-py client, whose connection settings are used, or a `redislock.Client`, or a URL.
+        redis: a redis-py client, whose connection settings are used, a `redislock.Client`, or a URL.
         name: the key at which the lock is stored.
         timeout: the lease in seconds, after which a lock that was not released expires. None: no lease.
         sleep: seconds between two attempts. Only for subclasses that override `do_acquire`.
         blocking: whether `acquire` waits.
         blocking_timeout: maximum seconds to wait. None: no limit.
-        thread_local: only the thread or greenlet that acquired the lock can release it. False: any thread
-            can.
+        thread_local: only the thread or greenlet that acquired the lock can release it.
+            False: any thread can.
         raise_on_release_error: raise if the lock is no longer held when the `with` block ends. False: log it.
         fair: first come, first served. False: a new caller may get the lock before those that wait.
         auto_renew: renew the lease until the lock is released, or outside a `with` block until its owner
@@ -143,9 +145,9 @@ class Lock(BaseDropIn):
         return self._mutex.owned()
 
     def raise_if_lost(self) -> None:
-        """Raise `LockLostError` if the lock was lost, and `LockError` if the caller does not hold it."""
+        """Raise `LockLostError` if the lock was lost, or `LockError` if it is not held."""
         super().raise_if_lost()
-        # Nothing is known yet about a lock whose token was assigned just before: ask the server.
+        # Nothing is known yet about a lock whose token was just assigned: ask the server.
         if self.remaining == 0.0 and not self.owned():
             raise self._target.lost()
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from redislock._base.errors import DeadlockError, Error, LockError, LockLostError
 from redislock._base.pickling import NotPicklable
 from redislock._locks.callbacks import add_loss_listener, log_losses
-from redislock._locks.caller import callback_runner, find_owner, find_waiter, for_caller, party_of
+from redislock._locks.caller import callback_runner, find_owner, find_waiter, party_of
 from redislock._locks.held import HeldLock, explained
 from redislock._locks.scope import whole_process
 from redislock._locks.states import block_here, states_for
@@ -51,7 +51,6 @@ class BaseLock(NotPicklable):
         """The name of the lock; a tuple of all names if there are several."""
         return self._target.label
 
-    @for_caller
     def acquire(self, *, wait: Seconds | EllipsisType | None = ...) -> HeldLock | None:
         """Acquire the lock for the caller, and wait for it if necessary.
 
@@ -167,7 +166,6 @@ class BaseLock(NotPicklable):
         state[held] = None  # last, because a signal handler could raise in a later call
         return held
 
-    @for_caller
     def release(self) -> None:
         """Release the lock. If the caller has acquired it several times, this ends the latest acquisition.
 
@@ -184,7 +182,6 @@ class BaseLock(NotPicklable):
         """Return whether any caller holds the lock; for a semaphore, whether all permits are taken."""
         return any(len(each) >= self._target.limit for each in self._tokens())
 
-    @for_caller
     def owned(self) -> bool:
         """Return whether the caller holds the lock, according to the server."""
         held = self._states.of(self._owner()).latest()
