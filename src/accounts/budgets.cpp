@@ -142,8 +142,7 @@ budget_outcome refund(engine::context& ctx, const settings& settings, const requ
     if (!key.empty()) add_field(refunding.options, "key", encode_name(key, " /;"));
     std::string requested;  // only if the caller has named the charge by its dict
     for (const auto& each : request.budgets) {
-        if (each.amount)
-            requested.append(requested.empty() ? "" : ",").append(digits(std::abs(*each.amount)).view());
+        if (each.amount) add_item(requested, std::abs(*each.amount));
     }
     if (!requested.empty()) add_field(refunding.options, "requested", requested);
     return call_stored(ctx, settings, request, std::move(refunding), &refunds);

@@ -68,10 +68,6 @@ std::string options_of(const settings& settings, const request& request, const c
     return options;
 }
 
-void add_item(std::string& list, std::optional<amount> number) {
-    list.append(list.empty() ? "" : ",").append(number ? digits(*number).view() : "-");
-}
-
 }  // namespace
 
 result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream,

@@ -73,9 +73,8 @@ constexpr std::array<refusal, 7> refusals{{
     {"no_charge", errc::idempotency_mismatch,
      "the request with this id has added to a budget, so it cannot be refunded; use move with a new key"},
     {"no_info", errc::configuration,
-     "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; allow it, or "
-     "use "
-     "only change_stream=True"},
+     "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; "
+     "allow it, or use only change_stream=True"},
     {"other_layout", errc::configuration,
      "recovery was switched on with another balance_key or stock_key, so this client's keys would not be "
      "restored; use the same as `redislock reconcile`"},

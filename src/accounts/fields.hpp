@@ -2,6 +2,7 @@
 // balances=4,4". ledger/fields.lua reads and writes the same format. Values contain no spaces.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -11,6 +12,11 @@ namespace redislock::accounts {
 
 inline void add_field(std::string& text, std::string_view name, std::string_view value = "yes") {
     text.append(text.empty() ? "" : " ").append(name).append("=").append(value);
+}
+
+/// Appends to a list like "3,-,5", in which "-" stands for no number.
+inline void add_item(std::string& list, std::optional<amount> number) {
+    list.append(list.empty() ? "" : ",").append(number ? digits(*number).view() : "-");
 }
 
 /// The value of a field; empty if there is none.

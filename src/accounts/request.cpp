@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <set>
 #include <utility>
 
 namespace redislock::accounts {
@@ -29,6 +30,21 @@ std::string identity_of(const source& source) {
     std::string name = encode_name(source.keys.name, separators);
     if (!source.keys.kind.empty()) name.append("~").append(encode_name(source.keys.kind, separators));
     return name;
+}
+
+// Describes the first account, stock or quota that is named twice. Empty if there is none.
+std::string find_repetition(const std::vector<budget>& budgets) {
+    std::set<std::pair<std::string_view, std::string_view>> names;
+    std::set<std::string_view> balances;  // balance_key and stock_key can overlap
+    for (const auto& budget : budgets) {
+        for (const auto& each : budget.sources) {
+            const auto& keys = each.keys;
+            if (!names.emplace(keys.name, keys.kind).second)
+                return "'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")");
+            if (!balances.emplace(keys.balance).second) return "the key '" + keys.balance + "'";
+        }
+    }
+    return {};
 }
 
 }  // namespace
@@ -91,18 +107,8 @@ std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::
 }
 
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
-    std::vector<std::string> seen;
-    for (const auto& budget : budgets) {
-        for (const auto& each : budget.sources) {
-            const auto& keys = each.keys;
-            seen.push_back("'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")"));
-            seen.push_back("the key '" + keys.balance + "'");  // balance_key and stock_key can overlap
-        }
-    }
-    std::sort(seen.begin(), seen.end());
-    const auto twice = std::adjacent_find(seen.begin(), seen.end());
-    if (twice != seen.end())
-        return {errc::invalid_argument, *twice + " is named twice; name each account, stock and quota once"};
+    if (const std::string twice = find_repetition(budgets); !twice.empty())
+        return {errc::invalid_argument, twice + " is named twice; name each account, stock and quota once"};
     std::vector<std::size_t> order(budgets.size());
     std::iota(order.begin(), order.end(), std::size_t{0});
     if (budgets.size() == 1) return order;

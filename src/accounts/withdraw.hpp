@@ -15,9 +15,10 @@ using outcome = engine::task<result<receipt>>;
 /// One script does everything. One round trip.
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change);
 
-/// The same script for any change. `action` appears in the history.
+/// The same script for any change. `action` appears in the history. With a `lock_token`, the script first
+/// checks that this token holds the account's lock, and releases the lock at its end.
 outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
-                         std::string_view action);
+                         std::string_view action, std::string_view lock_token = {});
 
 /// Acquires the account's lock, then commits with a script that checks that the lock is still held. Two round
 /// trips, plus the wait for a busy lock.

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <array>
 
-#include "accounts/call.hpp"
-#include "accounts/codec.hpp"
 #include "accounts/scripts.hpp"
 #include "accounts/withdraw.hpp"
 #include "protocols/undo_guard.hpp"
@@ -38,17 +36,6 @@ engine::task<result<bool>> has_replicated_record(engine::context& ctx, const cha
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
     co_return has_record(change, *replies, 0);
-}
-
-// The script checks the token, withdraws, and releases the lock.
-outcome commit_with_token(engine::context& ctx, const settings& settings, const change& change,
-                          std::string_view token) {
-    const request account = request_of(change.keys, -change.amount, change.idempotency_key, settings.floor);
-    call committing = change_call(settings, "lock", account.id);
-    committing.lock_token = token;
-    const auto reply = co_await run_call(ctx, settings, account, committing);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply, account.id);
 }
 
 // Empty if the request is a repetition, which need not wait for the lock.
@@ -95,7 +82,7 @@ engine::task<result<std::optional<receipt>>> withdraw_under_lock(engine::context
         auto slept = co_await ctx.sleep(pause);
         if (!slept) co_return std::move(slept.error());
     }
-    auto ended = co_await commit_with_token(ctx, settings, change, token);
+    auto ended = co_await change_by_script(ctx, settings, change, -change.amount, "lock", token);
     if (!ended) co_return std::move(ended.error());
     guard.disarm();  // the script released the lock, or it was already lost
     ended->attempts = attempts;

@@ -6,9 +6,10 @@
 namespace redislock::accounts {
 
 outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
-                         std::string_view action) {
+                         std::string_view action, std::string_view lock_token) {
     const request account = request_of(change.keys, added, change.idempotency_key, settings.floor);
-    const call changing = change_call(settings, action, account.id);
+    call changing = change_call(settings, action, account.id);
+    changing.lock_token = lock_token;
     const auto reply = co_await run_call(ctx, settings, account, changing);
     if (!reply) co_return reply.error();
     co_return decode_outcome(*reply, account.id);

@@ -1,0 +1,207 @@
+"""Makes the requests of a Locust user, and records them for the statistics and the consistency check."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from time import perf_counter
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeAlias, TypeVar
+
+import redislock
+from redislock import BudgetName, Error, Result
+from redislock.locust.call_gate import CallGate
+from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from locust.env import Environment
+
+    from redislock.locust.outcomes import Recorder
+
+R = TypeVar("R")
+
+Changes: TypeAlias = Mapping[Any, int | None]
+"""The changes of balances by budget. None: by an unknown amount, or the balance was set."""
+
+REQUEST_TYPE: Final = "redislock"
+
+# Statuses after a conflict with another user. They count as failed requests, but do not fail the run.
+CONTENTION: Final = ("conflict", "lock_busy", "lock_lost")
+
+# Only the results of these requests tell how each account has changed: by their `amounts` with this sign.
+_SIGNS: Final = {"move": 1, "confirm": -1, "refund": 1}
+
+
+def _by_source(amounts: Mapping[Any, R]) -> dict[str | BudgetName, R]:
+    """Return the amount for each account, stock and quota. Each member of a tuple may pay all of it."""
+    return {
+        source if isinstance(source, BudgetName) else str(source): amount
+        for budget, amount in amounts.items()
+        for source in (budget if isinstance(budget, tuple) else (budget,))
+    }
+
+
+def _key_of(name: str, options: Mapping[str, Any]) -> str | None:
+    """Return what a repetition of this request has in common with it, or None if there can be none."""
+    key = options.get("idempotency_key", options.get("reservation_id"))
+    if name == "refund":  # its key belongs to the charge, and it is repeatable without one
+        return f"refund\0{options['id']}\0{'' if key is None else key}"
+    return None if key is None else str(key)
+
+
+class RefusedError(Exception):
+    """Marks a request as failed. The argument is its status."""
+
+
+class StoppedError(redislock.OutcomeUnknownError):
+    """A user was stopped during a request, which may or may not have been applied."""
+
+
+# One exception per status. Locust stores them, and counts errors by their text.
+_refused: Final = {status: RefusedError(status) for status in EXPECTED}
+_stopped: Final = StoppedError("the user was stopped before the reply arrived")
+
+
+def refused_error(status: str) -> RefusedError:
+    """Return the exception that counts a request as failed because of that status."""
+    return _refused[status]
+
+
+class MeasuredUser(Protocol):
+    """The attributes of a Locust user that `Meter` needs."""
+
+    environment: Environment
+    failure_statuses: ClassVar[Collection[str]]
+
+    def context(self) -> dict[str, Any]:
+        """Return the context that Locust attaches to each request."""
+
+
+class Meter:
+    """Measures the requests of one user."""
+
+    def __init__(self, user: MeasuredUser, recorder: Recorder) -> None:
+        self._user = user
+        self._owner = type(user).__name__
+        self._recorder = recorder
+        self._fire: Callable[..., None] = user.environment.events.request.fire
+        self.gate = CallGate()
+
+    def call(
+        self, name: str, request: Callable[[], R], changes: Callable[[], Changes] | None, /, **options: Any
+    ) -> R | None:
+        """Make a request, and return its result, or None after a `redislock.Error`.
+
+        `changes` returns how a successful request changes the balances. It is None if the request only reads.
+        `options` are those arguments of the request that name its idempotency key or id, and its floor.
+        """
+        with self.gate:
+            begin = perf_counter()
+            try:
+                result = request()
+            except Error as error:
+                unknown = changes is not None and error.outcome_unknown
+                self._report(name, UNKNOWN if unknown else ERROR, perf_counter() - begin, error=error)
+                if changes is not None and unknown:
+                    self._add_money(name, changes(), options, None)
+                return None
+            except Exception:  # a wrong argument
+                raise
+            except BaseException:  # the greenlet is killed
+                if changes is not None:
+                    self._report(name, STOPPED, 0, error=_stopped)
+                    self._add_money(name, changes(), options, None)
+                raise
+            found: Any = getattr(result, "result", result)  # of a reservation
+            if changes is not None and found.status in SUCCESSFUL:
+                self._add_money(name, changes(), options, found)
+            elif changes is not None and found.status == "insufficient" and name != "refund":
+                for user in _by_source({found.refused_by: 0}):
+                    if isinstance(user, str):
+                        self._recorder.add_empty(user)
+            self._report_result(name, perf_counter() - begin, found)
+            return result
+
+    def confirm(
+        self, request: Callable[[], Result], budget: Any, reservation_id: str | int, amount: Any
+    ) -> Result | None:
+        """Make a request that charges a reservation."""
+        changes = partial(self.largest_changes, budget, reservation_id, amount, -1)
+        return self.call("confirm", request, changes, reservation_id=reservation_id)
+
+    def add_reservation(self, budgets: Mapping[Any, int], reservation_id: str | int) -> None:
+        """Record which budgets a later `confirm` or `refund` of this request can change."""
+        amounts = _by_source(budgets)
+        self._recorder.add_payments(self._owner, reservation_id, amounts)
+        for user in amounts:
+            if isinstance(user, str):
+                self._recorder.money(self._owner, user).reservations += 1
+
+    def largest_changes(self, budget: Any, request_id: str | int, amount: Any, sign: int) -> Changes:
+        """Return by how much `confirm` or `refund` may have changed the budgets of a request."""
+        source, *_ = _by_source(budget if isinstance(budget, Mapping) else {budget: 0})
+        amounts = self._recorder.payments(self._owner, source, request_id)
+        if amounts is None:  # another process has sent the request
+            return {ANY_ACCOUNT: None}
+        if isinstance(amount, Mapping):
+            amounts = {**amounts, **_by_source(amount)}
+        elif amount is not None:
+            amounts = dict.fromkeys(amounts, amount)
+        return {source: sign * each for source, each in amounts.items()}
+
+    def _add_money(self, name: str, changes: Changes, options: Mapping[str, Any], result: Any) -> None:
+        """Record changes of accounts. If `result` is None, it is unknown whether they were applied."""
+        if result is not None and name in _SIGNS:
+            changes = {source: _SIGNS[name] * amount for source, amount in result.amounts.items()}
+        changes, key = _by_source(changes), _key_of(name, options)
+        if key is not None and name != "refund":
+            paid = {source: -change for source, change in changes.items() if change and change < 0}
+            self._recorder.add_payments(self._owner, key, paid)
+        for user, change in changes.items():
+            if not isinstance(user, str):  # a stock or a quota
+                continue
+            known = result is not None
+            if key is not None:
+                is_new = self._recorder.add_key(self._owner, user, key)
+                if known and result.replayed:
+                    if not is_new:
+                        continue  # the first request was already recorded
+                    # It was not recorded here: its reply was lost, or another process sent it.
+                    known = False
+            money = self._recorder.money(self._owner, user)
+            money.floor = min(money.floor, options.get("floor") or 0)
+            money.add_change(change, known=known)
+
+    def _report_result(self, name: str, seconds: float, result: object) -> None:
+        status = "ok"
+        error: Exception | None = None
+        # `outcome` returns a result, but only reads.
+        if isinstance(result, Result) and name != "outcome":
+            seconds, status = result.elapsed, result.status.value
+        elif isinstance(result, redislock.Health) and not result.reachable:
+            status, error = ERROR, redislock.ConnectionError(result.error)
+        elif result is None and name in ("balance", "stock_level"):
+            status = "missing"
+        if status != "ok" and status in self._user.failure_statuses:
+            error = _refused[status]
+        self._report(name, status, seconds, result, error)
+
+    def _report(
+        self, name: str, status: str, seconds: float, response: object = None, error: Exception | None = None
+    ) -> None:
+        """Add a request to Locust's statistics. Only successful requests have a duration.
+
+        Refusals are cheaper than successes. If an account were empty, they would make a strategy look fast.
+        """
+        duration = seconds if status in SUCCESSFUL else None
+        self._recorder.count(name, status, duration)
+        self._fire(
+            request_type=REQUEST_TYPE,
+            name=name,
+            response_time=None if duration is None else duration * 1000,
+            response_length=0,
+            response=response,
+            context=self._user.context(),
+            exception=error,
+        )
