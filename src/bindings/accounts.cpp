@@ -79,6 +79,47 @@ py::object valid_health(accounts::health_report report) {
     return py::cast(std::move(report));
 }
 
+// ---- settings
+
+nanos to_idempotency_ttl(const py::object& object) {
+    const auto ttl = to_nanos(object, "idempotency_ttl", false);
+    if (ttl < second) throw py::value_error("idempotency_ttl must be at least 1 second");
+    return ttl;
+}
+
+amount to_floor(const py::object& object) {
+    const auto value = to_amount(object, "floor", -max_exact_amount);
+    if (value > 0) throw py::value_error("floor must be at most 0");
+    return value;
+}
+
+std::uint32_t to_retries(const py::object& object) {
+    return to_count(object, "max_retries", 0, largest_max_retries);
+}
+
+// `memo` is a str, or a `Buyer` (_client/budgets.py).
+void set_memo(settings& settings, const py::object& memo) {
+    settings.is_memo_buyer = PyUnicode_Check(memo.ptr()) == 0 && py::hasattr(memo, "buyer");
+    if (!settings.is_memo_buyer) settings.memo = to_text(memo, "memo");
+    else if (const py::object buyer = memo.attr("buyer"); !buyer.is_none())
+        settings.memo = to_name(buyer, "user");
+    if (settings.memo.size() > max_memo_length)
+        throw py::value_error(std::string(settings.is_memo_buyer ? "user" : "memo") +
+                              " must be at most 256 bytes long");
+}
+
+// The only list of the settings that a call can override. Python passes them in one dict, because pybind11
+// needs more time for keyword arguments.
+void override_setting(settings& settings, std::string_view name, const py::object& value) {
+    if (name == "memo") set_memo(settings, value);
+    else if (name == "ttl") settings.idempotency_ttl = to_idempotency_ttl(value);
+    else if (name == "floor") settings.floor = to_floor(value);
+    else if (name == "max_retries") settings.max_retries = to_retries(value);
+    else if (name == "wait") settings.lock_wait = to_nanos(value, "wait", true);
+    else if (name == "lease") settings.lock_lease = to_expiry(value, "lease");
+    else throw py::type_error("overrides has the unknown setting " + std::string(name));
+}
+
 // ---- the factory
 
 class accounts_factory : public operation_factory {
@@ -98,9 +139,10 @@ public:
         client->has_recovery_option = recovery;
         settings_.client = std::move(client);
         settings_.history_limit = to_count(history_limit, "history_limit", 0, largest_history_limit);
-        settings_.idempotency_ttl = to_ttl(idempotency_ttl);
-        settings_ = override_settings(py::none(), py::none(), max_retries, lock_wait, lock_lease, "lock_wait",
-                                      "lock_lease");
+        settings_.idempotency_ttl = to_idempotency_ttl(idempotency_ttl);
+        settings_.max_retries = to_retries(max_retries);
+        settings_.lock_wait = to_nanos(lock_wait, "lock_wait", true);
+        settings_.lock_lease = to_expiry(lock_lease, "lock_lease");
         settings_.floor = to_floor(floor);
         if (until_copied && !recovery) throw py::value_error("acks='database' needs recovery=True");
         settings_.waits_for_database = until_copied;
@@ -110,12 +152,11 @@ public:
     }
 
     operation_ptr withdraw(const py::object& strategy, const py::object& user, const py::object& amount,
-                           const py::object& idempotency_key, const py::object& floor,
-                           const py::object& max_retries, const py::object& wait, const py::object& lease,
-                           const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+                           const py::object& idempotency_key, const py::object& timeout,
+                           const py::dict& overrides) const {
         const auto chosen = to_strategy(strategy);
         auto change = to_change(user, amount, idempotency_key);
-        auto settings = with_memo(override_settings(floor, ttl, max_retries, wait, lease), memo);
+        auto settings = settings_with(overrides);
         if (change.keys.is_stock()) settings.floor = 0;
         if (chosen == redislock::strategy::naive) check_naive(change);
         if (chosen == redislock::strategy::increx) check_increx(change, settings);
@@ -123,8 +164,8 @@ public:
     }
 
     operation_ptr deposit(const py::object& user, const py::object& amount, const py::object& idempotency_key,
-                          const py::object& ttl, const py::object& timeout, const py::object& memo) const {
-        return make_change(&accounts::deposit, with_memo(override_settings(py::none(), ttl), memo),
+                          const py::object& timeout, const py::dict& overrides) const {
+        return make_change(&accounts::deposit, settings_with(overrides),
                            to_change(user, amount, idempotency_key), timeout);
     }
 
@@ -135,22 +176,22 @@ public:
     }
 
     operation_ptr init(const py::object& user, const py::object& balance, bool if_missing,
-                       std::int64_t expires_at_ms, const py::object& timeout, const py::object& memo) const {
+                       std::int64_t expires_at_ms, const py::object& timeout,
+                       const py::dict& overrides) const {
         auto keys = keys_of(user);
         const auto value = to_amount(balance, keys.is_stock() ? "level" : "balance", -max_balance,
                                      keys.is_stock() ? "an int" : amount_of_money, max_balance);
-        return make(timeout, accounts::init, with_memo(settings_, memo), change{std::move(keys), value, {}},
+        return make(timeout, accounts::init, settings_with(overrides), change{std::move(keys), value, {}},
                     if_missing, expires_at_ms);
     }
 
     operation_ptr expire(const py::object& user, std::int64_t expires_at_ms, const py::object& timeout,
-                         const py::object& memo) const {
-        return make(timeout, accounts::expire, with_memo(settings_, memo), keys_of(user), expires_at_ms);
+                         const py::dict& overrides) const {
+        return make(timeout, accounts::expire, settings_with(overrides), keys_of(user), expires_at_ms);
     }
 
-    operation_ptr remove(const py::object& user, const py::object& timeout, const py::object& memo) const {
-        return make(timeout, accounts::remove, with_memo(settings_, memo),
-                    accounts::request_of(keys_of(user)));
+    operation_ptr remove(const py::object& user, const py::object& timeout, const py::dict& overrides) const {
+        return make(timeout, accounts::remove, settings_with(overrides), accounts::request_of(keys_of(user)));
     }
 
     // ---- stock
@@ -162,11 +203,11 @@ public:
     }
 
     operation_ptr add(const py::object& stock, const py::object& qty, const py::object& delivery_id,
-                      const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+                      const py::object& timeout, const py::dict& overrides) const {
         change change{keys_of(stock), to_amount(qty, "qty", -max_exact_amount, "an int", max_exact_amount),
                       to_name(delivery_id, "delivery_id")};
         if (change.amount == 0) throw py::value_error("qty must not be 0");
-        auto settings = with_memo(override_settings(py::none(), ttl), memo);
+        auto settings = settings_with(overrides);
         settings.floor = -max_balance;
         return make_change(&accounts::add, std::move(settings), std::move(change), timeout);
     }
@@ -180,9 +221,9 @@ public:
     // The results have the budgets in another order. So these methods also return the budgets in that order.
 
     py::tuple reserve(const py::object& budgets, const py::object& amount, const py::object& id,
-                      const py::object& hold, const py::object& floor, std::string token,
-                      const py::object& ttl, const py::object& timeout, const py::object& memo) const {
-        const auto settings = with_memo(override_settings(floor, ttl), memo);
+                      const py::object& hold, std::string token, const py::object& timeout,
+                      const py::dict& overrides) const {
+        const auto settings = settings_with(overrides);
         auto passed = to_request(client(), amounts::payments, budgets, amount, settings.floor);
         passed.request.id = to_name(id, "reservation_id");
         passed.request.token = std::move(token);
@@ -191,17 +232,17 @@ public:
     }
 
     py::tuple confirm(const py::object& budgets, const py::object& id, const py::object& amount,
-                      const py::object& ttl, const py::object& timeout, const py::object& memo) const {
+                      const py::object& timeout, const py::dict& overrides) const {
         auto charges = to_charges(client(), amount, 0);
         auto passed = to_stored_request(budgets, id, "reservation_id");
         if (is_mapping(budgets)) unwrap(accounts::set_charges(passed.request.budgets, charges));
-        return make_request(timeout, accounts::confirm, with_memo(override_settings(py::none(), ttl), memo),
-                            std::move(passed), std::move(charges));
+        return make_request(timeout, accounts::confirm, settings_with(overrides), std::move(passed),
+                            std::move(charges));
     }
 
     py::tuple refund(const py::object& budgets, const py::object& id, const py::object& amount,
-                     const py::object& idempotency_key, const py::object& ttl, const py::object& timeout,
-                     const py::object& memo) const {
+                     const py::object& idempotency_key, const py::object& timeout,
+                     const py::dict& overrides) const {
         auto refunds = to_charges(client(), amount, 1);
         std::string key = to_idempotency_key(idempotency_key);
         if (!amount.is_none() && key.empty())
@@ -210,7 +251,7 @@ public:
         if (is_mapping(amount)) refunds.others = 0;
         if (is_mapping(amount) && refunds.by_budget.empty())
             throw py::value_error("amount must name a budget; omit it to refund all that is left");
-        auto settings = with_memo(override_settings(py::none(), ttl), memo);
+        auto settings = settings_with(overrides);
         settings.idempotency_ttl = std::max(settings.idempotency_ttl, settings_.idempotency_ttl);
         return make_request(timeout, accounts::refund, settings, to_stored_request(budgets, id, "id"),
                             std::move(refunds), std::move(key));
@@ -234,9 +275,9 @@ public:
         return make_request(timeout, accounts::find, settings_, to_stored_request(budgets, id, "id"));
     }
 
-    py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& floor,
-                   const py::object& ttl, const py::object& timeout, const py::object& memo) const {
-        const auto settings = with_memo(override_settings(floor, ttl), memo);
+    py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& timeout,
+                   const py::dict& overrides) const {
+        const auto settings = settings_with(overrides);
         auto passed = to_request(client(), amounts::changes, changes, py::none(), settings.floor);
         passed.request.id = to_idempotency_key(idempotency_key);
         return make_request(timeout, accounts::move, settings, std::move(passed));
@@ -267,13 +308,12 @@ public:
 
     operation_ptr commit_rule(const py::object& strategy, const py::object& user, const py::object& amount,
                               std::optional<redislock::amount> expected, const py::bytes& token,
-                              const py::object& idempotency_key, const py::object& floor,
-                              const py::object& ttl, const py::object& timeout,
-                              const py::object& memo) const {
+                              const py::object& idempotency_key, const py::object& timeout,
+                              const py::dict& overrides) const {
         accounts::rule_commit commit{expected, to_strategy(strategy), std::string(token)};
         change change{keys_of(user), to_money(amount, "the result of the rule", -max_exact_amount),
                       to_idempotency_key(idempotency_key)};
-        auto settings = with_memo(override_settings(floor, ttl), memo);
+        auto settings = settings_with(overrides);
         if (change.keys.is_stock()) settings.floor = 0;
         const nanos total = timeout_for(change.idempotency_key, timeout, settings);
         return make_operation(total, accounts::commit_rule, settings, std::move(change), std::move(commit));
@@ -376,33 +416,8 @@ private:
         return passed;
     }
 
-    // `memo` is None, a str, or a `Buyer` (_client/budgets.py).
-    static settings with_memo(settings settings, const py::object& memo) {
-        if (memo.is_none()) return settings;
-        settings.is_memo_buyer = PyUnicode_Check(memo.ptr()) == 0 && py::hasattr(memo, "buyer");
-        if (!settings.is_memo_buyer) settings.memo = to_text(memo, "memo");
-        else if (const py::object buyer = memo.attr("buyer"); !buyer.is_none())
-            settings.memo = to_name(buyer, "user");
-        if (settings.memo.size() > max_memo_length)
-            throw py::value_error(std::string(settings.is_memo_buyer ? "user" : "memo") +
-                                  " must be at most 256 bytes long");
-        return settings;
-    }
-
     change to_change(const py::object& user, const py::object& value, const py::object& key) const {
         return {keys_of(user), to_money(value, "amount", 1), to_idempotency_key(key)};
-    }
-
-    static nanos to_ttl(const py::object& object) {
-        const auto ttl = to_nanos(object, "idempotency_ttl", false);
-        if (ttl < second) throw py::value_error("idempotency_ttl must be at least 1 second");
-        return ttl;
-    }
-
-    static amount to_floor(const py::object& object) {
-        const auto value = to_amount(object, "floor", -max_exact_amount);
-        if (value > 0) throw py::value_error("floor must be at most 0");
-        return value;
     }
 
     void check_naive(const change& change) const {
@@ -433,17 +448,14 @@ private:
             throw py::value_error("the naive strategy does not support the client's option change_stream");
     }
 
-    settings override_settings(const py::object& floor, const py::object& ttl = py::none(),
-                               const py::object& max_retries = py::none(),
-                               const py::object& wait = py::none(), const py::object& lease = py::none(),
-                               const char* wait_name = "wait", const char* lease_name = "lease") const {
+    // The client's settings, with those of the call that are not None.
+    settings settings_with(const py::dict& overrides) const {
         settings settings = settings_;
-        if (!floor.is_none()) settings.floor = to_floor(floor);
-        if (!ttl.is_none()) settings.idempotency_ttl = to_ttl(ttl);
-        if (!max_retries.is_none())
-            settings.max_retries = to_count(max_retries, "max_retries", 0, largest_max_retries);
-        if (!wait.is_none()) settings.lock_wait = to_nanos(wait, wait_name, true);
-        if (!lease.is_none()) settings.lock_lease = to_expiry(lease, lease_name);
+        for (const auto& [name, value] : overrides) {
+            if (value.is_none()) continue;
+            override_setting(settings, to_text(py::reinterpret_borrow<py::object>(name), "a setting"),
+                             py::reinterpret_borrow<py::object>(value));
+        }
         return settings;
     }
 
@@ -477,29 +489,27 @@ void define_reply(py::module_& m) {
 void define_changes(factory_class<accounts_factory, 0>& type) {
     const auto none = py::none();
     const py::arg_v key = "idempotency_key"_a = none;
-    const py::arg_v ttl = "idempotency_ttl"_a = none;
     const py::arg_v timeout = "timeout"_a = none;
-    const py::arg_v memo = "memo"_a = none;
-    type.def<1>("withdraw", &accounts_factory::withdraw, "strategy"_a, "user"_a, "amount"_a, key,
-                "floor"_a = none, "max_retries"_a = none, "wait"_a = none, "lease"_a = none, ttl, timeout,
-                memo,
+    const py::arg_v overrides = "overrides"_a = py::dict();
+    type.def<1>("withdraw", &accounts_factory::withdraw, "strategy"_a, "user"_a, "amount"_a, key, timeout,
+                overrides,
                 "Withdraw from an account or a stock. The result is a Result, as for the following methods.")
-        .def("deposit", &accounts_factory::deposit, "user"_a, "amount"_a, key, ttl, timeout, memo, "Deposit.")
+        .def("deposit", &accounts_factory::deposit, "user"_a, "amount"_a, key, timeout, overrides, "Deposit.")
         .def("deposit_naive", &accounts_factory::deposit_naive, "user"_a, "amount"_a, timeout,
              "Deposit with separate GET and SET, which loses concurrent changes; for comparison only.")
-        .def("add", &accounts_factory::add, "stock"_a, "qty"_a, "delivery_id"_a, ttl, timeout, memo,
+        .def("add", &accounts_factory::add, "stock"_a, "qty"_a, "delivery_id"_a, timeout, overrides,
              "Add to a stock, or subtract from it.")
         .def("init", &accounts_factory::init, "user"_a, "balance"_a, "if_missing"_a = false,
-             "expires_at_ms"_a = 0, timeout, memo,
+             "expires_at_ms"_a = 0, timeout, overrides,
              "Create an account. If it exists, overwrite its balance, unless `if_missing` is true.")
-        .def("expire", &accounts_factory::expire, "user"_a, "expires_at_ms"_a, timeout, memo,
+        .def("expire", &accounts_factory::expire, "user"_a, "expires_at_ms"_a, timeout, overrides,
              "Change when an account expires; 0: never.")
-        .def("delete", &accounts_factory::remove, "user"_a, timeout, memo,
+        .def("delete", &accounts_factory::remove, "user"_a, timeout, overrides,
              "Delete the balance, the history and open reservations.")
         .def("reset_quota", &accounts_factory::reset_quota, "quota"_a, timeout,
              "Set the usage in the period to 0, and end the reservations.")
         .def<1>("commit_rule", &accounts_factory::commit_rule, "strategy"_a, "user"_a, "amount"_a,
-                "expected"_a, "token"_a, key, "floor"_a = none, ttl, timeout, memo,
+                "expected"_a, "token"_a, key, timeout, overrides,
                 "Add the result of a custom rule if the balance is still `expected`.")
         .def("read_for_rule", &accounts_factory::read_for_rule, "user"_a, key, timeout,
              "Read the balance for a custom rule. The result is None if the rule must not run.")
@@ -511,22 +521,21 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
                     "Only check these arguments.");
 
     type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "reservation_id"_a, "hold"_a,
-             "floor"_a, "token"_a, ttl, timeout, memo,
-             "Reserve amounts for `hold` seconds. `budgets` is one budget, or a dict with an amount for "
-             "each.\n"
+             "token"_a, timeout, overrides,
+             "Reserve for `hold` seconds. `budgets` is one budget, or a dict with an amount for each.\n"
              "`token` is random and hexadecimal. Returns the operation and the budgets in the order of its\n"
              "result, as the following methods do. The result is a BudgetReply.")
-        .def("confirm", &accounts_factory::confirm, "budgets"_a, "reservation_id"_a, "amount"_a = none, ttl,
-             timeout, memo, "Charge `amount`, by default the reserved amounts, and return the rest.")
-        .def("refund", &accounts_factory::refund, "budgets"_a, "id"_a, "amount"_a = none, key, ttl, timeout,
-             memo, "Give back `amount` of a charge, by default all that is left.")
+        .def("confirm", &accounts_factory::confirm, "budgets"_a, "reservation_id"_a, "amount"_a = none,
+             timeout, overrides, "Charge `amount`, by default the reserved amounts, and return the rest.")
+        .def("refund", &accounts_factory::refund, "budgets"_a, "id"_a, "amount"_a = none, key, timeout,
+             overrides, "Give back `amount` of a charge, by default all that is left.")
         .def("cancel", &accounts_factory::cancel, "budgets"_a, "reservation_id"_a, "token"_a = "", timeout,
              "Return what is reserved; with a token, only what this call of `reserve` has reserved.")
         .def("extend", &accounts_factory::extend, "budgets"_a, "reservation_id"_a, "hold"_a, timeout,
              "Let a reservation last for at least `hold` seconds from now.")
         .def("outcome", &accounts_factory::outcome, "budgets"_a, "id"_a, timeout,
              "Find any request. The result is `replayed` if it is known.")
-        .def("move", &accounts_factory::move, "changes"_a, key, "floor"_a = none, ttl, timeout, memo,
+        .def("move", &accounts_factory::move, "changes"_a, key, timeout, overrides,
              "Change several budgets: all or none.");
 }
 
@@ -543,7 +552,8 @@ void register_accounts(py::module_& m) {
             "Makes operations on accounts; does no I/O.\n\n"
             "Every method checks its arguments and returns an Operation for a driver. `amount` is in the\n"
             "smallest unit, e.g. cents. Durations are in seconds. `timeout` limits the whole operation;\n"
-            "default: the timeout of the options. The other defaults are those of this object.")
+            "default: the timeout of the options. `overrides` replaces settings of this object for one\n"
+            "call. Its values that are None are ignored.")
             .def(py::init<const client_options&, const py::object&, const py::object&, const py::object&,
                           const py::object&, const py::object&, const py::object&, const py::object&,
                           const py::object&, const py::object&, const py::object&, const py::object&, bool,

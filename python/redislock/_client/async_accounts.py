@@ -140,8 +140,9 @@ class AccountMethods:
             budget, amount, reservation_id = dict(budget), None, amount  # the caller may change its dict
         token = os.urandom(8).hex()
         core = self._accounts
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         make = functools.partial(
-            core.reserve, budget, amount, reservation_id, hold, floor, token, idempotency_ttl, timeout, memo
+            core.reserve, budget, amount, reservation_id, hold, token, timeout, overrides
         )
         operation = make()  # checks the arguments
         check_payers(list(budget) if isinstance(budget, dict) else [budget])
@@ -217,9 +218,8 @@ class AccountMethods:
             IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
             ValueError: `amount` does not fit the reservation.
         """
-        operation, budgets = self._accounts.confirm(
-            budget, reservation_id, amount, idempotency_ttl, timeout, memo
-        )
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
         return read_result(await self._run(operation, acks), budgets)
 
     async def cancel(
@@ -306,9 +306,8 @@ class AccountMethods:
                 key was used for a refund with another amount.
             ValueError: `amount` does not fit the charge, or the charge has 100 keys.
         """
-        operation, budgets = self._accounts.refund(
-            budget, id, amount, idempotency_key, idempotency_ttl, timeout, memo
-        )
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation, budgets = self._accounts.refund(budget, id, amount, idempotency_key, timeout, overrides)
         return read_result(await self._run(operation, acks), budgets)
 
     async def outcome(
@@ -380,9 +379,8 @@ class AccountMethods:
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
         check_payers(list(changes))
-        make = functools.partial(
-            self._accounts.move, changes, idempotency_key, floor, idempotency_ttl, timeout, memo
-        )
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        make = functools.partial(self._accounts.move, changes, idempotency_key, timeout, overrides)
         return await self._run_request(make, acks)
 
     async def transfer(
@@ -460,20 +458,15 @@ class AccountMethods:
         check_rule(rule, strategy, awaits=True)  # asyncio only
         # blocking only: check_rule(rule, strategy, awaits=False)
         core = self._accounts
-        # Only checks the arguments.
-        core.withdraw(
-            strategy,
-            user,
-            1,
-            idempotency_key,
-            floor,
-            max_retries,
-            wait,
-            lease,
-            idempotency_ttl,
-            timeout,
-            memo,
-        )
+        overrides = {
+            "ttl": idempotency_ttl,
+            "floor": floor,
+            "max_retries": max_retries,
+            "wait": wait,
+            "lease": lease,
+            "memo": memo,
+        }
+        core.withdraw(strategy, user, 1, idempotency_key, timeout, overrides)  # only checks the arguments
         total = self._options.timeout if timeout is None else to_seconds("timeout", timeout)
         retries = core.max_retries if max_retries is None else operator.index(max_retries)
         started = time.monotonic()
@@ -494,16 +487,7 @@ class AccountMethods:
                     amount = await amount
                 left = seconds_until(deadline)
                 commit = core.commit_rule(
-                    strategy,
-                    user,
-                    amount,
-                    balance,
-                    token,
-                    idempotency_key,
-                    floor,
-                    idempotency_ttl,
-                    left,
-                    memo,
+                    strategy, user, amount, balance, token, idempotency_key, left, overrides
                 )
                 result = await self._run(commit, acks)
                 if result.status != "conflict" or attempts > retries:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from redislock._base.acks import acks_for
 from redislock._base.durations import from_milliseconds, to_milliseconds
 from redislock._base.errors import Error
 from redislock._base.loop_waiter import AsyncWaiter
@@ -23,7 +22,6 @@ from redislock._locks.clients import register
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from datetime import datetime
-    from types import TracebackType
     from typing import Self
 
     from typing_extensions import Unpack
@@ -113,9 +111,8 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             ``missing`` if `expires_at` is in the past; then nothing changes.
         """
         expires_at_ms = to_milliseconds(expires_at)
-        return await self._run(
-            self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, memo), acks
-        )
+        operation = self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, {"memo": memo})
+        return await self._run(operation, acks)
 
     async def balance(self, user: Holder, *, timeout: Seconds | None = None) -> int | None:
         """Return the balance without reserved money, or None if the account does not exist."""
@@ -148,9 +145,9 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             A result with status ``ok``, ``missing`` (no such account), ``overflow`` (the balance would exceed
             2^53-1) or ``retry_later`` (see the client's `backlog`).
         """
-        return await self._run(
-            self._accounts.deposit(user, amount, idempotency_key, idempotency_ttl, timeout, memo), acks
-        )
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation = self._accounts.deposit(user, amount, idempotency_key, timeout, overrides)
+        return await self._run(operation, acks)
 
     async def withdraw(
         self,
@@ -196,22 +193,18 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         Raises:
             IdempotencyMismatchError: the key was used for another request, also as the id of a reservation.
         """
-        return await self._run(
-            self._accounts.withdraw(
-                strategy,
-                user,
-                amount,
-                idempotency_key,
-                floor,
-                max_retries,
-                wait,
-                lease,
-                idempotency_ttl,
-                timeout,
-                memo,
-            ),
-            acks_for(strategy, acks),
-        )
+        overrides = {
+            "ttl": idempotency_ttl,
+            "floor": floor,
+            "max_retries": max_retries,
+            "wait": wait,
+            "lease": lease,
+            "memo": memo,
+        }
+        operation = self._accounts.withdraw(strategy, user, amount, idempotency_key, timeout, overrides)
+        if acks and strategy == "naive":
+            raise ValueError("the naive strategy does not support acks")
+        return await self._run(operation, acks)
 
     async def withdraw_lua(
         self,
@@ -226,12 +219,9 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`."""
-        return await self._run(
-            self._accounts.withdraw(
-                "lua", user, amount, idempotency_key, floor, None, None, None, idempotency_ttl, timeout, memo
-            ),
-            acks,
-        )
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        operation = self._accounts.withdraw("lua", user, amount, idempotency_key, timeout, overrides)
+        return await self._run(operation, acks)
 
     async def withdraw_lock(
         self,
@@ -267,22 +257,9 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             during the whole `wait`) or ``lock_lost`` (the lease ended before the change; nothing was
             subtracted).
         """
-        return await self._run(
-            self._accounts.withdraw(
-                "lock",
-                user,
-                amount,
-                idempotency_key,
-                floor,
-                None,
-                wait,
-                lease,
-                idempotency_ttl,
-                timeout,
-                memo,
-            ),
-            acks,
-        )
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "wait": wait, "lease": lease, "memo": memo}
+        operation = self._accounts.withdraw("lock", user, amount, idempotency_key, timeout, overrides)
+        return await self._run(operation, acks)
 
     async def withdraw_watch(
         self,
@@ -315,22 +292,9 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             A result with one of the statuses of `withdraw`, or ``conflict`` (another client changed the
             account during every attempt).
         """
-        return await self._run(
-            self._accounts.withdraw(
-                "watch",
-                user,
-                amount,
-                idempotency_key,
-                floor,
-                max_retries,
-                None,
-                None,
-                idempotency_ttl,
-                timeout,
-                memo,
-            ),
-            acks,
-        )
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "max_retries": max_retries, "memo": memo}
+        operation = self._accounts.withdraw("watch", user, amount, idempotency_key, timeout, overrides)
+        return await self._run(operation, acks)
 
     async def withdraw_increx(
         self,
@@ -351,18 +315,15 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
             ConfigurationError: the server lacks INCREX; nothing was withdrawn.
             ValueError: the client writes a history or a change stream.
         """
-        return await self._run(
-            self._accounts.withdraw("increx", user, amount, None, floor, None, None, None, None, timeout),
-            acks,
-        )
+        operation = self._accounts.withdraw("increx", user, amount, None, timeout, {"floor": floor})
+        return await self._run(operation, acks)
 
     async def withdraw_naive(
         self, user: Holder, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
     ) -> Result:
         """Read, compute and write. This loses updates under contention; it is for comparison only."""
-        return await self._run(
-            self._accounts.withdraw("naive", user, amount, None, floor, None, None, None, None, timeout)
-        )
+        operation = self._accounts.withdraw("naive", user, amount, None, timeout, {"floor": floor})
+        return await self._run(operation)
 
     async def deposit_naive(self, user: Holder, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Add to the balance without protection against lost updates; for comparison only."""
@@ -402,7 +363,8 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         Returns:
             A result with status ``ok`` or ``missing`` (no such account, also if it has expired).
         """
-        return await self._run(self._accounts.expire(user, to_milliseconds(at, "at"), timeout, memo), acks)
+        operation = self._accounts.expire(user, to_milliseconds(at, "at"), timeout, {"memo": memo})
+        return await self._run(operation, acks)
 
     async def expires_at(self, user: Holder, *, timeout: Seconds | None = None) -> datetime | None:
         """Return when an account expires, in UTC. None if it never does, or does not exist."""
@@ -422,7 +384,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         Returns:
             A result with status ``ok`` or ``missing`` (no such account).
         """
-        return await self._run(self._accounts.delete(user, timeout, memo), acks)
+        return await self._run(self._accounts.delete(user, timeout, {"memo": memo}), acks)
 
     async def accounts(self, start: str = "", *, timeout: Seconds | None = None) -> AsyncIterator[str]:
         """Yield the names of all accounts that begin with `start`, in no particular order.
@@ -471,12 +433,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *error: object) -> None:
         await self.aclose()
 
 

@@ -87,7 +87,8 @@ class Stock(OnlyCopyable, BudgetName):
             A result with status ``ok``, ``missing`` (the stock was never set), ``overflow`` or
             ``retry_later`` (see the client's `backlog`).
         """
-        operation = self._client._accounts.add(self, qty, delivery_id, idempotency_ttl, timeout, memo)
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation = self._client._accounts.add(self, qty, delivery_id, timeout, overrides)
         result: Result = await self._client._run(operation, acks)
         return result
 

@@ -192,7 +192,8 @@ class BaseClient(OnlyCopyable):
                 f"use PostgreSQL, or one of the strategies {', '.join(_ON_SQLITE)}"
             )
         checked_as = _CHECKED_AS[strategy]
-        self._checks.withdraw(checked_as, user, amount, key, floor, max_retries, wait, lease, None, timeout)
+        overrides = {"floor": floor, "max_retries": max_retries, "wait": wait, "lease": lease}
+        self._checks.withdraw(checked_as, user, amount, key, timeout, overrides)
         values = self._values(user, amount, key, "withdraw", strategy)
         # The lowest sufficient balance. It cannot overflow; `balance - amount >= floor` could.
         values["needed"] = values["amount"] + (self._floor if floor is None else operator.index(floor))
@@ -203,7 +204,7 @@ class BaseClient(OnlyCopyable):
     def _deposit(
         self, user: str | int, amount: int, key: str | int | None, timeout: Seconds | None
     ) -> Operation:
-        self._checks.deposit(user, amount, key, None, timeout)
+        self._checks.deposit(user, amount, key, timeout)
         values = self._values(user, amount, key, "deposit", "deposit")
         return self._make_operation(deposit, values, timeout, user)
 
@@ -221,7 +222,7 @@ class BaseClient(OnlyCopyable):
         key: str | int | None,
         timeout: Seconds | None,
     ) -> Operation:
-        self._checks.move(transfer_changes(source, target, amount), key, None, None, timeout)
+        self._checks.move(transfer_changes(source, target, amount), key, timeout)
         names = self._user(source), self._user(target)
         # With the names, a record of another transfer cannot be mistaken for one of this.
         values = self._values(source, amount, key, f"transfer {json.dumps(names)}", "transfer")
