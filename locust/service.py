@@ -39,7 +39,7 @@ from locust.runners import WorkerRunner
 import redislock
 from redislock.locust import Workload
 from redislock.locust.events import follow_runs
-from redislock.locust.ledger import AccountSet
+from redislock.locust.ledger import AccountSet, Balances
 from redislock.locust.run import run_of
 from redislock.locust.workload import AMOUNT_JITTER, INIT_BALANCE, USER_ID, WITHDRAW_AMOUNT, Argument
 
@@ -79,11 +79,10 @@ def make_request(
     return text, dict(fields)
 
 
-class Service(redislock.Client):
-    """The accounts of the service, for the consistency check. There are no reservations and histories."""
+class Service(Balances):
+    """The accounts of the service, for the consistency check."""
 
     def __init__(self, environment: Environment) -> None:
-        super().__init__("memory://")
         self.environment = environment
 
     def init(self, user: str, balance: int, *, if_missing: bool = False) -> None:
@@ -225,7 +224,8 @@ def find_error(environment: Environment, form: Mapping[str, str] | None) -> str 
 
 def make_account_sets(environment: Environment) -> Iterator[AccountSet]:
     accounts = Workload.of(environment).accounts()
-    yield AccountSet(Customer.__name__, accounts, lambda: Service(environment), history_limit=0)
+    service = contextlib.nullcontext(Service(environment))
+    yield AccountSet(Customer.__name__, accounts, lambda: service, history_limit=0)
 
 
 @events.init_command_line_parser.add_listener

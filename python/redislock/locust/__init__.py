@@ -21,7 +21,8 @@ the tab "Withdrawals". If a user class defines `accounts`, a consistency check o
 from __future__ import annotations
 
 from redislock.locust import events
-from redislock.locust.measured import MeasuredClient, RefusedError, StoppedError
+from redislock.locust.measured import MeasuredClient
+from redislock.locust.meter import RefusedError, StoppedError
 from redislock.locust.swarm import RedisLockSwarmUser
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload, add_arguments

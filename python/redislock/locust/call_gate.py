@@ -11,7 +11,6 @@ from gevent.event import Event
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["CallGate"]
 
 # Seconds. By default, a call ends after 5 s. A master waits 10 s for the last counts of its workers.
 _MAX_WAIT: Final = 6.0

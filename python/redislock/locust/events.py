@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 
     from locust.env import Environment
 
-__all__ = ["follow_runs", "listen"]
-
 
 def listen() -> None:
     """Add the listeners of this package. Called once, when the package is imported."""

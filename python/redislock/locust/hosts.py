@@ -24,14 +24,6 @@ if TYPE_CHECKING:
 
     from locust.env import Environment
 
-__all__ = [
-    "accept_shown_hosts",
-    "check_host",
-    "connect_url",
-    "default_url",
-    "hide_passwords",
-    "hide_passwords_in_reports",
-]
 
 _connect_urls: dict[str, str] = {}  # a URL as it is shown: the same one with its password
 

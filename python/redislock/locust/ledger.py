@@ -8,19 +8,19 @@ from __future__ import annotations
 import dataclasses
 import logging
 import time
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import redislock
-from redislock import CorruptBalanceError, WrongTypeError
+from redislock import Client, CorruptBalanceError, WrongTypeError
 from redislock.load.consistency import AccountRecord, Consistency, check_account, combine
 from redislock.locust.workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
+    from contextlib import AbstractContextManager
 
     from redislock.locust.outcomes import Totals
 
-__all__ = ["DEFAULT_HISTORY", "AccountSet", "Ledger"]
 
 logger = logging.getLogger("redislock.locust")
 
@@ -29,13 +29,23 @@ _PAUSE: Final = 0.05  # seconds before each read, if a cancelled withdrawal may 
 DEFAULT_HISTORY: Final = 1000  # the default of `redislock.Client`
 
 
+class Balances(Protocol):
+    """What the check needs of a client. Of a `redislock.Client`, it also reads reservations and histories."""
+
+    def init(self, user: str, balance: int, *, if_missing: bool = False) -> object:
+        """Set a balance. With `if_missing`, leave an existing account as it is."""
+
+    def balance(self, user: str) -> int | None:
+        """Return a balance, or None if the account does not exist."""
+
+
 @dataclasses.dataclass(frozen=True)
 class AccountSet:
     """The accounts of the user class `owner`, and a function that creates its client."""
 
     owner: str
     accounts: dict[str, int | None]
-    make_client: Callable[[], redislock.Client]
+    make_client: Callable[[], AbstractContextManager[Balances]]
     history_limit: int
     floor: int = 0
     """The lowest balance that the client allows."""
@@ -113,10 +123,8 @@ class Ledger:
                 findings.append(check_account(_complete(record, client, limit)))
         return combine(findings) if findings else None
 
-    def _create(
-        self, client: redislock.Client, account_set: AccountSet, user: str, balance: int | None
-    ) -> None:
-        key = (client.url, client.keys(user)["balance"])
+    def _create(self, client: Balances, account_set: AccountSet, user: str, balance: int | None) -> None:
+        key = (client.url, client.keys(user)["balance"]) if isinstance(client, Client) else ("", user)
         if key in self._accounts:
             known = self._accounts[key]
             known.owners.add(account_set.owner)
@@ -131,38 +139,44 @@ class Ledger:
             owners={account_set.owner},
             account_set=account_set,
             floor=min(start, account_set.floor),  # a negative balance may also be older than the run
-            had_reservations=bool(client.reservations(user)),
+            had_reservations=_read_reserved(client, user) > 0,
         )
 
 
-def _complete(record: AccountRecord, client: redislock.Client, history_limit: int | None) -> AccountRecord:
+def _complete(record: AccountRecord, client: Balances, history_limit: int | None) -> AccountRecord:
     """Add balance and history. Read them repeatedly while a cancelled withdrawal may still be applied.
 
     If the account existed before the run, the sum of its history cannot be checked: the limit is None.
     """
     try:
         end = _read_money(client, record.user)
-        entries = client.history(record.user)
         for _ in range(_MAX_READS if record.unknown_count else 0):
             time.sleep(_PAUSE)
             before, end = end, _read_money(client, record.user)
             if before == end:
                 break
-        if record.unknown_count:
-            entries = client.history(record.user)
+        entries = _read_history(client, record.user)
     except (CorruptBalanceError, WrongTypeError) as error:
         return dataclasses.replace(record, unreadable=str(error))
     limit = len(entries) if history_limit is None else history_limit
     return dataclasses.replace(record, end=end, entries=entries, history_limit=limit)
 
 
-def _read_money(client: redislock.Client, user: str) -> int | None:
+def _read_history(client: Balances, user: str) -> list[redislock.HistoryEntry]:
+    return client.history(user) if isinstance(client, Client) else []
+
+
+def _read_reserved(client: Balances, user: str) -> int:
+    return client.reservations(user).total if isinstance(client, Client) else 0
+
+
+def _read_money(client: Balances, user: str) -> int | None:
     """Return the balance plus the money in open reservations."""
-    reserved = client.reservations(user).total
+    reserved = _read_reserved(client, user)
     balance = None
     for _ in range(_MAX_READS):
         balance = client.balance(user)
-        before, reserved = reserved, client.reservations(user).total
+        before, reserved = reserved, _read_reserved(client, user)
         if before == reserved:
             break
         # A reservation has expired, and `balance` may include its money: read it again.

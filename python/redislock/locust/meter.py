@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 import redislock
 from redislock import BudgetName, Error, Result
@@ -13,11 +13,8 @@ from redislock.locust.call_gate import CallGate
 from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from locust.env import Environment
-
     from redislock.locust.outcomes import Recorder
+    from redislock.locust.user import RedisLockUser
 
 R = TypeVar("R")
 
@@ -68,20 +65,10 @@ def refused_error(status: str) -> RefusedError:
     return _refused[status]
 
 
-class MeasuredUser(Protocol):
-    """The attributes of a Locust user that `Meter` needs."""
-
-    environment: Environment
-    failure_statuses: ClassVar[Collection[str]]
-
-    def context(self) -> dict[str, Any]:
-        """Return the context that Locust attaches to each request."""
-
-
 class Meter:
     """Measures the requests of one user."""
 
-    def __init__(self, user: MeasuredUser, recorder: Recorder) -> None:
+    def __init__(self, user: RedisLockUser, recorder: Recorder) -> None:
         self._user = user
         self._owner = type(user).__name__
         self._recorder = recorder

@@ -17,19 +17,6 @@ from redislock.load.report import Latency
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-__all__ = [
-    "ANY_ACCOUNT",
-    "ERROR",
-    "EXPECTED",
-    "STATUSES",
-    "STOPPED",
-    "SUCCESSFUL",
-    "UNKNOWN",
-    "Money",
-    "Recorder",
-    "Sample",
-    "Totals",
-]
 
 UNKNOWN: Final = "unknown"
 STOPPED: Final = "stopped"

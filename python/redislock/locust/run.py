@@ -22,7 +22,7 @@ import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.text import align
 from redislock.locust.ledger import Ledger
-from redislock.locust.measured import CONTENTION, REQUEST_TYPE, StoppedError, refused_error
+from redislock.locust.meter import CONTENTION, REQUEST_TYPE, StoppedError, refused_error
 from redislock.locust.outcomes import ERROR, UNKNOWN, Recorder, Totals
 from redislock.locust.summary import NOTE, tabulate
 from redislock.locust.workload import DEFAULT_BALANCE
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
 
     from redislock.locust.ledger import AccountSet
 
-__all__ = ["Run", "run_of"]
 
 logger = logging.getLogger("redislock.locust")
 

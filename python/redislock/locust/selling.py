@@ -10,7 +10,6 @@ from locust import task
 
 import redislock
 from redislock.locust.measured import MeasuredClient
-from redislock.locust.run import run_of
 from redislock.locust.shared_workload import STRATEGY, UNKNOWN, SharedWorkload
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Argument
@@ -104,7 +103,7 @@ class SaleUser(RedisLockUser):
             sale = FlashSale.of(environment).sale
             seller = self.make_client(environment, change_stream=sale.stream, backlog=sale.max_backlog)
             self._sellers[self._shared] = seller
-        self.client = MeasuredClient(self, self._sellers[self._shared], run_of(environment).recorder)
+        self.client = MeasuredClient(self._sellers[self._shared], self._meter)
 
     def on_stop(self) -> None:
         """Release the clients."""

@@ -9,7 +9,6 @@ from redislock.locust.outcomes import ERROR, STATUSES
 if TYPE_CHECKING:
     from redislock.load.report import Latency
 
-__all__ = ["NOTE", "tabulate"]
 
 NOTE: Final = "rate: successful requests per second. p50, p99, max: their latencies in milliseconds."
 

@@ -19,7 +19,7 @@ from locust.stats import StatsEntry, StatsError, bucket_response_time
 
 from redislock import _core
 from redislock._base.options import environment_retries
-from redislock.locust.measured import REQUEST_TYPE, refused_error
+from redislock.locust.meter import REQUEST_TYPE, refused_error
 from redislock.locust.outcomes import ERROR, UNKNOWN, Money
 from redislock.locust.run import run_of
 from redislock.locust.user import RedisLockUser

@@ -14,7 +14,8 @@ import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix
 from redislock.locust.hosts import check_host
-from redislock.locust.measured import CONTENTION, MeasuredClient
+from redislock.locust.measured import MeasuredClient
+from redislock.locust.meter import CONTENTION, Meter
 from redislock.locust.outcomes import EXPECTED
 from redislock.locust.run import run_of
 from redislock.locust.workload import client_options
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from locust.env import Environment
-
-__all__ = ["RedisLockUser"]
 
 
 class RedisLockUser(locust.User):
@@ -61,7 +60,8 @@ class RedisLockUser(locust.User):
             raise StopTest(str(error)) from None  # the host was entered in the web UI
         self._shared = _shared[key]
         self._shared.users.add(self)
-        self.client = MeasuredClient(self, self._shared.client, run_of(environment).recorder)
+        self._meter = Meter(self, run_of(environment).recorder)
+        self.client = MeasuredClient(self._shared.client, self._meter)
 
     def on_stop(self) -> None:
         """Release the client."""
@@ -71,7 +71,7 @@ class RedisLockUser(locust.User):
         """Stop the user. If Locust kills it now, let its calls finish first."""
         if not force and self._state == LOCUST_STATE_RUNNING:
             return super().stop()  # the user ends after its current task
-        with self.client.gate.closed():
+        with self._meter.gate.closed():
             return super().stop(force)
 
     @classmethod

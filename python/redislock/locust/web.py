@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from redislock.locust.run import Run
 
-__all__ = ["extend"]
 
 # Shows the page while its tab is selected. Locust draws the tab's label, and nothing below it.
 _FRAME: Final = """

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from locust.argument_parser import LocustArgumentParser
     from locust.env import Environment
 
-__all__ = ["Argument", "Workload", "add_arguments", "client_options"]
 
 DEFAULT_BALANCE: Final = 1_000_000_000
 _DEFAULT_USER: Final = "load-test"

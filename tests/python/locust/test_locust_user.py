@@ -81,7 +81,9 @@ with buyer.client.reserve({user!r}, 30, "r-1") as reservation:
     assert reservation.extend(60)
     assert reservation.confirm(12)
 with buyer.client.reserve({user!r}, 30, "r-2"):
-    pass
+    with buyer.client.reserve({user!r}, 30, "r-2"):  # a repetition must not cancel the first call's money
+        pass
+    assert buyer.client.balance({user!r}) == 58
 assert buyer.client.balance({user!r}) == 88
 try:
     with buyer.client.reserve({user!r}, 1000, "r-3"):
@@ -99,7 +101,8 @@ print(json.dumps([event["name"] for event in events]))
 """,
         server,
     )
-    assert " ".join(names) == "init reserve extend confirm reserve cancel balance reserve reserve"
+    expected = "init reserve extend confirm reserve reserve balance cancel balance reserve reserve"
+    assert " ".join(names) == expected
 
 
 def test_each_call_with_a_stock_is_one_request(server, user):
