@@ -16,7 +16,8 @@ inline void add_field(std::string& text, std::string_view name, std::string_view
 
 /// Appends to a list like "3,-,5", in which "-" stands for no number.
 inline void add_item(std::string& list, std::optional<amount> number) {
-    list.append(list.empty() ? "" : ",").append(number ? digits(*number).view() : "-");
+    if (!list.empty()) list += ',';
+    list.append(number ? digits(*number).view() : "-");
 }
 
 /// The value of a field; empty if there is none.

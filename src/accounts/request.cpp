@@ -62,7 +62,9 @@ result<source> make_source(const key_scheme& scheme, std::string_view name, std:
 request request_of(const account_keys& keys, amount amount, std::string id, redislock::amount floor) {
     request made{{}, std::move(id)};
     made.budgets.emplace_back().amount = amount;
-    made.budgets.back().sources.push_back({keys, {}, floor});
+    source& account = made.budgets.back().sources.emplace_back();
+    account.keys = keys;
+    account.floor = floor;
     return made;
 }
 

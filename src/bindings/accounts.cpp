@@ -172,7 +172,8 @@ public:
     operation_ptr deposit_naive(const py::object& user, const py::object& amount,
                                 const py::object& timeout) const {
         reject_change_stream();
-        return make_change(&accounts::deposit_naive, settings_, to_change(user, amount, py::none()), timeout);
+        return make_change(&accounts::deposit_naive, settings(settings_), to_change(user, amount, py::none()),
+                           timeout);
     }
 
     operation_ptr init(const py::object& user, const py::object& balance, bool if_missing,
@@ -394,7 +395,7 @@ private:
         return id.empty() ? timeout_of(timeout) : std::min(timeout_of(timeout), settings.idempotency_ttl / 2);
     }
 
-    operation_ptr make_change(accounts::withdraw_function function, settings settings, change change,
+    operation_ptr make_change(accounts::withdraw_function function, settings&& settings, change&& change,
                               const py::object& timeout) const {
         const nanos total = timeout_for(change.idempotency_key, timeout, settings);
         return make_operation(total, function, std::move(settings), std::move(change));

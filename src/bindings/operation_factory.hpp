@@ -23,10 +23,11 @@ class function_operation final : public engine::operation_of<T, python_operation
 public:
     using function_type = task<result<T>> (*)(context&, Parameters...);
 
-    function_operation(nanos timeout, function_type function, std::decay_t<Parameters>... arguments)
+    template <class... Arguments>
+    function_operation(nanos timeout, function_type function, Arguments&&... arguments)
         : engine::operation_of<T, python_operation>(timeout),
           function_(function),
-          arguments_(std::move(arguments)...) {
+          arguments_(std::forward<Arguments>(arguments)...) {
         if constexpr (is_on_accounts) this->account_settings = &std::get<accounts::settings>(arguments_);
     }
 
