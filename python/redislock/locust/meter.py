@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
@@ -13,8 +13,9 @@ from redislock.locust.call_gate import CallGate
 from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
 
 if TYPE_CHECKING:
+    from locust import User
+
     from redislock.locust.outcomes import Recorder
-    from redislock.locust.user import RedisLockUser
 
 R = TypeVar("R")
 
@@ -68,9 +69,10 @@ def refused_error(status: str) -> RefusedError:
 class Meter:
     """Measures the requests of one user."""
 
-    def __init__(self, user: RedisLockUser, recorder: Recorder) -> None:
+    def __init__(self, user: User, failure_statuses: Collection[str], recorder: Recorder) -> None:
         self._user = user
         self._owner = type(user).__name__
+        self._failure_statuses = failure_statuses
         self._recorder = recorder
         self._fire: Callable[..., None] = user.environment.events.request.fire
         self.gate = CallGate()
@@ -170,7 +172,7 @@ class Meter:
             status, error = ERROR, redislock.ConnectionError(result.error)
         elif result is None and name in ("balance", "stock_level"):
             status = "missing"
-        if status != "ok" and status in self._user.failure_statuses:
+        if status != "ok" and status in self._failure_statuses:
             error = _refused[status]
         self._report(name, status, seconds, result, error)
 

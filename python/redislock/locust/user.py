@@ -60,7 +60,7 @@ class RedisLockUser(locust.User):
             raise StopTest(str(error)) from None  # the host was entered in the web UI
         self._shared = _shared[key]
         self._shared.users.add(self)
-        self._meter = Meter(self, run_of(environment).recorder)
+        self._meter = Meter(self, self.failure_statuses, run_of(environment).recorder)
         self.client = MeasuredClient(self._shared.client, self._meter)
 
     def on_stop(self) -> None:
