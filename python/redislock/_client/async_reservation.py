@@ -13,7 +13,6 @@ from redislock._base.errors import Error, ReservationError
 from redislock._base.pickling import OnlyCopyable
 
 if TYPE_CHECKING:
-    from types import TracebackType
     from typing import Self
 
     from redislock import _core
@@ -122,9 +121,7 @@ class Reservation(OnlyCopyable):
         self._cleanup.needed = True
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *error: object) -> None:
         if self._ended or os.getpid() != self._process:
             return
         try:

@@ -14,7 +14,6 @@ from redislock._base.errors import Error, ReservationError
 from redislock._base.pickling import OnlyCopyable
 
 if TYPE_CHECKING:
-    from types import TracebackType
     from typing import Self
 
     from redislock import _core
@@ -121,9 +120,7 @@ class Reservation(OnlyCopyable):
         self._cleanup.needed = True
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *error: object) -> None:
         if self._ended or os.getpid() != self._process:
             return
         try:

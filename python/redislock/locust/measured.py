@@ -14,12 +14,14 @@ from redislock import BudgetName, Result
 if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
-    from typing import Self
+    from typing import Self, TypeAlias
 
     from redislock._base.durations import Seconds
     from redislock._base.strategies import Strategy
-    from redislock._client.budgets import Budget, Holder
     from redislock.locust.meter import Changes, Meter
+
+    Holder: TypeAlias = str | int | BudgetName
+    Budget: TypeAlias = Holder | tuple[Any, ...]
 
 P = ParamSpec("P")
 R = TypeVar("R")
