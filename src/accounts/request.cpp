@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <set>
 #include <utility>
 
 namespace redislock::accounts {
@@ -31,6 +32,21 @@ std::string identity_of(const source& source) {
     return name;
 }
 
+// Describes the first account, stock or quota that is named twice. Empty if there is none.
+std::string find_repetition(const std::vector<budget>& budgets) {
+    std::set<std::pair<std::string_view, std::string_view>> names;
+    std::set<std::string_view> balances;  // balance_key and stock_key can overlap
+    for (const auto& budget : budgets) {
+        for (const auto& each : budget.sources) {
+            const auto& keys = each.keys;
+            if (!names.emplace(keys.name, keys.kind).second)
+                return "'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")");
+            if (!balances.emplace(keys.balance).second) return "the key '" + keys.balance + "'";
+        }
+    }
+    return {};
+}
+
 }  // namespace
 
 result<source> make_source(const key_scheme& scheme, std::string_view name, std::string_view kind,
@@ -46,7 +62,9 @@ result<source> make_source(const key_scheme& scheme, std::string_view name, std:
 request request_of(const account_keys& keys, amount amount, std::string id, redislock::amount floor) {
     request made{{}, std::move(id)};
     made.budgets.emplace_back().amount = amount;
-    made.budgets.back().sources.push_back({keys, {}, floor});
+    source& account = made.budgets.back().sources.emplace_back();
+    account.keys = keys;
+    account.floor = floor;
     return made;
 }
 
@@ -91,18 +109,8 @@ std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::
 }
 
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
-    std::vector<std::string> seen;
-    for (const auto& budget : budgets) {
-        for (const auto& each : budget.sources) {
-            const auto& keys = each.keys;
-            seen.push_back("'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")"));
-            seen.push_back("the key '" + keys.balance + "'");  // balance_key and stock_key can overlap
-        }
-    }
-    std::sort(seen.begin(), seen.end());
-    const auto twice = std::adjacent_find(seen.begin(), seen.end());
-    if (twice != seen.end())
-        return {errc::invalid_argument, *twice + " is named twice; name each account, stock and quota once"};
+    if (const std::string twice = find_repetition(budgets); !twice.empty())
+        return {errc::invalid_argument, twice + " is named twice; name each account, stock and quota once"};
     std::vector<std::size_t> order(budgets.size());
     std::iota(order.begin(), order.end(), std::size_t{0});
     if (budgets.size() == 1) return order;
