@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import select
 import socket
 import threading
 from typing import TYPE_CHECKING, Any, Final
@@ -35,6 +36,7 @@ _HANDSHAKE: Final = frozenset(
 # redislock ends the handshake of a connection for WATCH with this, to check the permissions.
 _EMPTY_TRANSACTION: Final = [(b"MULTI",), (b"EXEC",)]
 _SUBSCRIBE: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE".split())
+_LARGE_PIPELINE: Final = 4000  # characters; redis-py sends a pipeline in parts of about 6000 bytes
 
 
 def connect(address: Address, timeout: float | None) -> Stream:
@@ -185,11 +187,18 @@ class Proxy:
 
 def _read_commands(client: Stream) -> list[Command]:
     commands: list[Command] = []
-    while not commands or client.has_more:
+    while not commands or client.has_more or _continues(commands, client):
         if not (isinstance(words := client.read().value, list) and words):
             raise ConnectionError("the client has not sent a command")
         commands.append(tuple(words))
     return commands
+
+
+def _continues(commands: Sequence[Command], client: Stream) -> bool:
+    """Return whether the commands are a part of a large pipeline, and more arrives within 50 ms."""
+    poll = select.poll()
+    poll.register(client.socket, select.POLLIN)
+    return len(commands) > 1 and len(repr(commands)) > _LARGE_PIPELINE and bool(poll.poll(50))
 
 
 def _pass_all(request: Request) -> None:

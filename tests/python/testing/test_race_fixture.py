@@ -197,6 +197,8 @@ def test_invalid_arguments_are_named(race):
         ([print, print], {"setup": True}, TypeError, "setup must be a function"),
         ([print, print], {"faults": "crash"}, ValueError, "faults must be a list.*lost_reply"),
         ([print, print], {"faults": ["die"]}, ValueError, "faults must be a list.*lost_reply"),
+        ([print, print], {"faults": iter(["crash"])}, ValueError, "faults must be a list"),
+        ([print, print], {"faults": None}, ValueError, "faults must be a list"),
         ([print, print], {"order": "ABC"}, ValueError, "order must consist of the letters AB"),
         ([print, print], {"depth": 1.5}, ValueError, "depth must be a positive integer"),
         ([print, print], {"timeout": 0}, ValueError, "timeout must be a positive number of seconds"),

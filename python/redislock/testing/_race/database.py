@@ -42,9 +42,12 @@ class Database:
         self._call(b"FLUSHALL")
 
     def delete(self, keys: Iterable[bytes]) -> None:
-        """Delete these keys."""
-        for key in keys:
-            self._call(b"DEL", key)
+        """Delete one or more keys."""
+        self._call(b"DEL", *keys)
+
+    def swap(self) -> None:
+        """Hide all data in database 1, or bring it back."""
+        self._call(b"SWAPDB", b"0", b"1")
 
     def count_changes(self) -> int:
         """Return a number that grows with each write, also in a script."""
@@ -57,7 +60,9 @@ class Database:
         return {key for key in keys if self._expires(key) and self._call(b"TYPE", key) == b"string"}
 
     def read(self) -> list[Entry]:
-        """Return all data."""
+        """Return all data. Raises AssertionError if another database has data."""
+        if b"db" in self._call(b"INFO", b"keyspace").replace(b"db0:", b""):
+            raise AssertionError("race compares only database 0: connect to race.url without a number")
         return sorted(entry for key in self._call(b"KEYS", b"*") for entry in self._entries(key))
 
     def _entries(self, key: bytes) -> Iterator[Entry]:

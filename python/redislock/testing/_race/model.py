@@ -92,6 +92,8 @@ class Run:
     outcomes: dict[str, Outcome] = dataclasses.field(default_factory=dict)
     hanging: list[str] = dataclasses.field(default_factory=list)
     data: list[Entry] = dataclasses.field(default_factory=list)
+    expiring_keys: set[str] = dataclasses.field(default_factory=set)
+    """The keys of all strings that have had an expiry during the run."""
     left_plan: bool = False
 
     @property

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import copy
 import functools
 import inspect
 import math
@@ -19,7 +18,7 @@ from redislock.testing._race.scheduler import Scheduler
 from redislock.testing._race.search import Search
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection
+    from collections.abc import Callable, Collection
     from typing import Self
 
     from redislock.testing._race.model import Plan, Run
@@ -91,37 +90,41 @@ class Race:
         """
         _check_arguments(callers, faults, setup=setup, check=check)
         _check_limits(depth=depth, timeout=timeout, max_runs=max_runs)
-        call = functools.partial(_call, self._loop)
-        functions = {name: functools.partial(call, each) for name, each in zip(_NAMES, callers, strict=False)}
+        functions = {name: _bind(self._loop, each) for name, each in zip(_NAMES, callers, strict=False)}
 
         def execute(names: str, plan: Plan, baseline: Baseline) -> Run:
             self._database.flush()
             if setup:
-                call(setup)
+                _call(self._loop, setup)
             scheduler = Scheduler(self._proxy, self._database, baseline, timeout)
             return scheduler.execute({name: functions[name] for name in names}, plan)
 
         names = "".join(functions)
-        search = Search(names, execute, functools.partial(call, check) if check else None, faults, max_runs)
+        search = Search(names, execute, _bind(self._loop, check), faults, max_runs)
         return search.explore((), depth) if order is None else search.explore(parse_order(order, names), 0)
 
     async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
         """Do the same as a call, but run coroutines in the running event loop, with its clients."""
-        in_this_loop = copy.copy(self)
-        in_this_loop._loop = asyncio.get_running_loop()  # noqa: SLF001 - an object of this class
-        return await asyncio.to_thread(in_this_loop, *callers, **options)
+        bind = functools.partial(_bind, asyncio.get_running_loop())
+        options = {name: bind(value) for name, value in options.items()}
+        return await asyncio.to_thread(self, *map(bind, callers), **options)
 
     def run(self, function: Callable[[], object]) -> Any:
-        """Call a function as `setup` is called, and return its value: ``race.run(client.aclose)``."""
-        return _call(self._loop, function)
+        """Call a function as `setup` is called, and return its value: ``race.run(client.aclose)``.
+
+        Raises TimeoutError if a coroutine needs more than 30 seconds, e.g. because a caller blocks the loop.
+        """
+        return _call(self._loop, function, timeout=_SERVER_TIMEOUT)
 
 
-def _call(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *arguments: object) -> Any:
-    async def wait_for(awaitable: Awaitable[object]) -> object:
-        return await awaitable
+def _bind(loop: asyncio.AbstractEventLoop, value: Any) -> Any:
+    """Turn a function into a blocking one whose coroutine runs in `loop`. Other values stay as they are."""
+    return functools.partial(_call, loop, value) if callable(value) else value
 
-    if inspect.isawaitable(value := function(*arguments)):
-        return asyncio.run_coroutine_threadsafe(wait_for(value), loop).result()
+
+def _call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout: float | None = None) -> Any:
+    if inspect.isawaitable(value := function(*args)):  # wait_for turns any awaitable into a coroutine
+        return asyncio.run_coroutine_threadsafe(asyncio.wait_for(value, None), loop).result(timeout)
     return value
 
 
@@ -147,7 +150,7 @@ def _check_arguments(callers: Collection[object], faults: Collection[str], **opt
     for name, value in given + [(name, each) for name, each in optional.items() if each is not None]:
         if not callable(value):
             raise TypeError(f"{name} must be a function, such as lambda: shop.buy(1), not {value!r}")
-    if isinstance(faults, str) or not set(faults) <= set(FAULTS):
+    if not isinstance(faults, (list, tuple, set, frozenset)) or not set(faults) <= set(FAULTS):
         raise ValueError(f"faults must be a list with some of {', '.join(FAULTS)}, not {faults!r}")
 
 

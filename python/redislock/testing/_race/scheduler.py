@@ -110,11 +110,18 @@ class Scheduler:
         """Let callers that hang or have crashed end if they can, so that they do not disturb the next run."""
         for each in [each for each in self._callers if each.started]:
             self._crash(each, self._baseline.silence)
+        if unfinished := [each for each in callers if each.started and not each.outcome]:
+            self._database.swap()  # `check` must not see what they do from now on
+            self._stop_holding(self._proxy.disconnect)  # forwarding a blocking command could hang
+            self._wait(lambda: all(each.outcome for each in unfinished), self._deadline - time.monotonic())
+            self._database.swap()
+        self._stop_holding(self._proxy.forward)
+
+    def _stop_holding(self, release: Callable[[Request], object]) -> None:
         with self._proxy.changed:
             self._proxy.holding = False
-        while self._proxy.held:
-            self._proxy.forward(self._proxy.held[0])
-        self._wait(lambda: all(each.outcome for each in callers if each.started), self._baseline.silence)
+        while held := self._proxy.held:
+            release(held[0])
 
     # --- Who can continue ---
 
@@ -141,7 +148,8 @@ class Scheduler:
         if request is None or repeats is None:
             return False
         key = signature(request.commands)
-        return caller.blocked or caller.sent[key] >= repeats.get(key, 1)
+        # The serial runs have not seen a request with a random key, but they have seen its repetitions.
+        return caller.blocked or caller.sent[key] >= (repeats.get(key) or max(repeats.values()))
 
     def _await_planned(self, move: Move) -> bool:
         """Return whether a move of the plan is possible."""
@@ -250,6 +258,7 @@ class Scheduler:
 
     def _note_write(self, writer: _Caller) -> None:
         keys = self._database.expiring_strings()
+        self._run.expiring_keys.update(map(to_text, keys))
         locks = {key for key in keys if not self._baseline.is_left_behind(to_text(key))}
         writer.locks |= locks - self._locks
         self._locks = locks

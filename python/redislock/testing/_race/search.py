@@ -40,6 +40,7 @@ class Search:
     max_runs: int
     runs: int = 0
     _repetitions: dict[str, list[Run]] = dataclasses.field(default_factory=dict)
+    _new_numbers: set[tuple[str, str]] = dataclasses.field(default_factory=set)
     _serial: SerialRuns = dataclasses.field(init=False)
     _baseline: Baseline = dataclasses.field(default_factory=Baseline)
 
@@ -73,7 +74,7 @@ class Search:
                 counts |= collections.Counter(map(signature, requests))
         if not self.check and self._serial.has_changing_binary_data():
             raise AssertionError("binary data differs between equal runs and cannot be compared: pass check=")
-        self._baseline = Baseline(counts, Baseline.silence + 2 * slowest, self._serial.is_left_behind)
+        self._baseline = Baseline(counts, Baseline.silence + 2 * slowest)
 
     def _run_serially(self) -> float:
         """Run each subset of the callers in each order. Return the seconds of the slowest single caller."""
@@ -97,6 +98,7 @@ class Search:
         if self.runs >= self.max_runs:
             advice = "raise max_runs, or reduce depth, faults or the number of callers"
             raise AssertionError(f"the search is incomplete after {self.runs:,} runs: {advice}")
+        self._baseline = dataclasses.replace(self._baseline, is_left_behind=self._serial.is_left_behind)
         run = self._run(self.names, plan, self._baseline)
         if self.check:
             self._apply_check(self.check, run)
@@ -106,17 +108,25 @@ class Search:
         return run
 
     def _is_serial(self, run: Run) -> bool:
-        # A timestamp in seconds can have looked stable. If it changes within a round, the next one shows it.
+        # A timestamp in seconds can have looked stable. In a result, its next value looks like a refusal.
+        if new := self._serial.new_numbers(run) - self._new_numbers:
+            self._new_numbers |= new
+            self._run_serially()
+        # In data, it looks like a failure. If it changes within a round, the next one shows it.
         for _ in range(2):
             if self._serial.explain(run):
                 return True
             self._run_serially()
+        # A refusal such as "busy" looks like the random token of a success, until it occurs again.
+        self._serial.unmask_constants(run, self._run(self.names, run.plan, self._baseline))
         return self._serial.explain(run)
 
     def _apply_check(self, check: Callable[..., Any], run: Run) -> None:
         try:
             answer = check(*(run.outcomes[name].value for name in self.names))
-        except Exception as error:
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:  # pytest.fail raises an error that is no Exception
             raise AssertionError(describe(f"check raised {error!r}", run, {}, self.faults)) from error
         if answer is not None and not answer:
             self._fail(f"check returned {answer!r}", run)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from redislock.testing._race.model import Run
 
 _BUGS: Final = (AssertionError, TypeError)
-_WORD: Final = re.compile(r"(?:[\w.+/-]|(?<=\d):(?=\d\d))+")  # 12:30:59 is one word
+_WORD: Final = re.compile(r"(?:[\w.+/-]|(?<=\d):(?=\d\d\b))+")  # 12:30:59 is one word
 
 
 def find_defect(run: Run) -> str:
@@ -46,11 +46,20 @@ class SerialRuns:
         return self._mask(key) in self._keys
 
     def has_changing_binary_data(self) -> bool:
-        """Return whether the repetitions of an order differ in data that cannot be split into words."""
+        """Return whether the repetitions of an order differ in texts that cannot be split into words."""
         return any(
-            len({tuple(entry for entry in run.data if "\\x" in entry.value) for run in repetitions}) > 1
+            len({tuple(text for text in _texts(run) if "\\x" in text) for run in repetitions}) > 1
             for repetitions in self.by_order.values()
         )
+
+    def new_numbers(self, run: Run) -> set[tuple[str, str]]:
+        """Return the callers and their masked results, if these contain digits and no serial run has them."""
+        new = self._results_of(run).items() - self._results
+        return {(name, result) for name, result in new if re.search(r"\d", str(run.outcomes[name]))}
+
+    def unmask_constants(self, run: Run, repetition: Run) -> None:
+        """Stop masking words without digits that both runs contain. They are no tokens or timestamps."""
+        self._stable |= set(filter(str.isalpha, _words(run) & _words(repetition)))
 
     def explain(self, run: Run) -> bool:
         """Return whether a serial run has the same results and data.
@@ -87,5 +96,10 @@ class SerialRuns:
         return _WORD.sub(lambda word: word[0] if word[0] in self._stable else "*", text)
 
 
+def _texts(run: Run) -> list[str]:
+    return [str(each) for each in (*run.outcomes.values(), *run.data)]
+
+
 def _words(run: Run) -> set[str]:
-    return set(_WORD.findall(" ".join(map(str, [*run.outcomes.values(), *run.data]))))
+    """Include the keys of locks: if `order:lock` were masked, it would look like a key `order:<token>`."""
+    return set(_WORD.findall(" ".join([*_texts(run), *run.expiring_keys])))

@@ -1,0 +1,206 @@
+"""`race` with programs that could mislead it: random keys, clocks, retries, and other databases."""
+
+import asyncio
+import contextlib
+import os
+import threading
+import time
+import uuid
+from pathlib import Path
+
+import pytest
+import redis
+
+from redislock.testing import Race
+
+pytestmark = pytest.mark.ci
+
+LONG = 60  # the timeout of runs that must end
+SERIAL_RUNS = 10  # with two callers, these come before the search
+
+
+@pytest.fixture
+def r(race):
+    with redis.Redis.from_url(race.url) as client:
+        yield client
+
+
+class Clock:
+    """Its second ends after the serial runs, if `tick` is the `setup`."""
+
+    def __init__(self):
+        self.runs = 0
+
+    def tick(self):
+        self.runs += 1
+
+    def now(self):
+        return 1_800_000_000 + (self.runs > SERIAL_RUNS)
+
+
+def add(r, amount=1):
+    """Lose an update, unless the callers exclude each other."""
+    r.set("sold", int(r.get("sold") or 0) + amount)
+
+
+def test_repeated_command_with_a_random_key_does_not_hide_a_lost_update(race, r):
+    def buy():
+        order = f"order:{uuid.uuid4()}"
+        r.hset(order, "item", "ticket")
+        r.hset(order, "state", "paid")
+        add(r)
+
+    with pytest.raises(AssertionError, match=r"this run: .*sold = 1"):
+        race(buy, buy, faults=(), timeout=LONG)
+
+
+def test_new_timestamp_in_a_result_does_not_hide_a_lost_update(race, r):
+    clock = Clock()
+
+    def buy():
+        add(r)
+        return "ok", clock.now()
+
+    with pytest.raises(AssertionError, match=r"this run: .*sold = 1"):
+        race(buy, buy, setup=clock.tick, faults=(), timeout=LONG)
+
+
+def test_key_with_a_new_timestamp_is_no_lock(race, r):
+    clock = Clock()
+
+    def visit():
+        r.set(f"{clock.now()}:visit:{uuid.uuid4()}", 1, ex=600)
+        r.incr("visits")
+
+    race(visit, visit, setup=clock.tick, faults=["pause"], depth=1, timeout=LONG)
+
+
+def test_token_after_a_number_may_begin_with_digits(race, r):
+    clock = Clock()
+
+    def log_in():
+        start = "12" if clock.runs == SERIAL_RUNS + 1 else "ab"
+        r.set(f"user:1:{start}{uuid.uuid4().hex}", "session")
+
+    race(log_in, log_in, setup=clock.tick, faults=(), timeout=LONG)
+
+
+def test_random_bytes_in_a_result_need_a_check(race, r):
+    def buy():
+        add(r)
+        return os.urandom(32)
+
+    with pytest.raises(AssertionError, match=r"binary data.*check="):
+        race(buy, buy, faults=(), timeout=LONG)
+
+
+def test_refusal_is_no_random_token(race, r):
+    def buy():
+        if not r.set("lock", 1, nx=True, ex=600):
+            return "busy"
+        add(r)
+        r.delete("lock")
+        return uuid.uuid4().hex
+
+    race(buy, buy, faults=(), depth=1, timeout=LONG)
+
+
+def test_lock_expires_although_its_name_resembles_a_random_key(race, r):
+    def buy():
+        if not r.set("order:lock", 1, nx=True, ex=600):
+            return "busy"
+        add(r)
+        r.set(f"order:{uuid.uuid4()}", "paid")
+        r.delete("order:lock")
+        return "ok"
+
+    with pytest.raises(AssertionError, match="until its lock had expired"):
+        race(buy, buy, faults=["pause"], depth=1, timeout=LONG)
+
+
+def test_other_database_is_refused(race):
+    with redis.Redis.from_url(f"{race.url}/1") as r, pytest.raises(AssertionError, match="database 0"):
+        race(lambda: add(r), lambda: add(r), timeout=LONG)
+
+
+def insist(command, *arguments, pause=0.0):
+    while True:
+        with contextlib.suppress(redis.RedisError):
+            return command(*arguments)
+        time.sleep(pause)
+
+
+def test_check_sees_nothing_that_a_caller_has_done_after_its_crash(race, r):
+    def move():
+        r.decr("a")
+        insist(r.incr, "b")
+
+    with pytest.raises(AssertionError, match="check returned False"):
+        race(move, move, check=lambda *_: sum(map(int, r.mget("a", "b"))) == 0, order="AAA!", timeout=LONG)
+
+
+def test_caller_that_sleeps_after_its_crash_does_not_outlive_its_run(race, r):
+    running = []
+
+    def buy():
+        running.append(1)
+        r.set("started", 1, ex=600)
+        insist(r.incr, "sold", pause=1.5)
+        running.pop()
+
+    race(buy, buy, order="AAA!", timeout=LONG)
+    assert not running
+
+
+def test_caller_that_insists_on_blpop_is_reported(race, r):
+    def work():
+        insist(r.blpop, ["jobs"], 0)
+
+    with pytest.raises(AssertionError, match="A did not end"):
+        race(work, work, timeout=0.2)
+    r.rpush("jobs", "end")
+
+
+def test_check_may_use_pytest_fail(race, r):
+    with pytest.raises(AssertionError, match=r"(?s)check raised.*oversold.*Repeat it with"):
+        race(lambda: add(r), lambda: add(r), check=lambda *_: pytest.fail("oversold"), timeout=LONG)
+
+
+def test_large_pipeline_is_one_step(race, r):
+    def buy():
+        with r.pipeline() as pipe:
+            for number in range(20):
+                pipe.set(f"page:{number}", "x" * 2000)
+            pipe.incr("sold").execute()
+
+    def small():
+        r.pipeline().incr("sold").execute()
+
+    assert race(buy, buy, timeout=LONG) == race(small, small, timeout=LONG)
+
+
+def test_caller_that_blocks_the_loop_does_not_block_the_cleanup(race, monkeypatch):
+    monkeypatch.setattr("redislock.testing._race.race._SERVER_TIMEOUT", 0.1)
+    end = threading.Event()
+
+    async def blocks():
+        end.wait(LONG)
+
+    with pytest.raises(AssertionError, match="A did not end"):
+        race(blocks, blocks, timeout=0.1)
+    with pytest.raises(TimeoutError):
+        race.run(lambda: asyncio.sleep(0))
+    end.set()
+    monkeypatch.undo()
+    race.run(lambda: asyncio.sleep(0))
+
+
+def test_no_thread_or_socket_remains():
+    threads, files = set(threading.enumerate()), list(Path("/dev/fd").iterdir())
+    with Race() as race, redis.Redis.from_url(race.url) as r:
+        r.pubsub().subscribe("news")
+        race(lambda: r.incr("n"), lambda: r.incr("n"), timeout=LONG)
+    for each in set(threading.enumerate()) - threads:
+        each.join(LONG)
+    assert set(threading.enumerate()) <= threads
+    assert len(list(Path("/dev/fd").iterdir())) <= len(files)
