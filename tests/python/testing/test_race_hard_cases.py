@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import secrets
 import threading
 import time
 import uuid
@@ -94,13 +95,14 @@ def test_random_bytes_in_a_result_need_a_check(race, r):
         race(buy, buy, faults=(), timeout=LONG)
 
 
-def test_refusal_is_no_random_token(race, r):
+@pytest.mark.parametrize(("refusal", "token"), [("busy", secrets.token_hex), (0, time.time_ns)])
+def test_refusal_is_no_random_token(race, r, refusal, token):
     def buy():
         if not r.set("lock", 1, nx=True, ex=600):
-            return "busy"
+            return refusal
         add(r)
         r.delete("lock")
-        return uuid.uuid4().hex
+        return token()
 
     race(buy, buy, faults=(), depth=1, timeout=LONG)
 

@@ -58,8 +58,8 @@ class SerialRuns:
         return {(name, result) for name, result in new if re.search(r"\d", str(run.outcomes[name]))}
 
     def unmask_constants(self, run: Run, repetition: Run) -> None:
-        """Stop masking words without digits that both runs contain. They are no tokens or timestamps."""
-        self._stable |= set(filter(str.isalpha, _words(run) & _words(repetition)))
+        """Stop masking words that both runs contain, but no serial run between them: no clock gives those."""
+        self._stable |= (_words(run) & _words(repetition)).difference(*map(_words, self.all))
 
     def explain(self, run: Run) -> bool:
         """Return whether a serial run has the same results and data.
