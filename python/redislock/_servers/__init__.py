@@ -1,1 +1,1 @@
-"""Temporary Redis, Valkey and PostgreSQL servers, which run only during a test or a command."""
+"""Temporary Redis, Valkey and PostgreSQL servers, and a proxy. They run only during a test or a command."""

@@ -1,4 +1,4 @@
-"""Checks the arguments of the SQL clients. The limits are the same as on Redis."""
+"""Checks the arguments of the SQL clients."""
 
 from __future__ import annotations
 

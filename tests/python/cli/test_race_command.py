@@ -20,7 +20,7 @@ from waiting import in_background, wait_until
 from redislock._servers import redis as redis_server
 from redislock.cli.race import timeline
 from redislock.cli.race.diagram import draw
-from redislock.race import redis as redis_race
+from redislock.scenarios.race import redis as redis_race
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 

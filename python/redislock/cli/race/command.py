@@ -32,11 +32,11 @@ from redislock.cli._group import REFUSED, USAGE, print_warnings
 from redislock.cli._target import Url, open_target, server_from_environment
 from redislock.cli.race.diagram import draw
 from redislock.cli.race.timeline import TimelinePrinter
-from redislock.race import redis as redis_race
-from redislock.race.model import MAX_BUYERS, logger
+from redislock.scenarios.race import redis as redis_race
+from redislock.scenarios.race.model import MAX_BUYERS, logger
 
 if TYPE_CHECKING:
-    from redislock.race.model import LostReply, Race
+    from redislock.scenarios.race.model import LostReply, Race
 
 app = typer.Typer()
 
@@ -122,7 +122,7 @@ def race(
         options.update(timeout=timeout, on_interrupted=finish)
         for name in strategies:
             if on_sql:
-                from redislock.race import sql as sql_race
+                from redislock.scenarios.race import sql as sql_race
 
                 finish(sql_race.run(target.url, strategy=name, **options))
             else:

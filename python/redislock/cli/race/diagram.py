@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 from redislock._base.strategies import STRATEGIES
 from redislock.cli.race.timeline import describe_interruption
-from redislock.race.steps import NO_REPLY, show_balance
+from redislock.scenarios.race.steps import NO_REPLY, show_balance
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from redislock.race.model import Race
-    from redislock.race.steps import Step
+    from redislock.scenarios.race.model import Race
+    from redislock.scenarios.race.steps import Step
 
 _COLUMN: Final = 230  # distance between two lifelines
 _EDGE: Final = 105  # distance between the border and the first lifeline

@@ -8,11 +8,11 @@ from rich.table import Table
 from rich.text import Text
 
 from redislock.cli._common import make_console
-from redislock.race.steps import describe_steps, show_balance
+from redislock.scenarios.race.steps import describe_steps, show_balance
 
 if TYPE_CHECKING:
-    from redislock.race.model import Race
-    from redislock.race.steps import Step
+    from redislock.scenarios.race.model import Race
+    from redislock.scenarios.race.steps import Step
 
 _MIN_COLUMN: Final = 26  # width of a buyer's column in characters
 _MAX_COLUMN: Final = 44

@@ -6,8 +6,8 @@ import dataclasses
 import re
 from typing import TYPE_CHECKING, Any
 
-from redislock.race.model import USER, describe_lost_update
-from redislock.race.steps import StepText
+from redislock.scenarios.race.model import USER, describe_lost_update
+from redislock.scenarios.race.steps import StepText
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 import redislock
-from redislock.race import redis as redis_race
+from redislock.scenarios.race import redis as redis_race
 
 READ = ("GET balance", "TIME", "EXISTS reservations")
 WATCH = ("WATCH balance history", "GET balance", "LLEN history", "TIME", "EXISTS reservations")

@@ -8,7 +8,7 @@ from command_line import invoke
 from sql_query import query
 
 from redislock import sql
-from redislock.race import sql as sql_race
+from redislock.scenarios.race import sql as sql_race
 
 
 def run_race(postgres, strategy, **options):

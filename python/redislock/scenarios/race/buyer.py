@@ -14,14 +14,14 @@ from urllib.parse import quote
 import redislock
 from redislock import _core
 from redislock._servers.folder import PrivateFolder
-from redislock.race.model import HISTORY_LIMIT, MAX_BUYERS
-from redislock.race.proxy import Proxy
+from redislock._servers.proxy import Proxy
+from redislock.scenarios.race.model import HISTORY_LIMIT, MAX_BUYERS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from redislock import Client, Result
-    from redislock.race.proxy import Request
+    from redislock._servers.proxy import Request
 
 __all__ = ["Buyer", "open_buyers"]
 

@@ -22,10 +22,10 @@ import redislock
 from redislock import Error, sql
 from redislock._base.limits import MAX_BALANCE
 from redislock.load.settings import check_integer
-from redislock.race.model import HISTORY_LIMIT, Race, logger, name_buyers
-from redislock.race.runner import Runner
-from redislock.race.sql_steps import Statement, Turn
-from redislock.race.steps import Step
+from redislock.scenarios.race.model import HISTORY_LIMIT, Race, logger, name_buyers
+from redislock.scenarios.race.runner import Runner
+from redislock.scenarios.race.sql_steps import Statement, Turn
+from redislock.scenarios.race.steps import Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +49,7 @@ def run(
     timeout: float = 5.0,
     on_interrupted: Callable[[Race], object] | None = None,
 ) -> Race:
-    """Do the same as `redislock.race.redis.run`, on PostgreSQL."""
+    """Do the same as `redislock.scenarios.race.redis.run`, on PostgreSQL."""
     check_integer(balance, "balance", 0, MAX_BALANCE)
     race = Race(strategy, balance, amount, name_buyers(buyers))
     user = f"race-{secrets.token_hex(6)}"

@@ -20,18 +20,18 @@ from redislock._base.options import environment_prefix, read_default
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock.load.settings import check_integer
 from redislock.probe import delete_keys
-from redislock.race.buyer import open_buyers
-from redislock.race.model import USER, Race, logger, name_buyers
-from redislock.race.redis_steps import RoundTrip, StepDescriber
-from redislock.race.runner import Runner
-from redislock.race.steps import Step
+from redislock.scenarios.race.buyer import open_buyers
+from redislock.scenarios.race.model import USER, Race, logger, name_buyers
+from redislock.scenarios.race.redis_steps import RoundTrip, StepDescriber
+from redislock.scenarios.race.runner import Runner
+from redislock.scenarios.race.steps import Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from redislock import Result
-    from redislock.race.buyer import Buyer
-    from redislock.race.model import LostReply
+    from redislock.scenarios.race.buyer import Buyer
+    from redislock.scenarios.race.model import LostReply
 
 __all__ = ["check_url", "run"]
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from redislock import Result
     from redislock.load.consistency import Entry
-    from redislock.race.steps import Step
+    from redislock.scenarios.race.steps import Step
 
 __all__ = ["MAX_BUYERS", "LostReply", "Race", "describe_lost_update", "logger", "name_buyers"]
 

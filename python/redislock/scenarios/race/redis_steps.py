@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from redislock.race.model import describe_lost_update
-from redislock.race.resp import ErrorReply
-from redislock.race.steps import NO_REPLY, StepText
+from redislock._servers.resp import ErrorReply
+from redislock.scenarios.race.model import describe_lost_update
+from redislock.scenarios.race.steps import NO_REPLY, StepText
 
 __all__ = ["RoundTrip", "StepDescriber"]
 
