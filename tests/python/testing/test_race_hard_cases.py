@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import secrets
+import socket
 import threading
 import time
 import uuid
@@ -13,6 +14,7 @@ import pytest
 import redis
 
 from redislock.testing import Race
+from redislock.testing._race.database import Database
 
 pytestmark = pytest.mark.ci
 
@@ -118,6 +120,36 @@ def test_lock_expires_although_its_name_resembles_a_random_key(race, r):
 
     with pytest.raises(AssertionError, match="until its lock had expired"):
         race(buy, buy, faults=["pause"], depth=1, timeout=LONG)
+
+
+def test_expiring_key_that_one_serial_run_has_by_chance_is_ignored(race, r):
+    clock = Clock()
+
+    def setup():
+        clock.tick()
+        if clock.runs in {1, SERIAL_RUNS + 1}:  # as if from a background thread
+            r.set("heartbeat", 1, ex=600)
+
+    race(lambda: r.incr("n"), lambda: r.incr("n"), setup=setup, faults=(), timeout=LONG)
+
+
+def test_client_may_disconnect_just_when_its_turn_has_come(race, monkeypatch):
+    connections, count_changes = [], Database.count_changes
+
+    def visit():
+        with socket.create_connection(("127.0.0.1", race.port)) as connection:
+            connections.append(connection)
+            connection.sendall(b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n")
+            connection.recv(100)
+
+    def disconnect_once(database):
+        monkeypatch.setattr(Database, "count_changes", count_changes)
+        connections[0].shutdown(socket.SHUT_RDWR)
+        time.sleep(0.1)  # the proxy notices it
+        return count_changes(database)
+
+    monkeypatch.setattr(Database, "count_changes", disconnect_once)
+    race(visit, visit, faults=(), timeout=LONG)
 
 
 def test_other_database_is_refused(race):

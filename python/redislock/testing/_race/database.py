@@ -66,14 +66,13 @@ class Database:
         return sorted(entry for key in self._call(b"KEYS", b"*") for entry in self._entries(key))
 
     def _entries(self, key: bytes) -> Iterator[Entry]:
-        kind = self._call(b"TYPE", key)
+        kind, expires = self._call(b"TYPE", key), self._expires(key)
         command, *arguments = _READ.get(kind, b"DUMP").split()
         value = self._call(command, key, *arguments)
         if kind in {b"hash", b"zset"}:
             members = [f"{to_text(a)}: {to_text(b)}" for a, b in zip(value[::2], value[1::2], strict=True)]
         else:
             members = value if kind == b"set" else [value]
-        expires = self._expires(key)
         return (Entry(to_text(key), to_text(each), expires) for each in members)
 
     def _expires(self, key: bytes) -> bool:

@@ -97,7 +97,8 @@ class Race:
             if setup:
                 _call(self._loop, setup)
             scheduler = Scheduler(self._proxy, self._database, baseline, timeout)
-            return scheduler.execute({name: functions[name] for name in names}, plan)
+            with self._proxy.changed:
+                return scheduler.execute({name: functions[name] for name in names}, plan)
 
         names = "".join(functions)
         search = Search(names, execute, _bind(self._loop, check), faults, max_runs)

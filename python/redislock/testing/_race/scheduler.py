@@ -80,7 +80,11 @@ class Scheduler:
         self._run = Run(())
 
     def execute(self, functions: Mapping[str, Callable[[], Any]], plan: Plan) -> Run:
-        """Run the functions until all have ended, or the time is up."""
+        """Run the functions until all have ended, or the time is up.
+
+        Hold the lock `Proxy.changed` during this call, which releases it only while waiting. Otherwise the
+        proxy could close the connection of a request in the middle of a step, because its client has left.
+        """
         callers = [_Caller(*each) for each in functions.items()]
         self._callers = list(callers)
         self._run.plan, moves = plan, collections.deque(plan)
@@ -118,8 +122,7 @@ class Scheduler:
         self._stop_holding(self._proxy.forward)
 
     def _stop_holding(self, release: Callable[[Request], object]) -> None:
-        with self._proxy.changed:
-            self._proxy.holding = False
+        self._proxy.holding = False
         while held := self._proxy.held:
             release(held[0])
 
@@ -252,7 +255,7 @@ class Scheduler:
         if result.value != [None] or (caller.blocked and float(command[position])):  # found, or timed out
             caller.blocked = False
             return [Message(result.raw.removeprefix(b"*1\r\n"), result.value[0])]
-        time.sleep(_SLICE * caller.blocked)
+        self._proxy.wait(lambda: False, _SLICE * caller.blocked)
         caller.blocked = True
         return []
 
@@ -272,9 +275,8 @@ class Scheduler:
         if self._locks:
             self._database.delete(self._locks)
             self._run.timeline.append(Event("", f"{', '.join(sorted(map(to_text, self._locks)))} expires"))
-            self._locks = set()
-            for each in self._callers:
-                each.locks.clear()
+            for locks in [self._locks, *(each.locks for each in self._callers)]:
+                locks.clear()
 
     def _crash(self, caller: _Caller, seconds: float) -> None:
         """Answer a caller with errors, so that it cannot clean up. It may retry beyond `seconds`."""

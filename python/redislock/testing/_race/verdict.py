@@ -37,12 +37,12 @@ class SerialRuns:
         self.by_order = runs
         self.all = [run for repetitions in runs.values() for run in repetitions]
         self._stable = {word for each in runs.values() for word in set.intersection(*map(_words, each))}
-        self._keys = {self._mask(entry.key) for run in self.all for entry in run.data}
+        self._keys = {key for each in runs.values() for key in set.intersection(*map(self._keys_of, each))}
         self._writers = {step.move.caller for run in self.all for step in run.steps if step.wrote}
         self._results = {each for run in self.all for each in self._results_of(run).items()}
 
     def is_left_behind(self, key: str) -> bool:
-        """Return whether a serial run ends with such a key."""
+        """Return whether a serial order ends with such a key in all its repetitions."""
         return self._mask(key) in self._keys
 
     def has_changing_binary_data(self) -> bool:
@@ -80,6 +80,9 @@ class SerialRuns:
             and self._data_of(each, with_expiring=with_expiring) == data
             for each in self.all
         )
+
+    def _keys_of(self, run: Run) -> set[str]:
+        return {self._mask(entry.key) for entry in run.data}
 
     def _results_of(self, run: Run) -> dict[str, str]:
         return {name: self._mask(str(outcome)) for name, outcome in run.outcomes.items()}
