@@ -1,12 +1,14 @@
 """Fixtures for all tests: real servers that are started for this test run."""
 
 import contextlib
+import fcntl
 import gc
 import itertools
 import os
 import re
 import signal
 
+import bytecode  # noqa: F401
 import hypothesis_profile  # noqa: F401
 import matrix
 import programs
@@ -58,6 +60,21 @@ def pytest_collection():
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Let only one process at a time import a test file.
+
+    The first one rewrites the assertions, and the others find the result in the cache. Otherwise all workers
+    of pytest-xdist would rewrite each file at the same time.
+    """
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open("rb") as file:
+        with contextlib.suppress(OSError):  # some file systems have no locks
+            fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(trylast=True)  # after -k and -m, so that these can select every case
