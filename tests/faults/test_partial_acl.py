@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
+from all_keys import read_all
 from changes import CHANGES, change
 
 import redislock
@@ -59,9 +60,7 @@ def try_change(client, operation, user, key):
 
 def contents(raw):
     """Return the value of each key, and in how many hours it expires."""
-    read = {"zset": lambda key: raw.zrange(key, 0, -1, withscores=True), "stream": raw.xrange}
-    read |= {"list": lambda key: raw.lrange(key, 0, -1), "string": raw.get}
-    return {key: (read[raw.type(key)](key), round(raw.ttl(key) / 3600)) for key in raw.scan_iter()}
+    return {key: (value, round(ttl / 3_600_000)) for key, value, ttl in read_all(raw)}
 
 
 def prepare_orders(owner):

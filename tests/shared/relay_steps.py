@@ -49,7 +49,12 @@ def crash(server):
 
 def contents(raw):
     """Return all keys with their values and times to live, except for the reports of relays."""
-    return {key: (raw.dump(key), raw.pttl(key) > 0) for key in raw.keys() if not key.endswith(":status")}  # noqa: SIM118
+    keys = [key for key in raw.keys() if not key.endswith(":status")]  # noqa: SIM118
+    with raw.pipeline(transaction=False) as pipeline:
+        for key in keys:
+            pipeline.dump(key).pttl(key)
+        replies = iter(pipeline.execute())
+    return {key: (next(replies), next(replies) > 0) for key in keys}
 
 
 def go_back(raw, earlier):

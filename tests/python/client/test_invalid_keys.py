@@ -17,6 +17,13 @@ MALFORMED = ["12.5", "abc", "", " 5", "5 ", "+5", "-05", "007", "00", "-0", "1e3
 OUT_OF_RANGE = [2**53, 2**53 + 1, -(2**53), 2**63 - 1, 2**63, 2**64, 10**400 - 1]
 INVALID_BALANCES = [*MALFORMED, *map(str, OUT_OF_RANGE)]
 
+# Returns a digest of each key's value. One script is quicker than a command for each key.
+DIGESTS = """
+local digests = {}
+for index, key in ipairs(KEYS) do digests[index] = redis.sha1hex(redis.call('DUMP', key) or '') end
+return digests
+"""
+
 
 def overwrite(raw, key, key_type):
     raw.delete(key)
@@ -42,9 +49,7 @@ def check_error(client, raw, user):
     keys = client.client.keys(user)
 
     def snapshot():
-        return [
-            raw.dump(each) for each in (keys["balance"], keys["history"], keys["once"] + "k", keys["lock"])
-        ]
+        return raw.eval(DIGESTS, 4, keys["balance"], keys["history"], keys["once"] + "k", keys["lock"])
 
     def check(error, method, *arguments, **options):
         before = snapshot()

@@ -6,6 +6,7 @@ import time
 from datetime import UTC, datetime
 
 import pytest
+from all_keys import read_all
 from increx import require_increx
 from relay_steps import HASH, STREAM, contents, crash, finish, go_back
 from waiting import in_background, wait_until
@@ -296,9 +297,7 @@ def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay,
 
     def readable_contents():
         """Redis can store the same set or list in several ways."""
-        read = {"zset": lambda key: raw.zrange(key, 0, -1, withscores=True), "stream": raw.xrange}
-        read |= {"list": lambda key: raw.lrange(key, 0, -1), "string": raw.get, "hash": raw.hgetall}
-        return {key: (read[raw.type(key)](key), raw.pttl(key) > 0) for key in raw.scan_iter(count=1000)}
+        return {key: (value, ttl > 0) for key, value, ttl in read_all(raw)}
 
     for user in ("ann", "bob"):
         bank.init(user, 100)
