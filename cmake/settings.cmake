@@ -35,6 +35,9 @@ if(REDISLOCK_SANITIZE)
   add_compile_options(-fsanitize=${REDISLOCK_SANITIZE} -fno-sanitize-recover=all
     -fno-omit-frame-pointer -g1)
   add_link_options(-fsanitize=${REDISLOCK_SANITIZE})
+  if(REDISLOCK_SANITIZE MATCHES "address")
+    add_compile_options(-Og) # instead of -O1, with which the many checks take twice as long to compile
+  endif()
   if(REDISLOCK_SANITIZE MATCHES "thread")
     # Avoids false reports. By default, the dynamic loader allocates and frees the thread-local variables of a
     # module that is loaded at run time. ThreadSanitizer does not notice that, and reports a race if the
@@ -50,6 +53,12 @@ target_compile_definitions(redislock_settings INTERFACE
   REDISLOCK_VERSION="${PROJECT_VERSION}"
   REDISLOCK_COMPILER="${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}")
 target_link_libraries(redislock_settings INTERFACE Threads::Threads)
+
+if(REDISLOCK_SANITIZE MATCHES "address" AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  # The same checks, but as calls of functions instead of inline code, which is quicker to compile.
+  target_compile_options(redislock_settings INTERFACE
+    --param=asan-instrumentation-with-call-threshold=0 --param=use-after-scope-direct-emission-threshold=0)
+endif()
 
 if(REDISLOCK_DEVELOPER)
   target_compile_options(redislock_settings INTERFACE
