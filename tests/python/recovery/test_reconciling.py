@@ -161,7 +161,7 @@ def test_wrong_database_deletes_nothing(cli, bank, tmp_path):
 
 @on_both_databases
 def test_existing_accounts_are_restored_after_the_first_copy(own_server, reconcile, make_relay, raw):
-    with redislock.Client(own_server.url) as old:
+    with redislock.Client(own_server.url, timeout=60) as old:  # the record of `acquire` lasts twice as long
         old.init("ann", 2000)
         old.withdraw("ann", 1, idempotency_key="key")
         old.reserve("ann", 9, "open", hold=100)
