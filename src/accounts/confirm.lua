@@ -51,8 +51,8 @@ local function charge(request, budget)
   return 0
 end
 
--- No budget pays, and the record refuses all later calls. So a repeated webhook cannot succeed after the shop has returned
--- the buyer's money.
+-- No budget pays, and the record refuses all later calls. The shop may now return the buyer's card payment, so a repeated
+-- `confirm`, for example from the payment provider's webhook, must not succeed later.
 local function cancel_order(request, refused_by)
   for _, account in ipairs(request.accounts) do add(account, -account.added) end
   local result = {status = 'insufficient', state = 'cancelled', balances = list_balances(request), refused_by = refused_by}
