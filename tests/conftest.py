@@ -1,8 +1,10 @@
 """Fixtures for all tests: real servers that are started for this test run."""
 
+import asyncio
 import contextlib
 import fcntl
 import gc
+import inspect
 import itertools
 import os
 import re
@@ -98,6 +100,19 @@ def pytest_runtest_setup(item):
 def pytest_runtest_call():
     with skip_without_server():
         return (yield)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    """Run a test that is a coroutine function: with `asyncio.run`, unless it has the argument `rt`."""
+    if not inspect.iscoroutinefunction(pyfuncitem.obj):
+        return None
+    arguments = {each: pyfuncitem.funcargs[each] for each in inspect.signature(pyfuncitem.obj).parameters}
+    if "rt" in arguments:
+        arguments["rt"].run(lambda _: pyfuncitem.obj(**arguments))
+    else:
+        asyncio.run(pyfuncitem.obj(**arguments))
+    return True
 
 
 def pytest_terminal_summary(terminalreporter, config):
@@ -202,6 +217,12 @@ def postgres():
         with sql.connect(running.url) as client:
             client.migrate()
         yield running
+
+
+@pytest.fixture
+def rt(runtime):
+    """Runs a test that is a coroutine function in threads, greenlets or asyncio tasks. See runtimes.py."""
+    return runtime
 
 
 @pytest.fixture

@@ -89,81 +89,72 @@ def test_cancel_after_every_number_of_loop_steps(operation, keyed, run_loop, ser
 
 @pytest.mark.ci
 @pytest.mark.parametrize("operation", CHANGES)
-def test_cancel_at_every_moment_on_a_slow_connection(operation, proxy, server, raw, user):
-    async def run():
-        client_name = f"cancelled-{operation}"
-        async with redislock.asyncio.Client(proxy.url, client_name=client_name, **OPTIONS) as client:
-            await client.init(user, 10**6)
-            await change(client, operation, user)
-            await change(client, operation, user)
-            proxy.dribble(0.0003)
-            results = []
-            for delay_ms in range(0, 40, 2):
-                tasks = [asyncio.ensure_future(change(client, operation, user)) for _ in range(3)]
-                await asyncio.sleep(delay_ms * 0.001)
-                for task in tasks[: 2 + delay_ms // 2 % 2]:  # two or all three
-                    task.cancel()
-                results += await asyncio.gather(*tasks, return_exceptions=True)
-            proxy.dribble(0)
-            await wait_until_idle(client)
-            assert sum(isinstance(each, asyncio.CancelledError) for each in results) > 10
-            succeeded = sum(getattr(each, "status", None) == "ok" for each in results)
-            moved = abs(10**6 - await client.balance(user)) - 2  # without the first two calls
-            assert succeeded <= moved <= len(results)
-            # A lock that is acquired for a cancelled call is released when the reply arrives.
-            await asyncio.to_thread(wait_until, lambda: not raw.exists(client.keys(user)["lock"]))
-            await check_connections_and_lock(client, user)
-            mine = [each for each in raw.client_list() if each["name"] == client_name]
-            assert len(mine) <= 1 + MAX_CONNECTIONS
-
-    asyncio.run(run())
-
-
-def test_cancel_while_queueing_for_a_connection(proxy, raw, user):
-    async def run():
-        async with redislock.asyncio.Client(proxy.url, **OPTIONS) as client:
-            await client.init(user, 100)
-            await check_connections_and_lock(client, user)
-            before = await client.balance(user)
-            proxy.hold("reply")
-            tasks = [asyncio.ensure_future(client.withdraw_watch(user, 1)) for _ in range(20)]
-            await asyncio.sleep(0.02)
-            for task in tasks[MAX_CONNECTIONS:][::2]:
+async def test_cancel_at_every_moment_on_a_slow_connection(operation, proxy, server, raw, user):
+    client_name = f"cancelled-{operation}"
+    async with redislock.asyncio.Client(proxy.url, client_name=client_name, **OPTIONS) as client:
+        await client.init(user, 10**6)
+        await change(client, operation, user)
+        await change(client, operation, user)
+        proxy.dribble(0.0003)
+        results = []
+        for delay_ms in range(0, 40, 2):
+            tasks = [asyncio.ensure_future(change(client, operation, user)) for _ in range(3)]
+            await asyncio.sleep(delay_ms * 0.001)
+            for task in tasks[: 2 + delay_ms // 2 % 2]:  # two or all three
                 task.cancel()
-            await asyncio.sleep(0)
-            assert in_flight(client) <= 20
-            proxy.release()
-            results = await asyncio.gather(*tasks, return_exceptions=True)
-            ok = sum(getattr(each, "status", None) == "ok" for each in results)
-            cancelled = sum(isinstance(each, asyncio.CancelledError) for each in results)
-            assert cancelled == 9  # every other one of the 18 calls that waited for a connection
-            assert await client.balance(user) == before - ok
-            await check_connections_and_lock(client, user)
+            results += await asyncio.gather(*tasks, return_exceptions=True)
+        proxy.dribble(0)
+        await wait_until_idle(client)
+        assert sum(isinstance(each, asyncio.CancelledError) for each in results) > 10
+        succeeded = sum(getattr(each, "status", None) == "ok" for each in results)
+        moved = abs(10**6 - await client.balance(user)) - 2  # without the first two calls
+        assert succeeded <= moved <= len(results)
+        # A lock that is acquired for a cancelled call is released when the reply arrives.
+        await asyncio.to_thread(wait_until, lambda: not raw.exists(client.keys(user)["lock"]))
+        await check_connections_and_lock(client, user)
+        mine = [each for each in raw.client_list() if each["name"] == client_name]
+        assert len(mine) <= 1 + MAX_CONNECTIONS
 
-    asyncio.run(run())
+
+async def test_cancel_while_queueing_for_a_connection(proxy, raw, user):
+    async with redislock.asyncio.Client(proxy.url, **OPTIONS) as client:
+        await client.init(user, 100)
+        await check_connections_and_lock(client, user)
+        before = await client.balance(user)
+        proxy.hold("reply")
+        tasks = [asyncio.ensure_future(client.withdraw_watch(user, 1)) for _ in range(20)]
+        await asyncio.sleep(0.02)
+        for task in tasks[MAX_CONNECTIONS:][::2]:
+            task.cancel()
+        await asyncio.sleep(0)
+        assert in_flight(client) <= 20
+        proxy.release()
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+        ok = sum(getattr(each, "status", None) == "ok" for each in results)
+        cancelled = sum(isinstance(each, asyncio.CancelledError) for each in results)
+        assert cancelled == 9  # every other one of the 18 calls that waited for a connection
+        assert await client.balance(user) == before - ok
+        await check_connections_and_lock(client, user)
 
 
-def test_lock_is_released_after_wait_for_times_out_or_coroutine_is_closed(proxy, raw, user):
-    async def run():
-        async with redislock.asyncio.Client(proxy.url, **OPTIONS) as client:
-            await client.init(user, 100)
-            await client.withdraw_lock(user, 1)
-            proxy.hold("reply")
-            for strategy in WITHDRAWALS:
-                with pytest.raises(asyncio.TimeoutError):
-                    await asyncio.wait_for(client.withdraw(user, 1, strategy=strategy), 0.05)
-                # Without a task: closed before it ends, like a garbage-collected coroutine.
-                coroutine = client.withdraw(user, 1, strategy=strategy)
-                coroutine.send(None)
-                await asyncio.sleep(0.02)
-                coroutine.close()
-            proxy.release()
-            await wait_until_idle(client)
-            await asyncio.to_thread(wait_until, lambda: not raw.exists(client.keys(user)["lock"]))
-            assert await client.balance(user) >= 100 - 1 - 2  # both calls of withdraw_lua may have run
-            await check_connections_and_lock(client, user)
-
-    asyncio.run(run())
+async def test_lock_is_released_after_wait_for_times_out_or_coroutine_is_closed(proxy, raw, user):
+    async with redislock.asyncio.Client(proxy.url, **OPTIONS) as client:
+        await client.init(user, 100)
+        await client.withdraw_lock(user, 1)
+        proxy.hold("reply")
+        for strategy in WITHDRAWALS:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(client.withdraw(user, 1, strategy=strategy), 0.05)
+            # Without a task: closed before it ends, like a garbage-collected coroutine.
+            coroutine = client.withdraw(user, 1, strategy=strategy)
+            coroutine.send(None)
+            await asyncio.sleep(0.02)
+            coroutine.close()
+        proxy.release()
+        await wait_until_idle(client)
+        await asyncio.to_thread(wait_until, lambda: not raw.exists(client.keys(user)["lock"]))
+        assert await client.balance(user) >= 100 - 1 - 2  # both calls of withdraw_lua may have run
+        await check_connections_and_lock(client, user)
 
 
 GEVENT = """

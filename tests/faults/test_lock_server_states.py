@@ -96,17 +96,14 @@ def test_commands_that_free_memory_work_on_a_full_server(server, raw):
 # --- busy
 
 
-def test_waiting_for_a_lock_continues_while_the_server_is_busy(runtime, server, raw):
-    async def body(rt):
-        with busy_server(server, raw):
-            waiter = await rt.spawn(acquire, rt)
-            await rt.sleep(0.1)
-        assert await rt.join(waiter)
-
-    async def acquire(rt):
+async def test_waiting_for_a_lock_continues_while_the_server_is_busy(rt, server, raw):
+    async def acquire():
         return await rt.result(rt.client.lock(NAME, wait=10).acquire())
 
-    runtime.run(body)
+    with busy_server(server, raw):
+        waiter = await rt.spawn(acquire)
+        await rt.sleep(0.1)
+    assert await rt.join(waiter)
 
 
 def test_wait_limit_holds_while_the_server_is_busy(server, raw):

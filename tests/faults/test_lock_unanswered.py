@@ -1,6 +1,5 @@
 """The reply to a lock's release does not arrive in time."""
 
-import asyncio
 import time
 
 import pytest
@@ -128,19 +127,16 @@ def test_inner_with_block_releases_its_own_permit(proxy, connect, raw, name):
     proxy.wait_for(lambda: not raw.exists(name))
 
 
-def test_unanswered_release_in_asyncio(proxy, raw, name):
-    async def main():
-        async with redislock.asyncio.Client(proxy.url) as client:
-            lock = client.lock(name, reentrant=True)
-            held = await lock.acquire()
-            proxy.hold("reply")
-            with short_release_timeout(), pytest.raises(redislock.Error):
-                await lock.release()
-            proxy.release()
-            assert held.remaining == 0.0
-            wait_until(lambda: not raw.exists(name), 10)
-            async with lock:
-                assert await lock.owned()
-            assert not raw.exists(name)
-
-    asyncio.run(main())
+async def test_unanswered_release_in_asyncio(proxy, raw, name):
+    async with redislock.asyncio.Client(proxy.url) as client:
+        lock = client.lock(name, reentrant=True)
+        held = await lock.acquire()
+        proxy.hold("reply")
+        with short_release_timeout(), pytest.raises(redislock.Error):
+            await lock.release()
+        proxy.release()
+        assert held.remaining == 0.0
+        wait_until(lambda: not raw.exists(name), 10)
+        async with lock:
+            assert await lock.owned()
+        assert not raw.exists(name)

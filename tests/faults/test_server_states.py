@@ -255,22 +255,19 @@ def test_threads_continue_after_script_flush(account, connect):
     assert client.balance(user) == 10**6 - done
 
 
-def test_tasks_continue_after_script_flush(account):
+async def test_tasks_continue_after_script_flush(account):
     server, _, raw, user = account
 
-    async def run():
-        async with redislock.asyncio.Client(server.url) as client:
-            await client.init(user, 10**6)
-            for burst in range(20):
-                raw.script_flush()
-                results = await asyncio.gather(
-                    *(client.withdraw_lua(user, 1) for _ in range(20)),
-                    *(client.deposit(user, 1, idempotency_key=f"{burst}") for _ in range(5)),
-                )
-                assert {each.status for each in results} == {"ok"}
-            assert await client.balance(user) == 10**6 - 20 * 20 + 20
-
-    asyncio.run(run())
+    async with redislock.asyncio.Client(server.url) as client:
+        await client.init(user, 10**6)
+        for burst in range(20):
+            raw.script_flush()
+            results = await asyncio.gather(
+                *(client.withdraw_lua(user, 1) for _ in range(20)),
+                *(client.deposit(user, 1, idempotency_key=f"{burst}") for _ in range(5)),
+            )
+            assert {each.status for each in results} == {"ok"}
+        assert await client.balance(user) == 10**6 - 20 * 20 + 20
 
 
 # --- temporary errors

@@ -79,23 +79,20 @@ def test_calls_time_out_if_the_server_never_replies(proxy, connect):
         assert not client.health().reachable
 
 
-def test_many_asyncio_calls_time_out_together(proxy, user):
-    async def run():
-        async with redislock.asyncio.Client(proxy.url, timeout=0.3) as client:
-            await client.init(user, 100)
-            proxy.drop()
-            begin = time.monotonic()
-            results = await asyncio.gather(
-                *(client.withdraw_lua(user, 1) for _ in range(50)),
-                *(client.withdraw_watch(user, 1) for _ in range(100)),  # more than the connection limit
-                return_exceptions=True,
-            )
-            assert time.monotonic() - begin < 0.3 + 2 * TOLERANCE
-            assert {type(each) for each in results[:50]} == {OutcomeUnknownError}
-            assert {type(each) for each in results[50:]} == {redislock.TimeoutError}
-            proxy.release()
-
-    asyncio.run(run())
+async def test_many_asyncio_calls_time_out_together(proxy, user):
+    async with redislock.asyncio.Client(proxy.url, timeout=0.3) as client:
+        await client.init(user, 100)
+        proxy.drop()
+        begin = time.monotonic()
+        results = await asyncio.gather(
+            *(client.withdraw_lua(user, 1) for _ in range(50)),
+            *(client.withdraw_watch(user, 1) for _ in range(100)),  # more than the connection limit
+            return_exceptions=True,
+        )
+        assert time.monotonic() - begin < 0.3 + 2 * TOLERANCE
+        assert {type(each) for each in results[:50]} == {OutcomeUnknownError}
+        assert {type(each) for each in results[50:]} == {redislock.TimeoutError}
+        proxy.release()
 
 
 @pytest.mark.parametrize("interval", [0.002, 0.05])
@@ -151,32 +148,29 @@ def test_late_reply_is_not_assigned_to_another_call(operation, proxy, connect, u
     assert client.withdraw_watch(user + "-other", 1).balance == 6
 
 
-def test_late_replies_of_cancelled_calls_are_discarded(proxy, user):
-    async def run():
-        async with redislock.asyncio.Client(proxy.url) as client:
-            await client.init(user, 10**6)
-            for number in range(20):
-                await client.init(f"{user}-{number}", number)
-            proxy.hold("reply")
-            calls = [asyncio.ensure_future(client.balance(f"{user}-{n}")) for n in range(20)]
-            calls += [asyncio.ensure_future(client.withdraw_lua(user, 1)) for _ in range(20)]
-            calls += [asyncio.ensure_future(client.withdraw_watch(user, 1)) for _ in range(20)]
-            await asyncio.sleep(0.05)
-            for call in calls[::2]:
-                call.cancel()
-            await asyncio.sleep(0)
-            proxy.release()
-            for number in range(19, -1, -1):
-                assert await client.balance(f"{user}-{number}") == number
-            results = await asyncio.gather(*calls, return_exceptions=True)
-            assert list(results[1:20:2]) == list(range(1, 20, 2))
-            for each in results[::2]:
-                assert isinstance(each, asyncio.CancelledError)
-            succeeded = sum(each.status == "ok" for each in results[21::2])
-            withdrawn = 10**6 - await client.balance(user)
-            assert succeeded <= withdrawn <= succeeded + 20
-
-    asyncio.run(run())
+async def test_late_replies_of_cancelled_calls_are_discarded(proxy, user):
+    async with redislock.asyncio.Client(proxy.url) as client:
+        await client.init(user, 10**6)
+        for number in range(20):
+            await client.init(f"{user}-{number}", number)
+        proxy.hold("reply")
+        calls = [asyncio.ensure_future(client.balance(f"{user}-{n}")) for n in range(20)]
+        calls += [asyncio.ensure_future(client.withdraw_lua(user, 1)) for _ in range(20)]
+        calls += [asyncio.ensure_future(client.withdraw_watch(user, 1)) for _ in range(20)]
+        await asyncio.sleep(0.05)
+        for call in calls[::2]:
+            call.cancel()
+        await asyncio.sleep(0)
+        proxy.release()
+        for number in range(19, -1, -1):
+            assert await client.balance(f"{user}-{number}") == number
+        results = await asyncio.gather(*calls, return_exceptions=True)
+        assert list(results[1:20:2]) == list(range(1, 20, 2))
+        for each in results[::2]:
+            assert isinstance(each, asyncio.CancelledError)
+        succeeded = sum(each.status == "ok" for each in results[21::2])
+        withdrawn = 10**6 - await client.balance(user)
+        assert succeeded <= withdrawn <= succeeded + 20
 
 
 def test_short_timeout_does_not_affect_other_callers(proxy, connect, user):
@@ -208,27 +202,24 @@ def test_short_timeout_does_not_affect_other_callers(proxy, connect, user):
     assert balance == 100 - 1 - 1 + 1 - 1 - 1
 
 
-def test_cancelled_call_does_not_affect_other_callers(proxy, user):
-    async def run():
-        async with redislock.asyncio.Client(proxy.url) as client:
-            await client.init(user, 101)
-            await client.withdraw_lua(user, 1)  # so that the server knows the script
-            proxy.hold("reply")
-            calls = [asyncio.ensure_future(client.withdraw_lua(user, 1)) for _ in range(30)]
-            await asyncio.sleep(0.05)
-            for call in calls[10:20]:
-                call.cancel()
-            await asyncio.sleep(0.05)
-            proxy.release()
-            results = await asyncio.gather(*calls, return_exceptions=True)
-            others = results[:10] + results[20:]
-            assert {each.status for each in others} == {"ok"}
-            # All thirty requests were written, and each call received its own reply.
-            assert sorted(each.balance for each in others) == sorted([*range(90, 100), *range(70, 80)])
-            assert await client.balance(user) == 70
-            assert proxy.accepted == 1
-
-    asyncio.run(run())
+async def test_cancelled_call_does_not_affect_other_callers(proxy, user):
+    async with redislock.asyncio.Client(proxy.url) as client:
+        await client.init(user, 101)
+        await client.withdraw_lua(user, 1)  # so that the server knows the script
+        proxy.hold("reply")
+        calls = [asyncio.ensure_future(client.withdraw_lua(user, 1)) for _ in range(30)]
+        await asyncio.sleep(0.05)
+        for call in calls[10:20]:
+            call.cancel()
+        await asyncio.sleep(0.05)
+        proxy.release()
+        results = await asyncio.gather(*calls, return_exceptions=True)
+        others = results[:10] + results[20:]
+        assert {each.status for each in others} == {"ok"}
+        # All thirty requests were written, and each call received its own reply.
+        assert sorted(each.balance for each in others) == sorted([*range(90, 100), *range(70, 80)])
+        assert await client.balance(user) == 70
+        assert proxy.accepted == 1
 
 
 # --- connections that swallow everything, while new ones work
@@ -259,22 +250,19 @@ def test_change_without_a_key_is_not_repeated_after_a_silent_loss(operation, pro
     assert int(raw.get(client.keys(user)["balance"])) == expected_balance(operation, balance)
 
 
-def test_idle_connections_are_closed_after_one_was_lost_silently(proxy, user):
-    async def run():
-        async with redislock.asyncio.Client(proxy.url, timeout=2) as client:
-            await client.init(user, 100)
-            users = [f"{user}-{number}" for number in range(20)]
-            await asyncio.gather(*(client.init(each, 1) for each in users))
-            await asyncio.gather(*(client.withdraw_watch(each, 1) for each in users))
-            assert proxy.connections > 10
-            proxy.drop(new_connections=False)
-            with at_most(1.5):
+async def test_idle_connections_are_closed_after_one_was_lost_silently(proxy, user):
+    async with redislock.asyncio.Client(proxy.url, timeout=2) as client:
+        await client.init(user, 100)
+        users = [f"{user}-{number}" for number in range(20)]
+        await asyncio.gather(*(client.init(each, 1) for each in users))
+        await asyncio.gather(*(client.withdraw_watch(each, 1) for each in users))
+        assert proxy.connections > 10
+        proxy.drop(new_connections=False)
+        with at_most(1.5):
+            assert (await client.withdraw_watch(user, 1)).status == "ok"
+        with at_most(0.5):
+            for _ in range(20):
                 assert (await client.withdraw_watch(user, 1)).status == "ok"
-            with at_most(0.5):
-                for _ in range(20):
-                    assert (await client.withdraw_watch(user, 1)).status == "ok"
-
-    asyncio.run(run())
 
 
 def test_lock_is_acquired_within_its_own_limit_after_a_silent_loss(proxy, connect, raw, user):

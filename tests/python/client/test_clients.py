@@ -101,15 +101,12 @@ def test_unused_client_can_be_closed():
         client.balance("alice")
 
 
-def test_async_with_block_closes_the_client(server, user):
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            await client.init(user, 1)
-        with pytest.raises(redislock.ClosedError, match="closed"):
-            await client.balance(user)
-        await client.aclose()
-
-    asyncio.run(use())
+async def test_async_with_block_closes_the_client(server, user):
+    async with redislock.asyncio.Client(server.url) as client:
+        await client.init(user, 1)
+    with pytest.raises(redislock.ClosedError, match="closed"):
+        await client.balance(user)
+    await client.aclose()
 
 
 @pytest.mark.threads
@@ -123,18 +120,15 @@ def test_close_ends_pending_calls(server, user, raw):
     assert [type(each.exception(10)) for each in calls] == [redislock.ClosedError] * 4
 
 
-def test_aclose_ends_pending_calls(server, user, raw):
-    async def use():
-        client = redislock.asyncio.Client(server.url)
-        await client.init(user, 1)
-        raw.set(client.keys(user)["lock"], "another token", px=60_000)
-        tasks = [asyncio.create_task(client.withdraw_lock(user, 1, wait=30)) for _ in range(4)]
-        await asyncio.sleep(0.02)  # until all wait for the lock
-        await client.aclose()
-        results = await asyncio.gather(*tasks, return_exceptions=True)
-        assert [type(each) for each in results] == [redislock.ClosedError] * 4
-
-    asyncio.run(use())
+async def test_aclose_ends_pending_calls(server, user, raw):
+    client = redislock.asyncio.Client(server.url)
+    await client.init(user, 1)
+    raw.set(client.keys(user)["lock"], "another token", px=60_000)
+    tasks = [asyncio.create_task(client.withdraw_lock(user, 1, wait=30)) for _ in range(4)]
+    await asyncio.sleep(0.02)  # until all wait for the lock
+    await client.aclose()
+    results = await asyncio.gather(*tasks, return_exceptions=True)
+    assert [type(each) for each in results] == [redislock.ClosedError] * 4
 
 
 # ---- Settings
@@ -202,16 +196,13 @@ def test_from_redis_copies_the_settings(server, user):
             assert client.url.endswith("/4")
 
 
-def test_from_redis_with_an_asyncio_client(server, user):
-    async def use():
-        async with (
-            redis.asyncio.Redis.from_url(f"{server.url}/1") as redis_py_client,
-            redislock.asyncio.Client.from_redis(redis_py_client) as client,
-        ):
-            await client.init(user, 5)
-            assert await redis_py_client.get(client.keys(user)["balance"]) == b"5"
-
-    asyncio.run(use())
+async def test_from_redis_with_an_asyncio_client(server, user):
+    async with (
+        redis.asyncio.Redis.from_url(f"{server.url}/1") as redis_py_client,
+        redislock.asyncio.Client.from_redis(redis_py_client) as client,
+    ):
+        await client.init(user, 5)
+        assert await redis_py_client.get(client.keys(user)["balance"]) == b"5"
 
 
 def test_from_redis_with_tls_unix_sockets_and_ipv6():
@@ -400,32 +391,26 @@ def test_client_does_not_keep_the_context_of_its_first_caller():
     asyncio.run(use())
 
 
-def test_client_works_after_a_cancelled_call(server, user, raw):
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            await client.init(user, 10)
-            raw.set(client.keys(user)["lock"], "another token", px=60_000)
-            task = asyncio.create_task(client.withdraw_lock(user, 1, wait=30))
-            await asyncio.sleep(0.02)
-            task.cancel()
-            with pytest.raises(asyncio.CancelledError):
-                await task
-            with pytest.raises(asyncio.TimeoutError):
-                await asyncio.wait_for(client.withdraw_lock(user, 1, wait=30), 0.02)
-            assert await client.balance(user) == 10
-            assert raw.get(client.keys(user)["lock"]) == "another token"
-
-    asyncio.run(use())
+async def test_client_works_after_a_cancelled_call(server, user, raw):
+    async with redislock.asyncio.Client(server.url) as client:
+        await client.init(user, 10)
+        raw.set(client.keys(user)["lock"], "another token", px=60_000)
+        task = asyncio.create_task(client.withdraw_lock(user, 1, wait=30))
+        await asyncio.sleep(0.02)
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(client.withdraw_lock(user, 1, wait=30), 0.02)
+        assert await client.balance(user) == 10
+        assert raw.get(client.keys(user)["lock"]) == "another token"
 
 
-def test_concurrent_calls_are_executed_in_order(server, user):
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            await client.init(user, 500)
-            results = await asyncio.gather(*(client.withdraw_lua(user, 1) for _ in range(500)))
-            assert [each.balance for each in results] == list(range(499, -1, -1))
-
-    asyncio.run(use())
+async def test_concurrent_calls_are_executed_in_order(server, user):
+    async with redislock.asyncio.Client(server.url) as client:
+        await client.init(user, 500)
+        results = await asyncio.gather(*(client.withdraw_lua(user, 1) for _ in range(500)))
+        assert [each.balance for each in results] == list(range(499, -1, -1))
 
 
 # ---- A blocking call in a running loop

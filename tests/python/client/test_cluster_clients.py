@@ -125,14 +125,11 @@ def test_from_redis_with_a_cluster(cluster, user):
             assert redis_py_client.get(user) == lock.local.token
 
 
-def test_from_redis_with_an_asyncio_cluster(cluster, user):
-    async def use():
-        async with redis.asyncio.RedisCluster.from_url(f"redis://127.0.0.1:{cluster.nodes[0].port}") as given:
-            await check_async(redislock.asyncio.Client.from_redis(given), user)
-            async with redislock.asyncio.Lock(given, user, timeout=5):
-                assert await given.exists(user)
-
-    asyncio.run(use())
+async def test_from_redis_with_an_asyncio_cluster(cluster, user):
+    async with redis.asyncio.RedisCluster.from_url(f"redis://127.0.0.1:{cluster.nodes[0].port}") as given:
+        await check_async(redislock.asyncio.Client.from_redis(given), user)
+        async with redislock.asyncio.Lock(given, user, timeout=5):
+            assert await given.exists(user)
 
 
 def test_from_redis_with_address_remap(hidden_cluster, user):

@@ -38,35 +38,29 @@ async def wait_until_returned(rt, user):
 @pytest.mark.all_apis
 @cancellable
 @with_all_kinds
-def test_cancelled_caller(runtime, reserve, user):
-    async def body(rt):
-        rng = random.Random(5)
+async def test_cancelled_caller(rt, reserve, user):
+    rng = random.Random(5)
 
-        async def work(number):
-            async with rt.holding(reserve(rt.client, user, number)):
-                await rt.sleep(0.001)
+    async def work(number):
+        async with rt.holding(reserve(rt.client, user, number)):
+            await rt.sleep(0.001)
 
-        await fill(rt, user)
-        for number in range(50):
-            task = await rt.spawn(work, number)
-            await rt.sleep(0.001 + rng.random() * 0.002)
-            await rt.cancel(task, rng.choice([1, 2]))
-        await wait_until_returned(rt, user)
-
-    runtime.run(body)
+    await fill(rt, user)
+    for number in range(50):
+        task = await rt.spawn(work, number)
+        await rt.sleep(0.001 + rng.random() * 0.002)
+        await rt.cancel(task, rng.choice([1, 2]))
+    await wait_until_returned(rt, user)
 
 
 @pytest.mark.all_apis
 @with_all_kinds
-def test_client_that_closes_first(runtime, reserve, user):
-    async def body(rt):
-        await fill(rt, user)
-        client = type(rt.client)(rt.url)
-        async with rt.holding(reserve(client, user, 1)):
-            await rt.result(client.aclose() if hasattr(client, "aclose") else client.close())
-        await wait_until_returned(rt, user)
-
-    runtime.run(body)
+async def test_client_that_closes_first(rt, reserve, user):
+    await fill(rt, user)
+    client = type(rt.client)(rt.url)
+    async with rt.holding(reserve(client, user, 1)):
+        await rt.result(client.aclose() if hasattr(client, "aclose") else client.close())
+    await wait_until_returned(rt, user)
 
 
 @with_all_kinds

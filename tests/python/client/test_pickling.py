@@ -1,6 +1,5 @@
 """Objects that use a client cannot be pickled. The error names their class, and says what to do instead."""
 
-import asyncio
 import copy
 import pickle
 
@@ -49,13 +48,10 @@ def test_blocking_objects(name):
 
 
 @pytest.mark.parametrize("name", OBJECTS)
-def test_asyncio_objects(name):
-    async def check():
-        async with redislock.asyncio.Client("memory://") as client:
-            made = OBJECTS[name](client)
-            check_refused(await made if hasattr(made, "__await__") else made, name)
-
-    asyncio.run(check())
+async def test_asyncio_objects(name):
+    async with redislock.asyncio.Client("memory://") as client:
+        made = OBJECTS[name](client)
+        check_refused(await made if hasattr(made, "__await__") else made, name)
 
 
 def test_turns_events_and_methods():

@@ -22,92 +22,75 @@ async def read(rt, user):
     return await rt.result(rt.client.balance(user)), reservations.total
 
 
-def test_confirmed_block_charges_the_actual_price(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
+async def test_confirmed_block_charges_the_actual_price(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
+        assert (reservation.status, reservation.replayed) == ("ok", False)
+        assert await read(rt, user) == (70, 30)
+        result = await rt.result(reservation.confirm(12))
+    assert (result.status, result.balance, result.state) == ("ok", 88, "confirmed")
+    assert await read(rt, user) == (88, 0)
+
+
+async def test_unconfirmed_block_returns_the_money(rt, user):
+    async def use(error=None):
         async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
-            assert (reservation.status, reservation.replayed) == ("ok", False)
+            await rt.result(reservation.extend(60))
             assert await read(rt, user) == (70, 30)
-            result = await rt.result(reservation.confirm(12))
-        assert (result.status, result.balance, result.state) == ("ok", 88, "confirmed")
-        assert await read(rt, user) == (88, 0)
+            if error is not None:
+                raise error
 
-    runtime.run(body)
-
-
-def test_unconfirmed_block_returns_the_money(runtime, user):
-    async def body(rt):
-        async def use(error=None):
-            async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
-                await rt.result(reservation.extend(60))
-                assert await read(rt, user) == (70, 30)
-                if error is not None:
-                    raise error
-
-        await rt.result(rt.client.init(user, 100))
-        await use()
-        assert await read(rt, user) == (100, 0)
-        with pytest.raises(LookupError):
-            await use(LookupError())  # the id can be used again
-        assert await read(rt, user) == (100, 0)
-
-    runtime.run(body)
+    await rt.result(rt.client.init(user, 100))
+    await use()
+    assert await read(rt, user) == (100, 0)
+    with pytest.raises(LookupError):
+        await use(LookupError())  # the id can be used again
+    assert await read(rt, user) == (100, 0)
 
 
-def test_block_does_not_run_if_nothing_is_reserved(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
-        entered = []
+async def test_block_does_not_run_if_nothing_is_reserved(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    entered = []
 
-        async def enter(amount):
-            async with rt.holding(rt.client.reserve(user, amount, f"r{amount}")) as reservation:
-                entered.append(amount)
-                await rt.result(reservation.confirm())
+    async def enter(amount):
+        async with rt.holding(rt.client.reserve(user, amount, f"r{amount}")) as reservation:
+            entered.append(amount)
+            await rt.result(reservation.confirm())
 
-        with pytest.raises(redislock.ReservationError, match="insufficient") as caught:
-            await enter(101)
-        assert (caught.value.result.status, caught.value.result.balance) == ("insufficient", 100)
+    with pytest.raises(redislock.ReservationError, match="insufficient") as caught:
+        await enter(101)
+    assert (caught.value.result.status, caught.value.result.balance) == ("insufficient", 100)
+    await enter(30)
+    with pytest.raises(redislock.ReservationError, match="confirmed"):  # a payment that is delivered twice
         await enter(30)
-        with pytest.raises(
-            redislock.ReservationError, match="confirmed"
-        ):  # a payment that is delivered twice
-            await enter(30)
-        assert entered == [30]
-        assert await read(rt, user) == (70, 0)
-
-    runtime.run(body)
+    assert entered == [30]
+    assert await read(rt, user) == (70, 0)
 
 
 @pytest.mark.all_apis
 @cancellable
-def test_cancelled_block_returns_the_money(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
-        entered = []
+async def test_cancelled_block_returns_the_money(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    entered = []
 
-        async def work():
-            async with rt.holding(rt.client.reserve(user, 30, "r")):
-                entered.append(await read(rt, user))
-                await rt.sleep(60)
+    async def work():
+        async with rt.holding(rt.client.reserve(user, 30, "r")):
+            entered.append(await read(rt, user))
+            await rt.sleep(60)
 
-        task = await rt.spawn(work)
-        await rt.wait_until(lambda: entered)
-        await rt.cancel(task)
-        assert entered == [(70, 30)]
-        assert await read(rt, user) == (100, 0)
-
-    runtime.run(body)
+    task = await rt.spawn(work)
+    await rt.wait_until(lambda: entered)
+    await rt.cancel(task)
+    assert entered == [(70, 30)]
+    assert await read(rt, user) == (100, 0)
 
 
-def test_reservation_that_is_not_awaited_warns(user):
-    async def main():
-        async with redislock.asyncio.Client("memory://") as client:
-            await client.init(user, 100)
-            with pytest.warns(RuntimeWarning, match="never awaited"):
-                client.reserve(user, 30, "r")
-            assert await client.balance(user) == 100
-
-    asyncio.run(main())
+async def test_reservation_that_is_not_awaited_warns(user):
+    async with redislock.asyncio.Client("memory://") as client:
+        await client.init(user, 100)
+        with pytest.warns(RuntimeWarning, match="never awaited"):
+            client.reserve(user, 30, "r")
+        assert await client.balance(user) == 100
 
 
 def test_call_that_is_interrupted_when_its_reply_arrives_reserves_nothing(server, user):
@@ -130,50 +113,38 @@ def test_call_that_is_interrupted_when_its_reply_arrives_reserves_nothing(server
     asyncio.run(asyncio.wait_for(run(), 10))
 
 
-def test_invalid_confirmation_does_not_keep_the_money(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
-        with pytest.raises(TypeError, match="amount"):
-            async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
-                await rt.result(reservation.confirm(1.5))
-        assert await read(rt, user) == (100, 0)
-
-    runtime.run(body)
+async def test_invalid_confirmation_does_not_keep_the_money(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    with pytest.raises(TypeError, match="amount"):
+        async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
+            await rt.result(reservation.confirm(1.5))
+    assert await read(rt, user) == (100, 0)
 
 
-def test_ended_reservation_cannot_be_entered_again(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
-        reservation = await rt.result(rt.client.reserve(user, 30, "r"))
+async def test_ended_reservation_cannot_be_entered_again(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    reservation = await rt.result(rt.client.reserve(user, 30, "r"))
+    async with rt.holding(reservation):
+        pass
+    with pytest.raises(redislock.ReservationError, match="has ended"):
         async with rt.holding(reservation):
-            pass
-        with pytest.raises(redislock.ReservationError, match="has ended"):
-            async with rt.holding(reservation):
-                pytest.fail("nothing is reserved")
-
-    runtime.run(body)
+            pytest.fail("nothing is reserved")
 
 
-def test_block_cancels_only_what_no_other_call_has_used(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
-        async with rt.holding(rt.client.reserve(user, 30, "r")) as first:
-            async with rt.holding(rt.client.reserve(user, 30, "r")) as second:
-                assert (first.replayed, second.replayed) == (False, True)
-            assert await read(rt, user) == (70, 30)
+async def test_block_cancels_only_what_no_other_call_has_used(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    async with rt.holding(rt.client.reserve(user, 30, "r")) as first:
+        async with rt.holding(rt.client.reserve(user, 30, "r")) as second:
+            assert (first.replayed, second.replayed) == (False, True)
         assert await read(rt, user) == (70, 30)
-        assert await rt.result(first.cancel())
-        assert await read(rt, user) == (100, 0)
+    assert await read(rt, user) == (70, 30)
+    assert await rt.result(first.cancel())
+    assert await read(rt, user) == (100, 0)
 
-    runtime.run(body)
 
-
-def test_block_of_an_expired_reservation_keeps_the_next_one(runtime, user):
-    async def body(rt):
-        await rt.result(rt.client.init(user, 100))
-        async with rt.holding(rt.client.reserve(user, 30, "r", hold=0.05)):
-            await rt.sleep(0.06)
-            assert await rt.result(rt.client.reserve(user, 30, "r"))
-        assert await read(rt, user) == (70, 30)
-
-    runtime.run(body)
+async def test_block_of_an_expired_reservation_keeps_the_next_one(rt, user):
+    await rt.result(rt.client.init(user, 100))
+    async with rt.holding(rt.client.reserve(user, 30, "r", hold=0.05)):
+        await rt.sleep(0.06)
+        assert await rt.result(rt.client.reserve(user, 30, "r"))
+    assert await read(rt, user) == (70, 30)

@@ -56,19 +56,16 @@ def test_flushed_scripts_are_sent_again(new_server):
             run_all_scripts(client, str(i))
 
 
-def test_calls_in_flight_send_an_unknown_script_once(new_server):
+async def test_calls_in_flight_send_an_unknown_script_once(new_server):
     server, raw = new_server
 
-    async def run():
-        async with redislock.asyncio.Client(server.url) as client:
-            await client.init("alice", 2000)
-            raw.script_flush()
-            sent = count_calls(raw, "eval")
-            results = await asyncio.gather(*(client.withdraw_lua("alice", 1) for _ in range(2000)))
-            assert [each.balance for each in results] == list(range(1999, -1, -1))
-            assert count_calls(raw, "eval") == sent + 1
-
-    asyncio.run(run())
+    async with redislock.asyncio.Client(server.url) as client:
+        await client.init("alice", 2000)
+        raw.script_flush()
+        sent = count_calls(raw, "eval")
+        results = await asyncio.gather(*(client.withdraw_lua("alice", 1) for _ in range(2000)))
+        assert [each.balance for each in results] == list(range(1999, -1, -1))
+        assert count_calls(raw, "eval") == sent + 1
 
 
 @on_server

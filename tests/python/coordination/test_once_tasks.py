@@ -12,13 +12,11 @@ import redislock.asyncio
 
 APIS = combine_apis_with("server", "memory")
 ASYNCIO = [each for each in APIS if each.values[0][0] in {"asyncio", "uvloop"}]
-pytestmark = [pytest.mark.all_apis, pytest.mark.parametrize("api_and_backend", ASYNCIO, indirect=True)]
-
-
-@pytest.fixture
-def run(client):
-    """Run a coroutine function with the client, for at most 20 seconds."""
-    return lambda body: client.loop.run_until_complete(asyncio.wait_for(body(client.client), 20))
+pytestmark = [
+    pytest.mark.all_apis,
+    pytest.mark.timeout(20, func_only=True),
+    pytest.mark.parametrize("api_and_backend", ASYNCIO, indirect=True),
+]
 
 
 class Work:
@@ -48,239 +46,209 @@ async def cancel(task):
     await asyncio.wait([task])
 
 
-def test_work_continues_if_its_caller_is_cancelled(run, user):
-    async def body(client):
-        once, work = client.once(user, ttl=60), Work()
-        caller = asyncio.create_task(once.run(work))
-        await work.started.wait()
-        other = asyncio.create_task(once.run(work))
-        await cancel(caller)
-        work.may_end.set()
-        assert await other == (1, False)
-
-    run(body)
+async def test_work_continues_if_its_caller_is_cancelled(rt, user):
+    once, work = rt.client.once(user, ttl=60), Work()
+    caller = asyncio.create_task(once.run(work))
+    await work.started.wait()
+    other = asyncio.create_task(once.run(work))
+    await cancel(caller)
+    work.may_end.set()
+    assert await other == (1, False)
 
 
 @pytest.mark.parametrize("how", ["run", "decorator"])
-def test_callers_that_give_up_too_early_do_not_repeat_the_work(run, user, how):
-    async def body(client):
-        once, work = client.once(user, ttl=60), Work()
+async def test_callers_that_give_up_too_early_do_not_repeat_the_work(rt, user, how):
+    once, work = rt.client.once(user, ttl=60), Work()
 
-        async def charge():
-            return await work()
+    async def charge():
+        return await work()
 
-        async def give_up():
-            with pytest.raises(asyncio.CancelledError):
-                await charged()
-            for _ in range(3):
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(charged(), 0.02)
+    async def give_up():
+        with pytest.raises(asyncio.CancelledError):
+            await charged()
+        for _ in range(3):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(charged(), 0.02)
 
-        charged = once(charge) if how == "decorator" else lambda: once.run(charge)
-        caller = asyncio.create_task(give_up())
-        await work.started.wait()
-        caller.cancel()
-        await caller
-        work.may_end.set()
-        assert await charged() == (1 if how == "decorator" else (1, False))
-
-    run(body)
+    charged = once(charge) if how == "decorator" else lambda: once.run(charge)
+    caller = asyncio.create_task(give_up())
+    await work.started.wait()
+    caller.cancel()
+    await caller
+    work.may_end.set()
+    assert await charged() == (1 if how == "decorator" else (1, False))
 
 
 @pytest.mark.parametrize("how", ["block", "acquire"])
 @pytest.mark.parametrize(
     ("lease", "wait"), [(30, 0.05), pytest.param(0.6, 0.9, marks=pytest.mark.timing, id="renewed")]
 )
-def test_work_may_use_the_reentrant_locks_of_its_caller(run, user, how, lease, wait):
-    async def body(client):
-        lock = client.lock(f"{user}-lock", reentrant=True, lease=lease)
+async def test_work_may_use_the_reentrant_locks_of_its_caller(rt, user, how, lease, wait):
+    lock = rt.client.lock(f"{user}-lock", reentrant=True, lease=lease)
 
-        async def enter():
-            if how == "block":
-                async with client.lock(f"{user}-lock", reentrant=True):
-                    entered.set()
-                    await work.may_end.wait()
-            else:
-                await lock.acquire()
+    async def enter():
+        if how == "block":
+            async with rt.client.lock(f"{user}-lock", reentrant=True):
                 entered.set()
                 await work.may_end.wait()
-                await lock.release()
+        else:
+            await lock.acquire()
+            entered.set()
+            await work.may_end.wait()
+            await lock.release()
 
-        async def call():
-            async with lock:
-                charged = once(charge) if how == "block" else lambda: once.run(charge)
-                return await asyncio.wait_for(charged(), 5)
+    async def call():
+        async with lock:
+            charged = once(charge) if how == "block" else lambda: once.run(charge)
+            return await asyncio.wait_for(charged(), 5)
 
-        async def charge():
-            return await work()
+    async def charge():
+        return await work()
 
-        once, work, entered = client.once(user, ttl=60), Work(enter), asyncio.Event()
-        caller = asyncio.create_task(call())
-        await entered.wait()
-        await cancel(caller)
-        assert await client.try_lock(f"{user}-lock", wait=wait) is None  # the work still uses it
-        work.may_end.set()
-        async with client.lock(f"{user}-lock", wait=5):
-            pass
-
-    run(body)
+    once, work, entered = rt.client.once(user, ttl=60), Work(enter), asyncio.Event()
+    caller = asyncio.create_task(call())
+    await entered.wait()
+    await cancel(caller)
+    assert await rt.client.try_lock(f"{user}-lock", wait=wait) is None  # the work still uses it
+    work.may_end.set()
+    async with rt.client.lock(f"{user}-lock", wait=5):
+        pass
 
 
-def test_cancelled_caller_and_work_do_not_hold_the_same_lock(run, user):
+async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
     """Not even if the caller's task continues, and the lock is reentrant."""
 
-    async def body(client):
-        lock = client.lock(f"{user}-lock", reentrant=True)
-        inside = 0
+    lock = rt.client.lock(f"{user}-lock", reentrant=True)
+    inside = 0
 
-        async def use():
-            nonlocal inside
-            async with lock:
-                inside += 1
-                assert inside == 1
-                await asyncio.sleep(0.05)
-                inside -= 1
+    async def use():
+        nonlocal inside
+        async with lock:
+            inside += 1
+            assert inside == 1
+            await asyncio.sleep(0.05)
+            inside -= 1
 
-        async def use_often():
-            for _ in range(3):
-                await use()
+    async def use_often():
+        for _ in range(3):
+            await use()
 
-        async def call():
-            with pytest.raises(asyncio.CancelledError):
-                await once.run(work)
-            await use_often()
+    async def call():
+        with pytest.raises(asyncio.CancelledError):
+            await once.run(work)
+        await use_often()
 
-        once, work = client.once(user, ttl=60), Work(use_often)
-        caller = asyncio.create_task(call())
-        await work.started.wait()
-        caller.cancel()
-        await caller
-        work.may_end.set()
-        assert await once.run(work) == (1, False)
-
-    run(body)
+    once, work = rt.client.once(user, ttl=60), Work(use_often)
+    caller = asyncio.create_task(call())
+    await work.started.wait()
+    caller.cancel()
+    await caller
+    work.may_end.set()
+    assert await once.run(work) == (1, False)
 
 
 @pytest.mark.parametrize("reentrant", [False, True])
-def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(run, user, reentrant):
-    async def body(client):
-        lock, order = client.lock(f"{user}-lock", reentrant=reentrant), []
+async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, user, reentrant):
+    lock, order = rt.client.lock(f"{user}-lock", reentrant=reentrant), []
 
-        async def enter():
-            await cancelled.wait()
-            async with lock:
-                order.append("work")
+    async def enter():
+        await cancelled.wait()
+        async with lock:
+            order.append("work")
 
-        async def call():
-            async with lock:
-                with pytest.raises(asyncio.CancelledError):
-                    await client.once(user, ttl=60).run(work)
-                cancelled.set()
-                await asyncio.sleep(0.05)
-                order.append("caller")
+    async def call():
+        async with lock:
+            with pytest.raises(asyncio.CancelledError):
+                await rt.client.once(user, ttl=60).run(work)
+            cancelled.set()
+            await asyncio.sleep(0.05)
+            order.append("caller")
 
-        work, cancelled = Work(enter), asyncio.Event()
-        work.may_end.set()
-        caller = asyncio.create_task(call())
-        await work.started.wait()
-        caller.cancel()
-        await caller
-        assert await client.once(user, ttl=60).run(work) == (1, False)
-        assert order == ["caller", "work"]
-
-    run(body)
+    work, cancelled = Work(enter), asyncio.Event()
+    work.may_end.set()
+    caller = asyncio.create_task(call())
+    await work.started.wait()
+    caller.cancel()
+    await caller
+    assert await rt.client.once(user, ttl=60).run(work) == (1, False)
+    assert order == ["caller", "work"]
 
 
-def test_wait_of_a_cancelled_caller_is_no_deadlock(run, user):
+async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
     """The caller waits for another task, which waits for the work."""
 
-    async def body(client):
-        async def enter():
-            async with client.lock(f"{user}-a"):
-                work.started.set()
-                await work.may_end.wait()
+    async def enter():
+        async with rt.client.lock(f"{user}-a"):
+            work.started.set()
+            await work.may_end.wait()
 
-        async def wait_for_work():
-            async with client.lock(f"{user}-b"):
-                held.set()
-                async with client.lock(f"{user}-a"):
-                    pass
+    async def wait_for_work():
+        async with rt.client.lock(f"{user}-b"):
+            held.set()
+            async with rt.client.lock(f"{user}-a"):
+                pass
 
-        async def call():
-            with pytest.raises(asyncio.CancelledError):
-                await client.once(user, ttl=60).run(enter)
-            other = asyncio.create_task(wait_for_work())
-            await held.wait()
-            await asyncio.sleep(0.05)  # until the other task waits
-            asyncio.get_running_loop().call_later(0.05, work.may_end.set)
-            async with client.lock(f"{user}-b"):
-                await other
+    async def call():
+        with pytest.raises(asyncio.CancelledError):
+            await rt.client.once(user, ttl=60).run(enter)
+        other = asyncio.create_task(wait_for_work())
+        await held.wait()
+        await asyncio.sleep(0.05)  # until the other task waits
+        asyncio.get_running_loop().call_later(0.05, work.may_end.set)
+        async with rt.client.lock(f"{user}-b"):
+            await other
 
-        work, held = Work(), asyncio.Event()
-        caller = asyncio.create_task(call())
-        await work.started.wait()
-        caller.cancel()
-        await caller
-
-    run(body)
+    work, held = Work(), asyncio.Event()
+    caller = asyncio.create_task(call())
+    await work.started.wait()
+    caller.cancel()
+    await caller
 
 
-def test_only_one_of_several_works_may_use_the_locks_of_the_caller(run, user):
-    async def body(client):
-        async def use():
-            async with client.lock(f"{user}-lock", reentrant=True):
-                await asyncio.sleep(0.05)
+async def test_only_one_of_several_works_may_use_the_locks_of_the_caller(rt, user):
+    async def use():
+        async with rt.client.lock(f"{user}-lock", reentrant=True):
+            await asyncio.sleep(0.05)
 
-        async with client.lock(f"{user}-lock", reentrant=True):
-            works = [client.once(f"{user}-{each}", ttl=60).run(use) for each in range(2)]
-            results = await asyncio.gather(*works, return_exceptions=True)
-        assert sorted(isinstance(each, redislock.DeadlockError) for each in results) == [False, True]
-
-    run(body)
-
-
-def test_work_that_would_wait_for_its_caller_gets_an_error(run, user):
-    async def body(client):
-        async def acquire():
-            await client.lock(f"{user}-lock").acquire()
-
-        async with client.lock(f"{user}-lock"):
-            with pytest.raises(redislock.DeadlockError):
-                await client.once(user, ttl=60).run(acquire)
-
-    run(body)
-
-
-def test_works_that_wait_for_each_other_get_a_deadlock_error(run, user):
-    async def body(client):
-        async def outer(inner):
-            await both_run.wait()
-            return await client.once(f"{user}-{inner}", ttl=60).run(end_at_once)
-
-        both_run = asyncio.Barrier(2)
-        works = [client.once(f"{user}-{own}", ttl=60).run(outer, other) for own, other in ("ab", "ba")]
+    async with rt.client.lock(f"{user}-lock", reentrant=True):
+        works = [rt.client.once(f"{user}-{each}", ttl=60).run(use) for each in range(2)]
         results = await asyncio.gather(*works, return_exceptions=True)
-        assert any(isinstance(each, redislock.DeadlockError) for each in results)
+    assert sorted(isinstance(each, redislock.DeadlockError) for each in results) == [False, True]
 
-    run(body)
+
+async def test_work_that_would_wait_for_its_caller_gets_an_error(rt, user):
+    async def acquire():
+        await rt.client.lock(f"{user}-lock").acquire()
+
+    async with rt.client.lock(f"{user}-lock"):
+        with pytest.raises(redislock.DeadlockError):
+            await rt.client.once(user, ttl=60).run(acquire)
+
+
+async def test_works_that_wait_for_each_other_get_a_deadlock_error(rt, user):
+    async def outer(inner):
+        await both_run.wait()
+        return await rt.client.once(f"{user}-{inner}", ttl=60).run(end_at_once)
+
+    both_run = asyncio.Barrier(2)
+    works = [rt.client.once(f"{user}-{own}", ttl=60).run(outer, other) for own, other in ("ab", "ba")]
+    results = await asyncio.gather(*works, return_exceptions=True)
+    assert any(isinstance(each, redislock.DeadlockError) for each in results)
 
 
 @pytest.mark.timing
-def test_locks_of_the_work_are_renewed_after_its_caller_has_ended(run, user):
-    async def body(client):
-        async def acquire():
-            acquired.set_result(await client.lock(f"{user}-lock", lease=0.6).acquire())
+async def test_locks_of_the_work_are_renewed_after_its_caller_has_ended(rt, user):
+    async def acquire():
+        acquired.set_result(await rt.client.lock(f"{user}-lock", lease=0.6).acquire())
 
-        acquired = asyncio.Future()
-        work = Work(acquire)
-        caller = asyncio.create_task(client.once(user, ttl=60).run(work))
-        held = await acquired
-        await cancel(caller)
-        await asyncio.sleep(0.9)
-        assert not held.lost.is_set()
-        work.may_end.set()
-
-    run(body)
+    acquired = asyncio.Future()
+    work = Work(acquire)
+    caller = asyncio.create_task(rt.client.once(user, ttl=60).run(work))
+    held = await acquired
+    await cancel(caller)
+    await asyncio.sleep(0.9)
+    assert not held.lost.is_set()
+    work.may_end.set()
 
 
 def test_close_cancels_the_work(client, connect, user):
@@ -338,66 +306,57 @@ def test_no_work_starts_while_the_client_closes(client, connect, user):
     assert connect().make("once", f"{user}-2", ttl=60).run(end_at_once).ran
 
 
-def test_failure_without_a_caller_is_logged(run, user, caplog):
-    async def body(client):
-        async def fail():
-            work.started.set()
-            await work.may_end.wait()
-            raise ZeroDivisionError
+async def test_failure_without_a_caller_is_logged(rt, user, caplog):
+    async def fail():
+        work.started.set()
+        await work.may_end.wait()
+        raise ZeroDivisionError
 
-        once, work = client.once(user, ttl=60), Work()
-        caller = asyncio.create_task(once.run(fail))
-        await work.started.wait()
-        await cancel(caller)
-        work.may_end.set()
-        assert await once.run(end_at_once) == (5, True)
-        [record] = caplog.records
-        assert record.exc_info[0] is ZeroDivisionError
-        assert user in record.getMessage()
-        caplog.clear()
-        with pytest.raises(ZeroDivisionError):
-            await client.once(f"{user}-2", ttl=60).run(fail)
-        assert not caplog.records
-
-    run(body)
+    once, work = rt.client.once(user, ttl=60), Work()
+    caller = asyncio.create_task(once.run(fail))
+    await work.started.wait()
+    await cancel(caller)
+    work.may_end.set()
+    assert await once.run(end_at_once) == (5, True)
+    [record] = caplog.records
+    assert record.exc_info[0] is ZeroDivisionError
+    assert user in record.getMessage()
+    caplog.clear()
+    with pytest.raises(ZeroDivisionError):
+        await rt.client.once(f"{user}-2", ttl=60).run(fail)
+    assert not caplog.records
 
 
-def test_max_hold_cancels_the_work_before_another_caller_starts_it(run, user):
-    async def body(client):
-        async def clean_up():
-            try:
-                await asyncio.sleep(100)
-            finally:
-                await asyncio.sleep(0.05)
+async def test_max_hold_cancels_the_work_before_another_caller_starts_it(rt, user):
+    async def clean_up():
+        try:
+            await asyncio.sleep(100)
+        finally:
+            await asyncio.sleep(0.05)
 
-        work = Work(clean_up)
-        once = client.once(user, ttl=60, max_hold=0.1)
+    work = Work(clean_up)
+    once = rt.client.once(user, ttl=60, max_hold=0.1)
 
-        async def next_call():
-            assert work.ended
-            return "next"
+    async def next_call():
+        assert work.ended
+        return "next"
 
-        caller = asyncio.create_task(once.run(work))
-        await work.started.wait()
-        assert await client.once(user, ttl=60).run(next_call) == ("next", True)
-        with pytest.raises(TimeoutError, match=r"max_hold=0\.1"):
-            await caller
-
-    run(body)
+    caller = asyncio.create_task(once.run(work))
+    await work.started.wait()
+    assert await rt.client.once(user, ttl=60).run(next_call) == ("next", True)
+    with pytest.raises(TimeoutError, match=r"max_hold=0\.1"):
+        await caller
 
 
-def test_block_ends_with_its_caller(run, user):
-    async def body(client):
-        async def use():
-            async with client.once(user, ttl=60):
-                await work()
+async def test_block_ends_with_its_caller(rt, user):
+    async def use():
+        async with rt.client.once(user, ttl=60):
+            await work()
 
-        work = Work()
-        caller = asyncio.create_task(use())
-        await work.started.wait()
-        waiter = asyncio.create_task(client.once(user, ttl=60).run(end_at_once))
-        await asyncio.sleep(0.05)
-        await cancel(caller)
-        assert await waiter == (5, True)
-
-    run(body)
+    work = Work()
+    caller = asyncio.create_task(use())
+    await work.started.wait()
+    waiter = asyncio.create_task(rt.client.once(user, ttl=60).run(end_at_once))
+    await asyncio.sleep(0.05)
+    await cancel(caller)
+    assert await waiter == (5, True)

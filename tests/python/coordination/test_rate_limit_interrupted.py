@@ -136,39 +136,33 @@ def test_interval_with_a_fraction(client, user):
         wait_until(lambda: limit.peek().retry_after <= HOUR / 7)
 
 
-def test_callers_that_give_up_before_the_reply(start_server, user):
+async def test_callers_that_give_up_before_the_reply(start_server, user):
     """A server that stops for a moment must not count the calls of all that have given up meanwhile."""
     server = start_server(port=0)
 
-    async def main():
-        async with redislock.asyncio.Client(server.url) as client:
-            limit = client.rate_limit(user, 1, HOUR)
-            assert await limit.acquire()
-            with redis.Redis(port=server.port) as admin:
-                admin.execute_command("CLIENT", "PAUSE", 200, "WRITE")
-            results = await asyncio.gather(*(run_in_task(0.1, limit.wait) for _ in range(20)))
-            assert not any(results)
-            async with asyncio.timeout(30):
-                while (await limit.peek()).retry_after > HOUR:  # noqa: ASYNC110 - the server decides
-                    await asyncio.sleep(0.01)
-
-    asyncio.run(main())
+    async with redislock.asyncio.Client(server.url) as client:
+        limit = client.rate_limit(user, 1, HOUR)
+        assert await limit.acquire()
+        with redis.Redis(port=server.port) as admin:
+            admin.execute_command("CLIENT", "PAUSE", 200, "WRITE")
+        results = await asyncio.gather(*(run_in_task(0.1, limit.wait) for _ in range(20)))
+        assert not any(results)
+        async with asyncio.timeout(30):
+            while (await limit.peek()).retry_after > HOUR:  # noqa: ASYNC110 - the server decides
+                await asyncio.sleep(0.01)
 
 
 @pytest.mark.parametrize("new_rate", [1, 5])
-def test_cancelled_waits_do_not_delay_callers_with_a_new_limit(server, user, new_rate):
-    async def main():
-        async with redislock.asyncio.Client(server.url) as client:
-            old = client.rate_limit(user, 3, HOUR)
-            new = client.rate_limit(user, new_rate, HOUR)
-            for _ in range(3):
-                assert await old.acquire()
-            waiting = [await start_waiting(old) for _ in range(20)]
-            await cancel(*waiting, await start_waiting(new))
-            for limit in (old, new):
-                assert (await limit.peek()).retry_after <= HOUR / limit.rate
-
-    asyncio.run(main())
+async def test_cancelled_waits_do_not_delay_callers_with_a_new_limit(server, user, new_rate):
+    async with redislock.asyncio.Client(server.url) as client:
+        old = client.rate_limit(user, 3, HOUR)
+        new = client.rate_limit(user, new_rate, HOUR)
+        for _ in range(3):
+            assert await old.acquire()
+        waiting = [await start_waiting(old) for _ in range(20)]
+        await cancel(*waiting, await start_waiting(new))
+        for limit in (old, new):
+            assert (await limit.peek()).retry_after <= HOUR / limit.rate
 
 
 @STYLES
@@ -183,7 +177,7 @@ def test_wait_that_would_be_too_long_raises_at_once(client, user, style):
 
 
 @pytest.mark.parametrize("backend", ["server", "memory", "cluster"])
-def test_next_callers_get_the_start_times_of_cancelled_ones(request, user, backend):
+async def test_next_callers_get_the_start_times_of_cancelled_ones(request, user, backend):
     async def run(client):
         limit = client.rate_limit(user, 1, HOUR, burst=1)
         core = client._coordination
@@ -203,28 +197,22 @@ def test_next_callers_get_the_start_times_of_cancelled_ones(request, user, backe
         await cancel(*waiting)
         assert [await count(), await count(), await count()] == [4, 5, 9]
 
-    async def main():
-        url = "memory://" if backend == "memory" else request.getfixturevalue(backend).url
-        async with redislock.asyncio.Client(url) as client:
-            await run(client)
-
-    asyncio.run(main())
+    url = "memory://" if backend == "memory" else request.getfixturevalue(backend).url
+    async with redislock.asyncio.Client(url) as client:
+        await run(client)
 
 
 @pytest.mark.parametrize("backend", ["server", "memory"])
-def test_start_times_can_be_given_back_together_if_the_interval_is_a_fraction(request, user, backend):
-    async def main():
-        url = "memory://" if backend == "memory" else request.getfixturevalue(backend).url
-        async with redislock.asyncio.Client(url) as client:
-            limit = client.rate_limit(user, 3, 10 * HOUR + 1)  # one call per 12,000,333,333 1/3 microseconds
-            for _ in range(3):
-                assert await limit.acquire()
-            for each in [await start_waiting(limit) for _ in range(3)]:
-                await cancel(each)  # the last one gives back all three
-            assert not await limit.acquire()
-            assert (await limit.peek()).reset_after <= limit.per
-
-    asyncio.run(main())
+async def test_start_times_can_be_given_back_together_if_the_interval_is_a_fraction(request, user, backend):
+    url = "memory://" if backend == "memory" else request.getfixturevalue(backend).url
+    async with redislock.asyncio.Client(url) as client:
+        limit = client.rate_limit(user, 3, 10 * HOUR + 1)  # one call per 12,000,333,333 1/3 microseconds
+        for _ in range(3):
+            assert await limit.acquire()
+        for each in [await start_waiting(limit) for _ in range(3)]:
+            await cancel(each)  # the last one gives back all three
+        assert not await limit.acquire()
+        assert (await limit.peek()).reset_after <= limit.per
 
 
 @pytest.mark.parametrize("ending", ["client", "event loop"])

@@ -1,27 +1,8 @@
-"""Tests with the argument `rt` are coroutine functions. They run in threads, greenlets and asyncio tasks.
-
-See runtimes.py.
-"""
-
-import inspect
+"""Fixtures for the tests of locks."""
 
 import pytest
 
 from redislock._locks import async_held, held
-
-
-@pytest.fixture
-def rt(runtime):
-    return runtime
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_pyfunc_call(pyfuncitem):
-    if not inspect.iscoroutinefunction(pyfuncitem.obj):
-        return None
-    arguments = {each: pyfuncitem.funcargs[each] for each in inspect.signature(pyfuncitem.obj).parameters}
-    arguments["rt"].run(lambda _: pyfuncitem.obj(**arguments))
-    return True
 
 
 @pytest.fixture(autouse=True)

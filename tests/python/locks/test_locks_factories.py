@@ -53,14 +53,11 @@ def test_lock_class_argument_of_redis_py(server, name):
         assert not redis_py_client.exists(name)
 
 
-def test_lock_class_argument_of_redis_py_for_asyncio(server, name):
-    async def use():
-        async with redis.asyncio.Redis.from_url(server.url) as redis_py_client:
-            async with redis_py_client.lock(name, timeout=30, lock_class=redislock.asyncio.Lock) as lock:
-                assert await redis_py_client.get(name) == lock.local.token
-            assert not await redis_py_client.exists(name)
-
-    asyncio.run(use())
+async def test_lock_class_argument_of_redis_py_for_asyncio(server, name):
+    async with redis.asyncio.Redis.from_url(server.url) as redis_py_client:
+        async with redis_py_client.lock(name, timeout=30, lock_class=redislock.asyncio.Lock) as lock:
+            assert await redis_py_client.get(name) == lock.local.token
+        assert not await redis_py_client.exists(name)
 
 
 def locks_like_those_of_redis_py(redis_py_client, name):
@@ -335,7 +332,7 @@ def test_do_acquire_and_do_release_can_be_overridden(server, name):
         assert not redis_py_client.exists(name)
 
 
-def test_do_acquire_and_do_extend_can_be_overridden_for_asyncio(server, name):
+async def test_do_acquire_and_do_extend_can_be_overridden_for_asyncio(server, name):
     class LockOnThirdAttempt(redislock.asyncio.Lock):
         attempts = 0
 
@@ -346,15 +343,12 @@ def test_do_acquire_and_do_extend_can_be_overridden_for_asyncio(server, name):
         async def do_extend(self, additional_time, replace_ttl):
             return await super().do_extend(additional_time + 5, replace_ttl)
 
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            async with LockOnThirdAttempt(client, name, timeout=5, sleep=0.01) as lock:
-                assert lock.attempts == 3
-                assert await asyncio.wait_for(lock.extend(5), 5)
-                assert lock.remaining > 13
-            assert not await lock.locked()
-
-    asyncio.run(use())
+    async with redislock.asyncio.Client(server.url) as client:
+        async with LockOnThirdAttempt(client, name, timeout=5, sleep=0.01) as lock:
+            assert lock.attempts == 3
+            assert await asyncio.wait_for(lock.extend(5), 5)
+            assert lock.remaining > 13
+        assert not await lock.locked()
 
 
 # ---- try_lock
@@ -434,24 +428,21 @@ def test_decorated_function_holds_the_lock_named_by_its_arguments(blocking_clien
     assert not blocking_client.lock(f"{name}:o-1:card").locked()
 
 
-def test_decorated_coroutine_function(server, name):
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            running, locked = [], {}
+async def test_decorated_coroutine_function(server, name):
+    async with redislock.asyncio.Client(server.url) as client:
+        running, locked = [], {}
 
-            @client.locked(name + ":{number:03d}", **WAITER)
-            async def work(number):
-                running.append(number)
-                assert running.count(number) == 1
-                locked.setdefault(number, await client.lock(f"{name}:{number:03d}").locked())
-                await asyncio.sleep(0.01)
-                running.remove(number)
-                return number
+        @client.locked(name + ":{number:03d}", **WAITER)
+        async def work(number):
+            running.append(number)
+            assert running.count(number) == 1
+            locked.setdefault(number, await client.lock(f"{name}:{number:03d}").locked())
+            await asyncio.sleep(0.01)
+            running.remove(number)
+            return number
 
-            assert await asyncio.gather(work(1), work(1), work(number=2)) == [1, 1, 2]
-            assert locked == {1: True, 2: True}
-
-    asyncio.run(use())
+        assert await asyncio.gather(work(1), work(1), work(number=2)) == [1, 1, 2]
+        assert locked == {1: True, 2: True}
 
 
 def test_decorated_recursive_method(blocking_client, name):

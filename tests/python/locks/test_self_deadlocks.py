@@ -152,38 +152,32 @@ def test_threads_that_serve_several_requests_are_no_deadlock(server, name):
                 each.result(10).release()
 
 
-def test_child_task_is_another_owner(server, name):
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            held = await client.lock(name).acquire()
-            waiting = [asyncio.create_task(client.lock(name).acquire())]  # called by the holder
+async def test_child_task_is_another_owner(server, name):
+    async with redislock.asyncio.Client(server.url) as client:
+        held = await client.lock(name).acquire()
+        waiting = [asyncio.create_task(client.lock(name).acquire())]  # called by the holder
 
-            async def acquire():
-                return await client.lock(name).acquire()
+        async def acquire():
+            return await client.lock(name).acquire()
 
-            waiting.append(asyncio.create_task(acquire()))
-            await asyncio.sleep(0.1)
-            assert not any(each.done() for each in waiting)
-            await held.release()
-            for each in waiting:
-                with unless_lost:
-                    await (await asyncio.wait_for(each, 10)).release()
-
-    asyncio.run(use())
+        waiting.append(asyncio.create_task(acquire()))
+        await asyncio.sleep(0.1)
+        assert not any(each.done() for each in waiting)
+        await held.release()
+        for each in waiting:
+            with unless_lost:
+                await (await asyncio.wait_for(each, 10)).release()
 
 
-def test_reentrant_lock_acquired_in_wait_for_is_held_by_the_caller(server, name):
-    async def use():
-        async with redislock.asyncio.Client(server.url) as client:
-            lock = client.lock(name, reentrant=True)
-            await asyncio.wait_for(lock.acquire(), 5)
-            async with lock:
-                pass
-            with pytest.raises(redislock.DeadlockError):
-                await client.lock(name).acquire()
-            await lock.release()
-
-    asyncio.run(use())
+async def test_reentrant_lock_acquired_in_wait_for_is_held_by_the_caller(server, name):
+    async with redislock.asyncio.Client(server.url) as client:
+        lock = client.lock(name, reentrant=True)
+        await asyncio.wait_for(lock.acquire(), 5)
+        async with lock:
+            pass
+        with pytest.raises(redislock.DeadlockError):
+            await client.lock(name).acquire()
+        await lock.release()
 
 
 def test_thread_started_while_a_lock_is_held_waits(server, name):
