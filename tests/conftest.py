@@ -207,6 +207,12 @@ def start_server():
         each.stop()
 
 
+@pytest.fixture
+def own_server(start_server):
+    """A running server that only this test uses, so the test may change, stop or kill it."""
+    return start_server(port=0)
+
+
 @pytest.fixture(scope="session")
 def postgres():
     """A running PostgreSQL that all tests share: use your own accounts, and change no settings."""

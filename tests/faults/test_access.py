@@ -141,18 +141,17 @@ def test_wrong_password_fails_all_asyncio_callers_with_one_attempt(acl_server, c
     asyncio.run(run())
 
 
-def test_error_of_a_server_with_too_many_clients_is_reported(start_server, connect):
-    server = start_server(port=0)
+def test_error_of_a_server_with_too_many_clients_is_reported(own_server, connect):
     message = "refused.*max number of clients"
 
     async def run():
-        async with redislock.asyncio.Client(server.url) as client:
+        async with redislock.asyncio.Client(own_server.url) as client:
             with pytest.raises(redislock.ConnectionError, match=message):
                 await client.balance("alice")
 
-    with redis.Redis.from_url(server.url) as only_client:
+    with redis.Redis.from_url(own_server.url) as only_client:
         only_client.config_set("maxclients", 1)
-        client = connect(server.url)
+        client = connect(own_server.url)
         for operation in CHANGES:
             with pytest.raises(redislock.ConnectionError, match=message):
                 change(client, operation, "alice")
@@ -160,13 +159,12 @@ def test_error_of_a_server_with_too_many_clients_is_reported(start_server, conne
 
 
 @pytest.mark.parametrize("api", ["threads", "asyncio", "gevent"])
-def test_first_calls_wait_if_the_server_accepts_few_clients(api, start_server, user):
+def test_first_calls_wait_if_the_server_accepts_few_clients(api, own_server, user):
     pytest.importorskip({"threads": "threading"}.get(api, api))
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as raw:
+    with redis.Redis.from_url(own_server.url) as raw:
         raw.config_set("maxclients", 4)
         for _ in range(5):  # the refusals often arrive before the first connection is ready
-            adapter = ADAPTERS[api](server.url, timeout=10, max_retries=1000)
+            adapter = ADAPTERS[api](own_server.url, timeout=10, max_retries=1000)
             raw.set(adapter.client.keys(user)["balance"], 100)
             results = adapter.run_concurrently([[("withdraw_watch", (user, 1), {})]] * 16)
             adapter.close()

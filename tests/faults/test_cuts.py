@@ -213,9 +213,8 @@ def test_lost_exec_reply_is_unknown_and_not_repeated(proxy, connect, raw, user):
     assert raw.get(client.keys(user)["balance"]) == "997"  # the withdrawal was applied, once
 
 
-def test_connection_lost_after_watch_restarts_at_watch(start_server, make_proxy, connect, user):
-    server = start_server(port=0)
-    proxy = make_proxy(server)
+def test_connection_lost_after_watch_restarts_at_watch(own_server, make_proxy, connect, user):
+    proxy = make_proxy(own_server)
     client = connect(proxy.url)
     client.init(user, 1000)
     count_bytes(client, proxy, "watch", user, "before")
@@ -224,7 +223,7 @@ def test_connection_lost_after_watch_restarts_at_watch(start_server, make_proxy,
     # This only reads, because the account is missing. Its name has the same length.
     assert client.withdraw_watch(user.swapcase(), 1, idempotency_key="before").status == "missing"
     read_size = proxy.received["request"] - before
-    with redis.Redis.from_url(server.url) as other, other.monitor() as monitor:
+    with redis.Redis.from_url(own_server.url) as other, other.monitor() as monitor:
         # The reply to WATCH arrives; then the connection is cut between MULTI and EXEC.
         warm_up(client, "watch")
         proxy.cut("request", read_size)

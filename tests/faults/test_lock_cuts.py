@@ -177,9 +177,8 @@ def test_release_does_not_wait_for_a_blocked_renewal(proxy, server, locker, name
     proxy.release()
 
 
-def test_repeatedly_cut_subscription_does_not_stop_waiters(start_server, locker, name):
-    server = start_server(port=0)
-    clients = [locker(server.url) for _ in range(2)]
+def test_repeatedly_cut_subscription_does_not_stop_waiters(own_server, locker, name):
+    clients = [locker(own_server.url) for _ in range(2)]
     stop = threading.Event()
     acquired = [0] * 6
 
@@ -191,7 +190,7 @@ def test_repeatedly_cut_subscription_does_not_stop_waiters(start_server, locker,
             assert client.release(held)
 
     calls = [in_background(lambda number=number: work(number)) for number in range(len(acquired))]
-    with redis.Redis.from_url(server.url) as raw:
+    with redis.Redis.from_url(own_server.url) as raw:
         for _ in range(8):
             before = list(acquired)
             raw.client_kill_filter(_type="pubsub")

@@ -69,12 +69,11 @@ def check_exclusion(lines):
 
 
 @pytest.mark.ci
-def test_lock_excludes_while_processes_die_and_stop(start_server, name):
-    server = start_server(port=0)
+def test_lock_excludes_while_processes_die_and_stop(own_server, name):
     lease = 0.5
     rng = random.Random(5)
-    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
-        workers = [programs.start_python(WORKER, server.url, name, FENCED_WRITE, lease) for _ in range(4)]
+    with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
+        workers = [programs.start_python(WORKER, own_server.url, name, FENCED_WRITE, lease) for _ in range(4)]
         for each in workers:
             assert each.stdout.readline() == "ready\n", each.stderr.read()
 
@@ -88,7 +87,7 @@ def test_lock_excludes_while_processes_die_and_stop(start_server, name):
             i = rng.randrange(len(workers))
             if event == "kill":
                 workers[i].kill()
-                workers[i] = programs.start_python(WORKER, server.url, name, FENCED_WRITE, lease)
+                workers[i] = programs.start_python(WORKER, own_server.url, name, FENCED_WRITE, lease)
             elif event == "stop":
                 workers[i].send_signal(signal.SIGSTOP)
                 progress(10)
@@ -131,10 +130,9 @@ def test_dead_waiters_delay_the_next_by_less_than_a_second(kind, event, waiters,
     last.release(lock)
 
 
-def test_waiters_recover_from_lost_notifications(start_server, locker, name):
-    server = start_server(port=0)
-    client = locker(server.url)
-    with redis.Redis.from_url(server.url) as raw:
+def test_waiters_recover_from_lost_notifications(own_server, locker, name):
+    client = locker(own_server.url)
+    with redis.Redis.from_url(own_server.url) as raw:
         for _ in range(3):
             held = client.acquire(name)
             waiting = in_background(lambda: client.acquire(name, wait=30))
@@ -164,11 +162,10 @@ def test_clients_and_databases_are_independent(server, locker, name):
         assert clients[2 + db].release(lock)
 
 
-def test_waiters_without_subscribe_permission_poll(start_server, locker, name):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as raw:
+def test_waiters_without_subscribe_permission_poll(own_server, locker, name):
+    with redis.Redis.from_url(own_server.url) as raw:
         raw.acl_setuser("default", commands=["-subscribe"], reset_channels=True, enabled=True)
-        clients = [locker(server.url) for _ in range(3)]
+        clients = [locker(own_server.url) for _ in range(3)]
         held = clients[0].acquire(name)
         start = time.monotonic()
         waiting = [in_background(lambda each=each: each.wait_for(name)) for each in clients]
@@ -180,18 +177,17 @@ def test_waiters_without_subscribe_permission_poll(start_server, locker, name):
 
 
 @pytest.mark.parametrize("event", ["flushall", "restart"])
-def test_waiters_requeue_after_the_server_lost_its_data(event, start_server, locker, name):
-    server = start_server(port=0)
-    client = locker(server.url, timeout=10)
+def test_waiters_requeue_after_the_server_lost_its_data(event, own_server, locker, name):
+    client = locker(own_server.url, timeout=10)
     held = client.acquire(name, renew=True, lease=RENEWED)
     waiting = [in_background(lambda: client.wait_for(name)) for _ in range(3)]
-    with redis.Redis.from_url(server.url) as raw:
+    with redis.Redis.from_url(own_server.url) as raw:
         wait_until(lambda: raw.zcard(queue_key(name)) == 3)
         if event == "flushall":
             raw.flushall()
     if event == "restart":
-        server.kill()
-        server.start()
+        own_server.kill()
+        own_server.start()
     wait_until(lambda: held.lost, 20)
     fences = [held.fence]
     for each in concurrent.futures.as_completed(waiting, 30):
@@ -201,10 +197,9 @@ def test_waiters_requeue_after_the_server_lost_its_data(event, start_server, loc
 
 
 @pytest.mark.timing
-def test_no_renewal_is_sent_after_the_release(start_server, locker, name):
-    server = start_server(port=0)
-    client = locker(server.url)
-    with redis.Redis.from_url(server.url) as raw, raw.monitor() as monitor:
+def test_no_renewal_is_sent_after_the_release(own_server, locker, name):
+    client = locker(own_server.url)
+    with redis.Redis.from_url(own_server.url) as raw, raw.monitor() as monitor:
         for number in range(30):
             held = client.acquire(name, lease=0.03, renew=True)
             time.sleep(0.001 * number)

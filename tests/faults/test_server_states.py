@@ -48,24 +48,23 @@ def account(start_server, connect, user):
 
 
 @pytest.mark.parametrize("api", ADAPTERS)
-def test_log_has_one_line_for_the_start_and_one_for_the_end_of_an_outage(api, start_server, user, caplog):
+def test_log_has_one_line_for_the_start_and_one_for_the_end_of_an_outage(api, own_server, user, caplog):
     pytest.importorskip({"threads": "threading"}.get(api, api))
-    server = start_server(port=0)
-    client = ADAPTERS[api](server.url)
+    client = ADAPTERS[api](own_server.url)
     client.init(user, 100)
     caplog.set_level(logging.INFO, "redislock")
-    server.kill()
+    own_server.kill()
     for method in (client.withdraw_lua, client.withdraw_watch, client.withdraw_lock) * 3:
         with pytest.raises(redislock.Error):
             method(user, 1, timeout=0.02)
     [start] = caplog.records
     assert start.levelname == "WARNING"
-    assert f"connection to {server.url}" in start.message
-    server.start()
+    assert f"connection to {own_server.url}" in start.message
+    own_server.start()
     wait_until(lambda: client.health().reachable)
     client.init(user, 100)
     assert client.withdraw_watch(user, 1)
-    assert [each.message for each in caplog.records[1:]] == [f"connected again to {server.url}/0"]
+    assert [each.message for each in caplog.records[1:]] == [f"connected again to {own_server.url}/0"]
     client.close()
 
 

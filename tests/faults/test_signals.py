@@ -270,6 +270,5 @@ INTERRUPTED_ACQUIRE = """
 """
 
 
-def test_interrupted_acquire_leaves_no_lock_behind(start_server, user):
-    server = start_server(port=0)
-    assert programs.run_python(INTERRUPTED_ACQUIRE, server.url, user).strip() == "100 []"
+def test_interrupted_acquire_leaves_no_lock_behind(own_server, user):
+    assert programs.run_python(INTERRUPTED_ACQUIRE, own_server.url, user).strip() == "100 []"

@@ -275,17 +275,16 @@ def test_lock_is_acquired_within_its_own_limit_after_a_silent_loss(proxy, connec
     assert not raw.exists(user)
 
 
-def test_silent_server_gets_one_more_connection_and_request(start_server, connect):
-    server = start_server(port=0)
-    client = connect(server.url, timeout=8)
+def test_silent_server_gets_one_more_connection_and_request(own_server, connect):
+    client = connect(own_server.url, timeout=8)
     client.init("alice", 10)
     client.withdraw_lua("alice", 1)  # the server knows the script from now on
-    with redis.Redis.from_url(server.url) as raw:
+    with redis.Redis.from_url(own_server.url) as raw:
         connections, scripts = count_work(raw)
-        os.kill(server.pid, signal.SIGSTOP)
+        os.kill(own_server.pid, signal.SIGSTOP)
         calls = [in_background(lambda: client.withdraw_lua("alice", 1)) for _ in range(5)]
         time.sleep(4)  # the check begins after a quarter of the timeout
-        os.kill(server.pid, signal.SIGCONT)
+        os.kill(own_server.pid, signal.SIGCONT)
         assert sorted(call.result(10).balance for call in calls) == [4, 5, 6, 7, 8]
         more_connections, more_scripts = count_work(raw)
     assert more_connections - connections <= 1

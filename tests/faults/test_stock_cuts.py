@@ -326,15 +326,14 @@ def test_forbidden_command_changes_nothing(kind, make_clients, admin, user):
         assert (result.status, result.replayed) == ("ok", False), command
 
 
-def test_full_server_refuses_orders_but_returns_expired_reservations(start_server, connect, user):
-    server = start_server(port=0)
-    client = connect(server.url)
+def test_full_server_refuses_orders_but_returns_expired_reservations(own_server, connect, user):
+    client = connect(own_server.url)
     stock = client.stock(user)
     stock.set(10)
     assert stock.reserve(1, "kept")
     assert stock.reserve(3, "expires", hold=0.001)
     wait_until(lambda: client.outcome(stock, "expires").state == "expired")
-    with redis.Redis.from_url(server.url) as admin:
+    with redis.Redis.from_url(own_server.url) as admin:
         admin.config_set("maxmemory", 1)
         assert stock.level() == 9, "expired reservations are returned nevertheless"
         for strategy in STRATEGIES:

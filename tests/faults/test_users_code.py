@@ -23,18 +23,22 @@ PREAMBLE = """
 """
 
 
-def run_with_client(source, *arguments, setup=""):
+@pytest.fixture
+def run_with_client(server):
     """Run PREAMBLE, `setup` and `source` as a program, and return its output."""
-    return programs.run_python("".join(map(dedent, (PREAMBLE, setup, source))), *arguments)
+
+    def run(source, *arguments, setup="", url=server.url):
+        return programs.run_python("".join(map(dedent, (PREAMBLE, setup, source))), url, *arguments)
+
+    return run
 
 
 @pytest.mark.skipif(
     bool(sysconfig.get_config_var("Py_GIL_DISABLED")),
     reason="free-threaded Python does not collect garbage while the results are returned",
 )
-def test_finalizer_closes_the_driver_while_results_are_returned(server):
-    output = run_with_client(
-        """
+def test_finalizer_closes_the_driver_while_results_are_returned(run_with_client):
+    output = run_with_client("""
         driver = _core.LoopDriver(client._options)
         class Closer:
             def __init__(self): self.itself = self
@@ -51,9 +55,7 @@ def test_finalizer_closes_the_driver_while_results_are_returned(server):
         while driver.fileno() >= 0: results += driver.pump()
         gc.collect()
         print(events, all(len(each) == 3 for each in results))
-        """,
-        server.url,
-    )
+        """)
     assert output == "['closed'] True\n"
 
 
@@ -118,9 +120,9 @@ APIS = {
 
 
 @pytest.mark.parametrize("api", APIS)
-def test_log_filter_that_raises_does_not_affect_results(api, start_server):
-    server = start_server(port=0)  # loading the other scripts writes to the log
-    output = run_with_client(dedent(APIS[api]) + "print(set(reported))", server.url, setup=RAISING_FILTER)
+def test_log_filter_that_raises_does_not_affect_results(api, start_server, run_with_client):
+    url = start_server(port=0).url  # loading the other scripts writes to the log
+    output = run_with_client(dedent(APIS[api]) + "print(set(reported))", setup=RAISING_FILTER, url=url)
     assert output == "ok ok\n{'ValueError'}\n"
 
 
@@ -136,7 +138,7 @@ GREENLETS = """
 """
 
 
-def test_reply_does_not_wake_a_greenlet_that_was_interrupted(server):
+def test_reply_does_not_wake_a_greenlet_that_was_interrupted(run_with_client):
     output = run_with_client(
         """
         wait_client = client
@@ -150,13 +152,12 @@ def test_reply_does_not_wake_a_greenlet_that_was_interrupted(server):
             while len(events) < 2: gevent.sleep(0.01)
         print(*events)
         """,
-        server.url,
         setup=GREENLETS,
     )
     assert output == "KeyError slept\n"
 
 
-def test_kill_before_close_raises_the_given_exception(server):
+def test_kill_before_close_raises_the_given_exception(run_with_client):
     output = run_with_client(
         """
         silent = socket.create_server(("127.0.0.1", 0))
@@ -168,15 +169,13 @@ def test_kill_before_close_raises_the_given_exception(server):
         job.join(5)
         print(*events)
         """,
-        server.url,
         setup=GREENLETS,
     )
     assert output == "KeyError slept\n"
 
 
-def test_imports_in_one_thread_do_not_disturb_calls_in_others(server):
-    output = run_with_client(
-        """
+def test_imports_in_one_thread_do_not_disturb_calls_in_others(run_with_client):
+    output = run_with_client("""
         import threading
         assert "asyncio" not in sys.modules
         client.balance("nobody")
@@ -192,9 +191,7 @@ def test_imports_in_one_thread_do_not_disturb_calls_in_others(server):
         stop = True
         for each in threads: each.join()
         print(failed)
-        """,
-        server.url,
-    )
+        """)
     assert output == "[]\n"
 
 
@@ -248,13 +245,13 @@ COLLECTED_CLIENTS = {
 
 @needs_proc
 @pytest.mark.parametrize("api", COLLECTED_CLIENTS)
-def test_collected_client_closes_its_descriptors(api, server):
-    output = run_with_client(COLLECTED_CLIENTS[api], server.url, setup=COUNT_DESCRIPTORS)
+def test_collected_client_closes_its_descriptors(api, run_with_client):
+    output = run_with_client(COLLECTED_CLIENTS[api], setup=COUNT_DESCRIPTORS)
     assert output == "0\n10\n10\n10\n" * 2
 
 
 @needs_proc
-def test_client_collected_by_another_thread_does_not_disturb_its_loop(server):
+def test_client_collected_by_another_thread_does_not_disturb_its_loop(run_with_client):
     output = run_with_client(
         """
         import asyncio, threading, redislock.asyncio
@@ -271,7 +268,6 @@ def test_client_collected_by_another_thread_does_not_disturb_its_loop(server):
             print(descriptors() - begin)
         asyncio.run(main())
         """,
-        server.url,
         setup=COUNT_DESCRIPTORS,
     )
     assert output == "0\n"
@@ -279,7 +275,7 @@ def test_client_collected_by_another_thread_does_not_disturb_its_loop(server):
 
 @needs_proc
 @pytest.mark.parametrize("module", others_in_ci(["asyncio", "uvloop"], "asyncio"))
-def test_closed_event_loop_frees_its_running_calls(module, server):
+def test_closed_event_loop_frees_its_running_calls(module, run_with_client):
     pytest.importorskip(module)
     output = run_with_client(
         """
@@ -319,7 +315,6 @@ def test_closed_event_loop_frees_its_running_calls(module, server):
             # The background thread keeps some connections, and closes others after their last requests.
             print(len(tasks), waiting.wait_until(lambda: descriptors() - begin < 5))
         """,
-        server.url,
         module,
         setup=COUNT_DESCRIPTORS,
     )
@@ -328,7 +323,7 @@ def test_closed_event_loop_frees_its_running_calls(module, server):
 
 @needs_proc
 @pytest.mark.parametrize("hub_end", ["destroyed", "abandoned"])
-def test_gevent_hubs_of_ended_threads_close_their_connections(hub_end, server):
+def test_gevent_hubs_of_ended_threads_close_their_connections(hub_end, run_with_client):
     output = run_with_client(
         """
         import gevent, os, threading
@@ -348,15 +343,13 @@ def test_gevent_hubs_of_ended_threads_close_their_connections(hub_end, server):
         assert os.waitpid(pid, 0)[1] == 0
         own.close()
         """,
-        server.url,
         hub_end,
     )
     assert int(output) <= 2  # greenlet notices the end of a thread with some delay
 
 
-def test_fork_while_another_thread_creates_the_default_client(server):
-    output = run_with_client(
-        """
+def test_fork_while_another_thread_creates_the_default_client(run_with_client):
+    output = run_with_client("""
         import os, threading
         from redislock._client import default
         os.environ["REDIS_CONN"] = url
@@ -367,20 +360,15 @@ def test_fork_while_another_thread_creates_the_default_client(server):
             print(os.waitpid(pid, 0)[1])
         thread = threading.Thread(target=child)
         thread.start(); thread.join(10)
-        """,
-        server.url,
-    )
+        """)
     assert output == "0\n"
 
 
-def test_operation_that_was_not_started_cannot_be_awaited(server):
-    output = run_with_client(
-        """
+def test_operation_that_was_not_started_cannot_be_awaited(run_with_client):
+    output = run_with_client("""
         operation = client._accounts.balance("nobody", None)
         for call in (lambda: next(operation), operation.get_loop, operation.cancel, operation.close):
             try: call()
             except RuntimeError as error: print(error)
-        """,
-        server.url,
-    )
+        """)
     assert output.count("awaited once") == 4

@@ -247,11 +247,10 @@ def test_health_as_json(cli):
     assert "127.0.0.1:1" in health["error"]
 
 
-def test_health_shows_why_the_server_refuses_the_connection(start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as only_client:
+def test_health_shows_why_the_server_refuses_the_connection(own_server):
+    with redis.Redis.from_url(own_server.url) as only_client:
         only_client.config_set("maxclients", 1)
-        message = error_message(invoke("health", "--url", server.url), FAULT)
+        message = error_message(invoke("health", "--url", own_server.url), FAULT)
     assert re.search("/0 refused .*max number of clients", message)
 
 

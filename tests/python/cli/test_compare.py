@@ -292,10 +292,9 @@ def test_signal_during_the_deletion_of_keys_leaves_none(start_comparison, start_
 
 
 @pytest.mark.ci
-def test_undeletable_keys_are_named(start_comparison, start_server, user):
-    server = start_server(port=0)
-    program = start_comparison("--url", server.url, "--strategies", "naive", "--duration", "60")
-    with redis.Redis(port=server.port) as raw:
+def test_undeletable_keys_are_named(start_comparison, own_server, user):
+    program = start_comparison("--url", own_server.url, "--strategies", "naive", "--duration", "60")
+    with redis.Redis(port=own_server.port) as raw:
         wait_until(lambda: raw.keys(f"{user}:load-*:history"))
         raw.acl_setuser("default", enabled=True, commands=["-evalsha", "-eval"])
     program.terminate()

@@ -74,9 +74,8 @@ def test_times_of_locks(client, user):
     assert stats.lock_holds.total > 0.25
 
 
-def test_connections(start_server):
-    server = start_server(port=0)
-    with Client(server.url) as client, redis.Redis(port=server.port) as other:
+def test_connections(own_server):
+    with Client(own_server.url) as client, redis.Redis(port=own_server.port) as other:
         assert client.stats().connections == 0
         client.balance("alice")
         assert (client.stats().connections, client.stats().reconnects) == (1, 0)

@@ -136,14 +136,13 @@ def test_interval_with_a_fraction(client, user):
         wait_until(lambda: limit.peek().retry_after <= HOUR / 7)
 
 
-async def test_callers_that_give_up_before_the_reply(start_server, user):
+async def test_callers_that_give_up_before_the_reply(own_server, user):
     """A server that stops for a moment must not count the calls of all that have given up meanwhile."""
-    server = start_server(port=0)
 
-    async with redislock.asyncio.Client(server.url) as client:
+    async with redislock.asyncio.Client(own_server.url) as client:
         limit = client.rate_limit(user, 1, HOUR)
         assert await limit.acquire()
-        with redis.Redis(port=server.port) as admin:
+        with redis.Redis(port=own_server.port) as admin:
             admin.execute_command("CLIENT", "PAUSE", 200, "WRITE")
         results = await asyncio.gather(*(run_in_task(0.1, limit.wait) for _ in range(20)))
         assert not any(results)

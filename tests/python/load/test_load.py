@@ -258,18 +258,17 @@ def test_other_changes_of_the_accounts_are_found(server, raw, user, make_change,
 
 
 @pytest.mark.ci
-def test_stalled_server_makes_outcomes_unknown(start_server):
-    server = start_server(port=0)
+def test_stalled_server_makes_outcomes_unknown(own_server):
 
     def stall(progress):
         if progress.phase == "measuring" and progress.operations == sum(progress.statuses.values()):
-            os.kill(server.pid, signal.SIGSTOP)
+            os.kill(own_server.pid, signal.SIGSTOP)
         elif progress.phase == "measuring":  # a withdrawal has ended with an error
-            os.kill(server.pid, signal.SIGCONT)
+            os.kill(own_server.pid, signal.SIGCONT)
             raise KeyboardInterrupt
 
     with pytest.raises(load.Interrupted) as caught:
-        load.run(server.url, strategy="lua", users=8, duration=60, warmup=0, timeout=1, on_progress=stall)
+        load.run(own_server.url, strategy="lua", users=8, duration=60, warmup=0, timeout=1, on_progress=stall)
     report = caught.value.report
     assert report.consistency.passed
     assert report.consistency.unknown > 0
@@ -280,15 +279,14 @@ def test_stalled_server_makes_outcomes_unknown(start_server):
 
 
 @pytest.mark.ci
-def test_dead_server_raises_an_error(start_server):
-    server = start_server(port=0)
+def test_dead_server_raises_an_error(own_server):
 
     def kill(progress):
-        if server.running:
-            server.kill()
+        if own_server.running:
+            own_server.kill()
 
     with pytest.raises((redislock.ConnectionError, redislock.TimeoutError)):
-        load.run(server.url, strategy="lua", duration=0.2, warmup=0, timeout=1, on_progress=kill)
+        load.run(own_server.url, strategy="lua", duration=0.2, warmup=0, timeout=1, on_progress=kill)
 
 
 # --- deletion of keys

@@ -123,42 +123,39 @@ async def test_loss_of_the_lock_does_not_replace_the_exception_of_the_block(rt, 
     assert "no longer owned" in note
 
 
-def test_failed_release_does_not_replace_the_exception_of_the_block(start_server, name):
-    server = start_server(port=0)
+def test_failed_release_does_not_replace_the_exception_of_the_block(own_server, name):
 
     def fail(client):
         with client.lock(name):
-            server.kill()
+            own_server.kill()
             raise KeyError
 
-    with redislock.Client(server.url) as client, short_release_timeout(), pytest.raises(KeyError):
+    with redislock.Client(own_server.url) as client, short_release_timeout(), pytest.raises(KeyError):
         fail(client)
 
 
 @on_server
 @with_locks
-async def test_failed_release_of_a_held_lock_is_only_logged(rt, make_lock, start_server, name, caplog):
+async def test_failed_release_of_a_held_lock_is_only_logged(rt, make_lock, own_server, name, caplog):
     """With an exception, the caller would repeat work that is complete."""
-    server = start_server(port=0)
 
-    client = type(rt.client)(server.url)
+    client = type(rt.client)(own_server.url)
     with short_release_timeout():
         async with rt.holding(make_lock(client, name)):
-            server.kill()
+            own_server.kill()
     [record] = [each for each in caplog.records if "not released yet" in each.message]
     assert (record.levelname, name in record.message) == ("WARNING", True)
 
 
-def test_failed_release_of_a_lost_lock_raises(start_server, name):
-    server = start_server(port=0)
+def test_failed_release_of_a_lost_lock_raises(own_server, name):
 
     def work(client):
         with client.lock(name, lease=0.1, auto_renew=False) as held:
-            server.kill()
+            own_server.kill()
             held.lost.wait(10)
 
     with (
-        redislock.Client(server.url) as client,
+        redislock.Client(own_server.url) as client,
         short_release_timeout(),
         pytest.raises(redislock.TimeoutError),
     ):

@@ -174,13 +174,12 @@ async def test_lock_whose_key_was_replaced_by_other_data_is_lost(rt, make_lock, 
         await rt.result(held.release())
 
 
-def test_error_stays_the_same_if_the_holder_cannot_be_found_out(start_server, name, monkeypatch):
+def test_error_stays_the_same_if_the_holder_cannot_be_found_out(own_server, name, monkeypatch):
     monkeypatch.undo()  # of wait_for_explanations
-    server = start_server(port=0)
-    with redislock.Client(server.url) as client:
+    with redislock.Client(own_server.url) as client:
         lock = client.lock(name)
         assert not lock.locked()  # connects
-        server.kill()
+        own_server.kill()
         with at_most(2), pytest.raises(redislock.LockError, match=rf"already unlocked\. '{name}'$") as caught:
             lock.release()
         assert caught.value.lock_name == name

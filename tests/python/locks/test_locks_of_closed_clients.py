@@ -148,18 +148,17 @@ def test_release_in_the_background_survives_the_end_of_the_client(url, user):
 
 
 @pytest.mark.timing
-def test_closing_waits_at_most_one_second_for_the_server(start_server, name):
-    server = start_server(port=0)
-    client = redislock.Client(server.url)
+def test_closing_waits_at_most_one_second_for_the_server(own_server, name):
+    client = redislock.Client(own_server.url)
     held = client.lock(name).acquire()
-    os.kill(server.pid, signal.SIGSTOP)
+    os.kill(own_server.pid, signal.SIGSTOP)
     begin = time.monotonic()
     client.close()
     duration = time.monotonic() - begin
-    os.kill(server.pid, signal.SIGCONT)
+    os.kill(own_server.pid, signal.SIGCONT)
     assert held.lost.is_set()
     assert 0.9 < duration < 1.5
-    with redislock.Client(server.url) as other:
+    with redislock.Client(own_server.url) as other:
         assert other.lock(name).acquire(wait=5)
 
 

@@ -153,11 +153,10 @@ def test_conflicts_fail_requests_but_not_the_run(server, user, variable):
         ({"REDISLOCK_PREFIX": "long", "KEY_PREFIX": ""}, "long"),
     ],
 )
-def test_prefix_is_that_of_all_clients_and_printed(start_server, variables, expected):
-    server = start_server(port=0)
-    run = run_locust("LuaUser", REDIS_CONN=server.url, **variables)
-    assert f"server {server.url}/0, key prefix {expected}\n" in run.log
-    assert balance_of(server, "load-test-lua", prefix=expected) == 10**9 - 3 * run.ok("withdraw_lua")
+def test_prefix_is_that_of_all_clients_and_printed(own_server, variables, expected):
+    run = run_locust("LuaUser", REDIS_CONN=own_server.url, **variables)
+    assert f"server {own_server.url}/0, key prefix {expected}\n" in run.log
+    assert balance_of(own_server, "load-test-lua", prefix=expected) == 10**9 - 3 * run.ok("withdraw_lua")
 
 
 def test_user_class_without_arguments_has_the_same_prefix(server, user):
@@ -335,10 +334,9 @@ def test_unreachable_server_fails_the_run():
 
 
 @pytest.mark.parametrize(("file", "user_class"), [("locustfile.py", "LuaUser"), ("swarm.py", "LuaSwarm")])
-def test_server_that_dies_fails_the_run(start_server, user, file, user_class):
-    server = start_server(port=0)
-    killed = after_first_withdrawals(server, user, START, server.kill)
-    variables = {"REDIS_CONN": f"{server.url}?timeout=2", "USER_ID": user, "INIT_BALANCE": START}
+def test_server_that_dies_fails_the_run(own_server, user, file, user_class):
+    killed = after_first_withdrawals(own_server, user, START, own_server.kill)
+    variables = {"REDIS_CONN": f"{own_server.url}?timeout=2", "USER_ID": user, "INIT_BALANCE": START}
     run = run_locust(user_class, file=file, until={"failures": 1}, code=1, **variables)
     killed.result()
     assert run.ok("withdraw_lua") > 0

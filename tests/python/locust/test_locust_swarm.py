@@ -110,9 +110,8 @@ def test_number_of_users_can_change_during_the_run(server, user):
 
 
 @pytest.mark.ci
-def test_stalled_server_does_not_block_the_end_of_the_run(start_server, user):
-    server = start_server(port=0)
-    after_first_withdrawals(server, user, START, lambda: os.kill(server.pid, signal.SIGSTOP))
+def test_stalled_server_does_not_block_the_end_of_the_run(own_server, user):
+    after_first_withdrawals(own_server, user, START, lambda: os.kill(own_server.pid, signal.SIGSTOP))
     resume = f"""
         import os, signal
         from locust import events
@@ -120,9 +119,9 @@ def test_stalled_server_does_not_block_the_end_of_the_run(start_server, user):
 
         @events.test_start.add_listener
         def resume_before_the_check(environment):
-            run_of(environment).before_close.append(lambda: os.kill({server.pid}, signal.SIGCONT))
+            run_of(environment).before_close.append(lambda: os.kill({own_server.pid}, signal.SIGCONT))
     """
-    arguments = ("LuaSwarm", "--host", f"{server.url}?timeout=2")
-    entry, log = run_swarm(server, user, *arguments, source=resume, until={"failures": 1}, code=1)
+    arguments = ("LuaSwarm", "--host", f"{own_server.url}?timeout=2")
+    entry, log = run_swarm(own_server, user, *arguments, source=resume, until={"failures": 1}, code=1)
     assert entry["num_none_requests"] > 0
     assert "consistency check: passed, " in log  # with unknown outcomes

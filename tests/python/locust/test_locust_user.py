@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 from locust_runs import needs_locust, run_program
 
 pytestmark = needs_locust
@@ -29,13 +30,15 @@ recorder = run_of(environment).recorder
 """
 
 
-def run_with_buyer(source, server=None):
-    return run_program(PROGRAM + source, REDIS_CONN=server and server.url)
+@pytest.fixture
+def run_with_buyer(request):
+    """Run PROGRAM and more code. Its default server is `own_server` if the test has one, else `server`."""
+    server = request.getfixturevalue("own_server" if "own_server" in request.fixturenames else "server")
+    return lambda source: run_program(PROGRAM + source, REDIS_CONN=server.url)
 
 
-def test_one_event_per_operation(server, user):
-    events = run_with_buyer(
-        f"""
+def test_one_event_per_operation(run_with_buyer, user):
+    events = run_with_buyer(f"""
 buyer = Buyer(environment)
 results = [
     buyer.client.init({user!r}, 100),
@@ -58,9 +61,7 @@ for event, result in zip(events, results, strict=True):
     del event["response"], event["response_time"]
 buyer.on_stop()
 print(json.dumps(events))
-""",
-        server,
-    )
+""")
     names = "init withdraw_lua withdraw_watch withdraw_lock deposit balance history outcome health"
     assert [event.pop("name") for event in events] == [*names.split(), "delete"]
     expected = {
@@ -72,9 +73,8 @@ print(json.dumps(events))
     assert events == [expected] * 10
 
 
-def test_reservation_reports_each_request_once(server, user):
-    names = run_with_buyer(
-        f"""
+def test_reservation_reports_each_request_once(run_with_buyer, user):
+    names = run_with_buyer(f"""
 buyer = Buyer(environment)
 buyer.client.init({user!r}, 100)
 with buyer.client.reserve({user!r}, 30, "r-1") as reservation:
@@ -98,16 +98,13 @@ assert not reservation and reservation.result is None
 assert isinstance(events[-1]["exception"], redislock.ConnectionError)
 buyer.on_stop()
 print(json.dumps([event["name"] for event in events]))
-""",
-        server,
-    )
+""")
     expected = "init reserve extend confirm reserve reserve balance cancel balance reserve reserve"
     assert " ".join(names) == expected
 
 
-def test_each_call_with_a_stock_is_one_request(server, user):
-    requests = run_with_buyer(
-        f"""
+def test_each_call_with_a_stock_is_one_request(run_with_buyer, user):
+    requests = run_with_buyer(f"""
 buyer = Buyer(environment)
 measured, name = buyer.client, {user!r}
 stock = measured.stock(name)
@@ -137,9 +134,7 @@ counts = recorder.take()
 assert not counts["money"] and not counts["empty"], "a stock is no account"
 buyer.on_stop()
 print(json.dumps([[event["name"], str(event["exception"] or "")] for event in events]))
-""",
-        server,
-    )
+""")
     assert [name if not error else f"{name}: {error}" for name, error in requests] == [
         *("stock_set", "stock_add", "stock_order", "refund", "stock_order"),
         *("stock_reserve", "extend", "confirm", "stock_reserve", "cancel", "reserve", "confirm"),
@@ -148,10 +143,8 @@ print(json.dumps([[event["name"], str(event["exception"] or "")] for event in ev
     ]
 
 
-def test_consistency_check_counts_orders_and_refunds(start_server, user):
-    server = start_server(port=0)
-    run_with_buyer(
-        f"""
+def test_consistency_check_counts_orders_and_refunds(run_with_buyer, own_server, user):
+    run_with_buyer(f"""
 from redislock.locust.ledger import AccountSet, Ledger
 
 ann, bob = {user!r}, {user!r} + "-bob"
@@ -177,11 +170,11 @@ assert measured.refund(stock, "o", {{stock: 1, ann: 4}}, idempotency_key="r")
 assert check().summary == "passed" and plain.balance(ann) == 74
 
 def refund_with_lost_reply(request):
-    os.kill({server.pid}, signal.SIGSTOP)
+    os.kill({own_server.pid}, signal.SIGSTOP)
     call = gevent.spawn(measured.refund, stock, request)
     gevent.sleep(0)  # starts the call
     call.kill()
-    os.kill({server.pid}, signal.SIGCONT)
+    os.kill({own_server.pid}, signal.SIGCONT)
     assert events[-1]["exception"].outcome_unknown and plain.refund(stock, request)
 
 refund_with_lost_reply("o")
@@ -192,14 +185,11 @@ assert plain.move({{stock: -1, bob: -1}}, idempotency_key="of another process")
 refund_with_lost_reply("of another process")
 assert check() is None
 buyer.on_stop()
-""",
-        server,
-    )
+""")
 
 
-def test_money_record_includes_reservations_and_transfers(server, user):
-    run_with_buyer(
-        f"""
+def test_money_record_includes_reservations_and_transfers(run_with_buyer, user):
+    run_with_buyer(f"""
 ann, bob = {user!r}, {user!r} + "-bob"
 buyer = Buyer(environment)
 with redislock.Client() as client:
@@ -220,14 +210,11 @@ assert recorder.money("Buyer", bob).deposits == 35
 assert not record.reset and not record.unknown
 buyer.client.confirm(ann, "unknown")
 buyer.on_stop()
-""",
-        server,
-    )
+""")
 
 
-def test_reservation_that_expires_during_the_consistency_check_is_counted_once(server, user):
-    run_with_buyer(
-        f"""
+def test_reservation_that_expires_during_the_consistency_check_is_counted_once(run_with_buyer, user):
+    run_with_buyer(f"""
 from redislock.locust.ledger import AccountSet, Ledger
 
 class SlowClient(redislock.Client):
@@ -244,14 +231,11 @@ ledger = Ledger()
 ledger.open([AccountSet("Buyer", {{{user!r}: None}}, SlowClient, 1000)])
 found = ledger.check(Totals())
 assert found and not found.unknown, found
-""",
-        server,
-    )
+""")
 
 
-def test_failure_statuses_are_configurable(server, user):
-    exceptions = run_with_buyer(
-        f"""
+def test_failure_statuses_are_configurable(run_with_buyer, user):
+    exceptions = run_with_buyer(f"""
 class Strict(Buyer):
     failure_statuses = ("insufficient",)
 
@@ -265,18 +249,15 @@ for user_class in (Buyer, Strict):
     events.clear()
     buyer.on_stop()
 print(json.dumps(exceptions))
-""",
-        server,
-    )
+""")
     assert exceptions == [
         ["None", "None", "RefusedError('missing')"],
         ["None", "RefusedError('insufficient')", "None"],
     ]
 
 
-def test_connection_error_is_reported_and_invalid_argument_raises(server, user):
-    run_with_buyer(
-        f"""
+def test_connection_error_is_reported_and_invalid_argument_raises(run_with_buyer, user):
+    run_with_buyer(f"""
 Buyer.host = "redis://127.0.0.1:1"
 buyer = Buyer(environment)
 assert buyer.client.withdraw_lua({user!r}, 3) is None
@@ -293,14 +274,11 @@ for wrong in (0, -1, 10**15, 1.5, "3", True):
     raise SystemExit("no error for " + repr(wrong))
 assert len(events) == 2
 buyer.on_stop()
-""",
-        server,
-    )
+""")
 
 
-def test_invalid_host_from_the_web_ui_stops_the_run():
-    run_with_buyer(
-        """
+def test_invalid_host_from_the_web_ui_stops_the_run(run_with_buyer):
+    run_with_buyer("""
 Buyer.host = "http://localhost"
 try:
     Buyer(environment)
@@ -309,18 +287,17 @@ except Exception as stop:
     assert "locust/service.py" in str(stop)
 else:
     raise SystemExit("no error")
-"""
-    )
+""")
 
 
-def test_stopped_user_reports_unknown_outcomes_and_keeps_the_connection_usable(start_server, user):
-    server = start_server(port=0)
-    run_with_buyer(
-        f"""
+def test_stopped_user_reports_unknown_outcomes_and_keeps_the_connection_usable(
+    run_with_buyer, own_server, user
+):
+    run_with_buyer(f"""
 stopped_user, other_user = Buyer(environment), Buyer(environment)
 stopped_user.client.init({user!r}, 100)
 events.clear()
-os.kill({server.pid}, signal.SIGSTOP)
+os.kill({own_server.pid}, signal.SIGSTOP)
 greenlets = [
     gevent.spawn(getattr(stopped_user.client, name), {user!r}, 3)
     for name in ("withdraw_lua", "withdraw_lock", "withdraw_watch", "withdraw_lua")
@@ -333,20 +310,16 @@ assert len(events) == 4, events  # an interrupted read is not reported
 for event in events:
     assert event["response_time"] is None and event["response"] is None
     assert isinstance(event["exception"], redislock.OutcomeUnknownError), event
-os.kill({server.pid}, signal.SIGCONT)
+os.kill({own_server.pid}, signal.SIGCONT)
 stopped_user.on_stop()
 result = other_user.client.withdraw_lua({user!r}, 3)
 assert result and 100 - 5 * 3 <= result.balance <= 97, result
 other_user.on_stop()
-""",
-        server,
-    )
+""")
 
 
-def test_users_share_connections_until_the_last_one_stops(start_server, user):
-    server = start_server(port=0)
-    run_with_buyer(
-        f"""
+def test_users_share_connections_until_the_last_one_stops(run_with_buyer, own_server, user):
+    run_with_buyer(f"""
 def connections():
     with redislock.Client() as client:
         return int(client.health().details["connected_clients"]) - 1
@@ -365,15 +338,11 @@ wait_until(lambda: not connections())
 new_user = Buyer(environment)
 assert new_user.client.withdraw_lua({user!r}, 3)
 new_user.on_stop()
-""",
-        server,
-    )
+""")
 
 
-def test_money_record_includes_deposits_repetitions_and_unknown_outcomes(start_server, user):
-    server = start_server(port=0)
-    run_with_buyer(
-        f"""
+def test_money_record_includes_deposits_repetitions_and_unknown_outcomes(run_with_buyer, own_server, user):
+    run_with_buyer(f"""
 buyer = Buyer(environment)
 with redislock.Client() as client:
     client.init({user!r}, 100)
@@ -382,12 +351,12 @@ buyer.client.withdraw_lua({user!r}, 3, idempotency_key="a")
 buyer.client.withdraw({user!r}, amount=4, strategy="lock")
 buyer.client.withdraw_lua({user!r}, 1000)
 buyer.client.deposit({user!r}, 20)
-os.kill({server.pid}, signal.SIGSTOP)
+os.kill({own_server.pid}, signal.SIGSTOP)
 events.clear()
 names = {{"deposit": 5, "withdraw_lua": 3, "withdraw_watch": 2}}
 calls = [gevent.spawn(getattr(buyer.client, name), {user!r}, names[name], timeout=1) for name in names]
 assert [each.get() for each in calls] == [None] * 3
-os.kill({server.pid}, signal.SIGCONT)
+os.kill({own_server.pid}, signal.SIGCONT)
 (event,) = (each for each in events if each["name"] == "withdraw_lua")
 assert isinstance(event["exception"], redislock.OutcomeUnknownError), event
 assert event["response_time"] is None
@@ -397,14 +366,11 @@ assert (record.ok, record.deposits) == (7, 25), record
 assert (record.unknown, record.unknown_count) == (5 + 3, 2), record
 assert not record.reset
 buyer.on_stop()
-""",
-        server,
-    )
+""")
 
 
-def test_repeated_outcome_counts_as_unknown_if_the_first_reply_was_lost(server, user):
-    counts = run_with_buyer(
-        f"""
+def test_repeated_outcome_counts_as_unknown_if_the_first_reply_was_lost(run_with_buyer, server, user):
+    counts = run_with_buyer(f"""
 from proxy import Proxy
 with Proxy({server.port}) as proxy:
     environment.host = proxy.url
@@ -421,15 +387,12 @@ with Proxy({server.port}) as proxy:
     balance = buyer.client.balance({user!r})
     buyer.on_stop()
 print(json.dumps([balance, record.ok, record.unknown, record.unknown_count]))
-""",
-        server,
-    )
+""")
     assert counts == [94, 3, 3, 1]
 
 
-def test_malformed_reply_is_unknown(user):
-    counts = run_with_buyer(
-        f"""
+def test_malformed_reply_is_unknown(run_with_buyer, user):
+    counts = run_with_buyer(f"""
 from fake_server import FakeServer
 with FakeServer(lambda command: b"+garbage\\r\\n") as fake:
     environment.host = fake.url
@@ -444,14 +407,12 @@ with FakeServer(lambda command: b"+garbage\\r\\n") as fake:
     assert isinstance(events[0]["exception"], redislock.ProtocolError), events
 times = [event["response_time"] is None for event in events]
 print(json.dumps([withdrawn, read, times, record.ok, record.unknown, record.unknown_count]))
-"""
-    )
+""")
     assert counts == [{"unknown": 1}, {"error": 1}, [True, True], 0, 3, 1]
 
 
-def test_counts_and_histograms_of_workers_are_merged_exactly():
-    run_with_buyer(
-        """
+def test_counts_and_histograms_of_workers_are_merged_exactly(run_with_buyer):
+    run_with_buyer("""
 single, workers, merged = Recorder(), [Recorder() for _ in range(3)], Totals()
 seconds = [1e-6 * 1.01 ** each for each in range(1500)]
 for index, each in enumerate(seconds):
@@ -471,26 +432,21 @@ assert merged.rows() == expected.rows(), (merged.rows(), expected.rows())
 ((name, counts, latency),) = merged.rows()
 assert counts == {"ok": 500, "conflict": 500, "unknown": 500} and latency.count == 1000
 assert merged.money(iter(["Buyer", "Other"]), "alice").ok == 1500 * (2**63 - 1)
-"""
-    )
+""")
 
 
-def test_blocked_call_does_not_block_other_greenlets(start_server, user):
-    server = start_server(port=0)
-    ticks = run_with_buyer(
-        f"""
+def test_blocked_call_does_not_block_other_greenlets(run_with_buyer, own_server, user):
+    ticks = run_with_buyer(f"""
 buyer = Buyer(environment)
 buyer.client.init({user!r}, 100)
-os.kill({server.pid}, signal.SIGSTOP)
+os.kill({own_server.pid}, signal.SIGSTOP)
 waiting = gevent.spawn(buyer.client.withdraw_lua, {user!r}, 3)
 ticks = 0
 for _ in range(20):
     gevent.sleep(0.01)
     ticks += not waiting.dead
-os.kill({server.pid}, signal.SIGCONT)
+os.kill({own_server.pid}, signal.SIGCONT)
 assert waiting.get(timeout=30)
 print(ticks)
-""",
-        server,
-    )
+""")
     assert ticks == 20

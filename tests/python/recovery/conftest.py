@@ -6,6 +6,7 @@ import threading
 import pytest
 import redis
 from command_line import OK, invoke
+from relay_steps import finish
 
 import redislock
 from redislock._servers.redis import TemporaryServer
@@ -83,6 +84,13 @@ def relay(own_server, make_relay):
 def bank(own_server, relay):
     with redislock.Client(own_server.url, recovery=True, timeout=30) as client:
         yield client
+
+
+@pytest.fixture
+def copied_ann(bank, relay):
+    """The account "ann" has 100, and the relay has copied it to the database."""
+    bank.init("ann", 100)
+    finish(relay)
 
 
 @pytest.fixture

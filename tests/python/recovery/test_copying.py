@@ -138,10 +138,8 @@ def test_relay_without_recovery_does_not_trim_after_it_was_switched_on(raw, make
     assert raw.xlen(STREAM) == 1
 
 
-def test_running_server_that_reuses_numbers_is_noticed(bank, relay, raw, database):
+def test_running_server_that_reuses_numbers_is_noticed(bank, relay, raw, database, copied_ann):
     """Only the digest shows that its entry is not the one that the database contains."""
-    bank.init("ann", 100)
-    finish(relay)
     earlier = contents(raw)
     assert bank.withdraw("ann", 60)
     finish(relay)

@@ -84,9 +84,7 @@ def test_missing_coupon_of_a_tuple_is_not_created(bank, crash_and_restore):
 
 
 @pytest.mark.parametrize("key", [None, "key"])
-def test_guard_vanishes_while_a_call_waits_for_the_database(bank, relay, raw, key):
-    bank.init("ann", 100)
-    finish(relay)
+def test_guard_vanishes_while_a_call_waits_for_the_database(bank, relay, raw, key, copied_ann):
     balance = bank.keys("ann")["balance"]
 
     def is_tested(timeout):
@@ -109,10 +107,8 @@ def test_guard_vanishes_while_a_call_waits_for_the_database(bank, relay, raw, ke
     assert any(map(is_tested, (0.2, 1, 5)))
 
 
-def test_repeated_confirm_at_a_former_master_is_not_missing(bank, relay, raw):
+def test_repeated_confirm_at_a_former_master_is_not_missing(bank, relay, raw, copied_ann):
     """A former master has an open guard and an empty stream, but has never heard of the reservation."""
-    bank.init("ann", 100)
-    finish(relay)
     former_master = contents(raw)
     raw.flushall()
     finish(relay)
@@ -237,9 +233,7 @@ def test_other_keys_are_refused(bank, connect, raw, option, key):
     assert contents(raw) == before
 
 
-def test_waiting_call_repeats_only_the_check(bank, relay, raw):
-    bank.init("ann", 100)
-    finish(relay)
+def test_waiting_call_repeats_only_the_check(bank, relay, raw, copied_ann):
     raw.hdel(HASH, "guard")
     with raw.monitor() as monitor:
         call = in_background(lambda: bank.withdraw("ann", 1, timeout=120))

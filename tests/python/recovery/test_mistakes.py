@@ -51,9 +51,7 @@ def test_copied_changes_are_not_late_in_a_snapshot_from_before_the_first_copy(ba
     assert (bank.balance("ann"), relay.tables.count_late()) == (105, 0)
 
 
-def test_waiting_changes_survive_if_the_operator_changes_sides(bank, relay, monkeypatch):
-    bank.init("ann", 100)
-    finish(relay)
+def test_waiting_changes_survive_if_the_operator_changes_sides(bank, relay, monkeypatch, copied_ann):
     assert bank.withdraw("ann", 60)
     before_next(monkeypatch, relay.tables, "reset", interrupt)
     with pytest.raises(InterruptedError):
@@ -90,9 +88,7 @@ def test_database_acknowledges_nothing_until_the_first_copy_is_complete(bank, re
     assert calls[0].result(30).balance == 105
 
 
-def test_older_snapshot_does_not_undo_a_repair(bank, relay, raw, own_server):
-    bank.init("ann", 100)
-    finish(relay)
+def test_older_snapshot_does_not_undo_a_repair(bank, relay, raw, own_server, copied_ann):
     raw.set(bank.keys("ann")["balance"], 9999)
     raw.save()
     trust_database(relay, print)

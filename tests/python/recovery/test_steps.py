@@ -49,9 +49,7 @@ def test_closed_guard_stops_connections_that_have_survived(bank, relay, raw):
     assert raw.get(bank.keys("ann")["balance"]) == "100"
 
 
-def test_changes_that_only_redis_knows_are_kept(bank, relay, raw, own_server, database):
-    bank.init("ann", 100)
-    finish(relay)
+def test_changes_that_only_redis_knows_are_kept(bank, relay, raw, own_server, database, copied_ann):
     assert bank.withdraw("ann", 60, idempotency_key="key")
     raw.save()
     crash(own_server)
@@ -61,10 +59,8 @@ def test_changes_that_only_redis_knows_are_kept(bank, relay, raw, own_server, da
 
 
 @pytest.fixture
-def old_master(bank, relay, raw):
+def old_master(bank, relay, raw, copied_ann):
     """The data of a server that has accepted changes after another one had replaced it."""
-    bank.init("ann", 100)
-    finish(relay)
     assert bank.withdraw("ann", 60, idempotency_key="late")
     bank.init("new", 7)
     bank.reserve("new", 1, "late", hold=100)
@@ -167,13 +163,11 @@ def test_slow_relay_does_not_empty_a_set_that_another_one_has_filled(
     assert raw.zcard("set") == 10
 
 
-def test_slow_relay_writes_nothing_after_the_recovery(bank, relay, make_relay, raw, monkeypatch):
+def test_slow_relay_writes_nothing_after_the_recovery(bank, relay, make_relay, raw, monkeypatch, copied_ann):
     def overtake():
         finish(make_relay())
         assert bank.withdraw("ann", 60)
 
-    bank.init("ann", 100)
-    finish(relay)
     raw.flushall()
     before_next(monkeypatch, relay.stream, "restore", overtake)
     finish(relay)

@@ -389,8 +389,12 @@ class Bank:
         self.accounts[user] = balance + amount
 
 
-def test_correct_callables_pass():
-    own_bank = Bank(safe=True)
+@pytest.fixture
+def own_bank():
+    return Bank(safe=True)
+
+
+def test_correct_callables_pass(own_bank):
     report = check_bank(own_bank.withdraw, own_bank.deposit, bank=own_bank)
     assert report
     assert report.operations == 900  # without a function for transfers, they are withdrawals and deposits
@@ -400,8 +404,7 @@ def test_correct_callables_pass():
     assert report.operations == 750
 
 
-def test_fixed_names_are_those_of_the_plan_and_never_deleted():
-    own_bank = Bank(safe=True)
+def test_fixed_names_are_those_of_the_plan_and_never_deleted(own_bank):
     own_bank.init("1", 7)
     own_bank.init("customer", 8)
     options = {"bank": own_bank, "fixed_names": True, "plan": SMALL}
@@ -420,8 +423,7 @@ def test_fixed_names_are_those_of_the_plan_and_never_deleted():
     assert own_bank.accounts == {**EXPECTED_BALANCES, "customer": 8}
 
 
-def test_transfer_that_loses_money_fails():
-    own_bank = Bank(safe=True)
+def test_transfer_that_loses_money_fails(own_bank):
 
     def lose(source, target, amount):
         return own_bank.withdraw(source, amount)
@@ -471,8 +473,7 @@ def test_coroutine_functions(server, user):
             check_bank(client.withdraw_naive, client.deposit_naive, bank=bank_client, concurrency=64)
 
 
-def test_callable_that_raises_fails():
-    own_bank = Bank(safe=True)
+def test_callable_that_raises_fails(own_bank):
 
     def fail(user, amount):
         raise OSError("no")
@@ -500,8 +501,7 @@ def test_concurrency_of_one_proves_nothing():
         ({"timeout": 0}, "timeout must be a positive"),
     ],
 )
-def test_invalid_arguments_of_check_bank(options, expected):
-    own_bank = Bank(safe=True)
+def test_invalid_arguments_of_check_bank(options, expected, own_bank):
     with pytest.raises((TypeError, ValueError), match=expected):
         check_bank(
             **{"withdraw": own_bank.withdraw, "deposit": own_bank.deposit, "bank": own_bank, **options}

@@ -127,14 +127,13 @@ def test_keys_are_deleted_after_an_interrupt(server, raw, user, monkeypatch, str
     assert raw.keys(f"{user}*") == []
 
 
-def test_unresponsive_server_ends_the_race_at_the_timeout(start_server, user):
-    server = start_server(port=0)
-    os.kill(server.pid, signal.SIGSTOP)
+def test_unresponsive_server_ends_the_race_at_the_timeout(own_server, user):
+    os.kill(own_server.pid, signal.SIGSTOP)
     try:
         with pytest.raises(redislock.TimeoutError):
-            redis_race.run(server.url, prefix=user, timeout=0.1)
+            redis_race.run(own_server.url, prefix=user, timeout=0.1)
     finally:
-        os.kill(server.pid, signal.SIGCONT)
+        os.kill(own_server.pid, signal.SIGCONT)
 
 
 def test_server_not_reachable(user):
@@ -206,14 +205,13 @@ def test_interruption_after_a_lost_reply_is_no_loss_of_money(url, user, monkeypa
 # --- servers that others use, too
 
 
-def test_race_needs_only_its_own_keys_and_harmless_commands(start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as admin:
+def test_race_needs_only_its_own_keys_and_harmless_commands(own_server):
+    with redis.Redis.from_url(own_server.url) as admin:
         # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
         rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
         admin.execute_command("ACL", "SETUSER", "shop", *rules.split())
         admin.set("shop:{stock}:balance", 7)
-        url = server.url.replace("://", "://shop:secret@")
+        url = own_server.url.replace("://", "://shop:secret@")
         for strategy in TIMELINES:
             assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
         for lost_reply in ("repeat", "idempotency_key"):
@@ -223,12 +221,11 @@ def test_race_needs_only_its_own_keys_and_harmless_commands(start_server):
         assert admin.get("shop:{stock}:balance") == b"7"
 
 
-def test_error_of_a_buyer_names_the_server(start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as admin:
+def test_error_of_a_buyer_names_the_server(own_server):
+    with redis.Redis.from_url(own_server.url) as admin:
         admin.execute_command("ACL", "SETUSER", "default", "-multi")
-        with pytest.raises(redislock.PermissionDeniedError, match=f":{server.port}/0 refused MULTI"):
-            redis_race.run(server.url, strategy="watch")
+        with pytest.raises(redislock.PermissionDeniedError, match=f":{own_server.port}/0 refused MULTI"):
+            redis_race.run(own_server.url, strategy="watch")
         assert admin.keys() == []
 
 

@@ -109,12 +109,11 @@ def test_restarted_process_sells_nothing_twice(server, user):
 
 
 @pytest.mark.ci
-def test_process_waits_for_the_server(start_server, user):
-    server = start_server(port=0)
-    server.stop()
-    process = start("A", server.url, "--processes", "1", "--sku", user)
+def test_process_waits_for_the_server(own_server, user):
+    own_server.stop()
+    process = start("A", own_server.url, "--processes", "1", "--sku", user)
     assert any(line.startswith("waiting for the server: cannot connect") for line in process.stdout)
-    server.start()
+    own_server.start()
     assert ordered(programs.finish(process).stdout)["total"] == 10
 
 

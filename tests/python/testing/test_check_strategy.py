@@ -45,6 +45,11 @@ class Bank:
             return True
 
 
+@pytest.fixture
+def own_bank():
+    return Bank()
+
+
 @pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
 def test_safe_strategies_pass(check_strategy, bank, strategy):
     report = check_strategy(getattr(bank, f"withdraw_{strategy}"), bank=bank, users=16, duration=0.3)
@@ -75,8 +80,7 @@ def test_accounts_are_deleted(bank, monkeypatch):
         assert raw.keys("*check-*:balance") == []
 
 
-def test_callers_compete_for_the_last_money_of_each_account():
-    own_bank = Bank()
+def test_callers_compete_for_the_last_money_of_each_account(own_bank):
     report = testing.check_strategy(own_bank.withdraw, bank=own_bank, users=4, duration=0.3)
     assert report.refused >= report.users
     assert report.accounts > 1
@@ -84,8 +88,7 @@ def test_callers_compete_for_the_last_money_of_each_account():
     assert 2 in own_bank.balances.values(), "an account is used until less than one withdrawal is left"
 
 
-def test_withdrawal_that_returns_false_is_found():
-    own_bank = Bank()
+def test_withdrawal_that_returns_false_is_found(own_bank):
 
     def pay(user, amount):
         return own_bank.withdraw(user, amount) and not own_bank.balances[user] % 2
@@ -94,8 +97,7 @@ def test_withdrawal_that_returns_false_is_found():
         testing.check_strategy(pay, bank=own_bank, **SHORT)
 
 
-def test_callable_that_never_refuses_is_found():
-    own_bank = Bank()
+def test_callable_that_never_refuses_is_found(own_bank):
 
     def pay(user, amount):
         with own_bank.lock:
@@ -109,8 +111,7 @@ def test_callable_that_never_refuses_is_found():
 # --- unknown outcomes and invalid callables
 
 
-def test_exception_makes_the_outcome_unknown():
-    own_bank = Bank()
+def test_exception_makes_the_outcome_unknown(own_bank):
     calls = iter(range(10**9))
 
     def pay(user, amount):
@@ -157,11 +158,10 @@ def test_result_must_be_a_bool(result):
         testing.check_strategy(lambda *_: result, bank=Bank(), **SHORT)
 
 
-def test_check_without_a_successful_withdrawal_fails():
+def test_check_without_a_successful_withdrawal_fails(own_bank):
     def pay(user, amount):
         raise OSError("the server is down")
 
-    own_bank = Bank()
     with pytest.raises(AssertionError, match=r"no withdrawal succeeded(?s:.*)the server is down"):
         testing.check_strategy(pay, bank=own_bank, users=4, duration=100)
     assert len(own_bank.balances) == 2, "one account to try the callable, and only one for the check"
@@ -184,8 +184,7 @@ def test_assertion_in_the_callable_ends_the_check():
         testing.check_strategy(fail, bank=Bank(), **SHORT)
 
 
-def test_async_callable_that_blocks_is_refused():
-    own_bank = Bank()
+def test_async_callable_that_blocks_is_refused(own_bank):
 
     async def pay(user, amount):
         return own_bank.withdraw(user, amount)
@@ -228,8 +227,7 @@ def test_invalid_arguments_are_refused_before_anything_starts(options, error):
         testing.check_strategy(**{"fn": lambda *_: True, "bank": Untouchable(), **options})
 
 
-def test_single_user_gets_a_note():
-    own_bank = Bank()
+def test_single_user_gets_a_note(own_bank):
     report = testing.check_strategy(own_bank.withdraw, bank=own_bank, users=1, duration=0.05)
     assert report.notes == ("no conflict possible: one user",)
     assert report.notes[0] in str(report)
@@ -269,8 +267,7 @@ def test_names_are_imported_lazily():
         testing.nonsense  # noqa: B018
 
 
-def test_error_can_be_pickled():
-    own_bank = Bank()
+def test_error_can_be_pickled(own_bank):
     with pytest.raises(LostMoneyError) as caught:
         testing.check_strategy(lambda *_: True, bank=own_bank, **SHORT)
     copy = pickle.loads(pickle.dumps(caught.value))

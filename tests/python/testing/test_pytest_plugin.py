@@ -453,18 +453,17 @@ def test_running_server_has_a_database_per_worker_and_is_not_stopped(run_suite, 
     assert {each.name for each in (tmp_path / "seen").iterdir()} == {"gw0-1", "gw1-2"}
 
 
-def test_database_with_keys_is_refused(run_suite, start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url, db=2) as client:
+def test_database_with_keys_is_refused(run_suite, own_server):
+    with redis.Redis.from_url(own_server.url, db=2) as client:
         client.set("name", "value")
         suite = "def test_it(redislock_client): pass"
-        result = run_suite(suite, "-o", f"redislock_url={server.url}/2")
+        result = run_suite(suite, "-o", f"redislock_url={own_server.url}/2")
         result.assert_outcomes(errors=1)
-        advice = f"redis-cli -h 127.0.0.1 -p {server.port} -n 2 flushdb"
+        advice = f"redis-cli -h 127.0.0.1 -p {own_server.port} -n 2 flushdb"
         result.stdout.fnmatch_lines([f"--redislock-url: *2 contains 1 keys, *: {advice}"])
         assert client.get("name") == b"value"
         programs.run(advice.split())
-        run_suite(suite, "--redislock-url", f"{server.url}/2").assert_outcomes(passed=1)
+        run_suite(suite, "--redislock-url", f"{own_server.url}/2").assert_outcomes(passed=1)
 
 
 @pytest.mark.parametrize(
