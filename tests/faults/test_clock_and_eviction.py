@@ -5,7 +5,7 @@ import json
 import programs
 import pytest
 from clocks import JUMPING, compile_shim, needs_shims
-from command_line import invoke
+from command_line import OK, invoke
 
 
 @pytest.mark.timing
@@ -63,8 +63,7 @@ def test_health_warns_about_an_evicting_memory_policy(policy, start_server, conn
     for word in ("locks", "balances", "noeviction"):
         assert word in warning
     pytest.importorskip("typer")
-    result = invoke("health", "--url", server.url)
-    assert result.exit_code == 0, result.output
+    result = invoke("health", "--url", server.url, code=OK)
     assert policy in result.output
     assert policy in " ".join(json.loads(invoke("health", "--json", "--url", server.url).stdout)["warnings"])
 

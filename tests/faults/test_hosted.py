@@ -10,7 +10,7 @@ import socket
 import programs
 import pytest
 import redis
-from command_line import invoke
+from command_line import OK, invoke
 from lock_scripts import side_key
 from waiting import in_background, wait_until
 
@@ -206,9 +206,7 @@ def test_acks_without_wait_fail_before_the_change(start_server, connect, config,
 
 
 def health(url, *options):
-    result = invoke("health", "--url", url, *options)
-    assert result.exit_code == 0, result.output
-    return result.stdout
+    return invoke("health", "--url", url, *options, code=OK).stdout
 
 
 def failing_features(url):

@@ -16,12 +16,17 @@ def _runner():
     return testing.CliRunner()
 
 
-def invoke(*arguments, **variables):
-    """Run a command in this process, without the developer's variables. Return click's result."""
+def invoke(*arguments, code=None, **variables):
+    """Run a command in this process, without the developer's variables. Return click's result.
+
+    Fails if the exit code is not `code`. None allows every code.
+    """
     from redislock.cli import app
 
     env = dict.fromkeys(VARIABLES) | variables
-    return _runner().invoke(app, [str(each) for each in arguments], env=env, prog_name="redislock")
+    result = _runner().invoke(app, [str(each) for each in arguments], env=env, prog_name="redislock")
+    assert code in (None, result.exit_code), f"exit code {result.exit_code}\n{result.output}"
+    return result
 
 
 def error_message(result, code=USAGE):

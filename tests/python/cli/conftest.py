@@ -34,9 +34,7 @@ def compare(server, user, monkeypatch, clean_environment):
         words = [each for pair in defaults.items() if pair[1] is not None for each in pair]
         command = ["redislock", "compare", *map(str, [*words, *arguments])]
         monkeypatch.setattr(sys, "argv", command)  # it is part of the report
-        result = invoke(*command[1:], **{"COLUMNS": "200", "REDISLOCK_PREFIX": user, **variables})
-        assert result.exit_code == code, result.output
-        return result
+        return invoke(*command[1:], code=code, **{"COLUMNS": "200", "REDISLOCK_PREFIX": user, **variables})
 
     return run
 

@@ -53,8 +53,7 @@ def test_balance_of_a_missing_account(cli, user):
     message = error_message(cli("balance", "USER"), REFUSED)
     assert f"{user} has no account" in message
     assert f"redislock init {user} BALANCE" in message
-    result = cli("balance", "USER", "--json")
-    assert result.exit_code == REFUSED
+    result = cli("balance", "USER", "--json", code=REFUSED)
     assert json.loads(result.stdout) == {"user": user, "balance": None, "reserved": 0, "reservations": []}
 
 
@@ -65,19 +64,16 @@ def test_hint_is_quoted_for_the_shell(cli):
 @pytest.mark.parametrize("strategy", ["lua", "lock", "watch", "naive"])
 def test_withdraw(cli, user, strategy):
     cli("init", "USER", "10")
-    result = cli("withdraw", "USER", "3", "--strategy", strategy)
-    assert result.exit_code == OK
+    result = cli("withdraw", "USER", "3", "--strategy", strategy, code=OK)
     assert re.fullmatch(rf"ok: withdrew 3 from {user}, balance 7 \(1 attempt, .+s\)\n", result.stdout)
     record = json.loads(cli("withdraw", "USER", "3", "--strategy", strategy, "--json").stdout)
     assert record.pop("elapsed") > 0
     assert redislock.Result(**record) == redislock.Result(
         "ok", 4, amount=-3, balances={user: 4}, amounts={user: -3}
     )
-    result = cli("withdraw", "USER", "5", "--strategy", strategy)
-    assert result.exit_code == REFUSED
+    result = cli("withdraw", "USER", "5", "--strategy", strategy, code=REFUSED)
     assert result.stdout.startswith(f"insufficient: {user} has only 4 (")
-    result = cli("withdraw", "nobody", "5", "--strategy", strategy, "--json")
-    assert result.exit_code == REFUSED
+    result = cli("withdraw", "nobody", "5", "--strategy", strategy, "--json", code=REFUSED)
     assert json.loads(result.stdout)["status"] == "missing"
 
 
@@ -85,8 +81,7 @@ def test_deposit(cli, user):
     cli("init", "USER", "10")
     assert cli("deposit", "USER", "5").stdout.startswith(f"ok: deposited 5 to {user}, balance 15 (")
     cli("init", "USER", str(2**53 - 1))
-    result = cli("deposit", "USER", "1")
-    assert result.exit_code == REFUSED
+    result = cli("deposit", "USER", "1", code=REFUSED)
     assert result.stdout.startswith("overflow: ")
     assert f"{2**53 - 1:,}" in result.stdout
     assert cli("deposit", "nobody", "5").stdout.startswith("missing: nobody has no account; ")
@@ -107,8 +102,7 @@ def test_busy_lock_is_reported_after_lock_wait(cli, server, user, raw):
     with redislock.Client(server.url) as client:
         raw.set(client.keys(user)["lock"], "somebody else's")
     withdraw = ("withdraw", "USER", "3", "--strategy", "lock", "--lock-wait", "0.01")
-    result = cli(*withdraw)
-    assert result.exit_code == REFUSED
+    result = cli(*withdraw, code=REFUSED)
     assert re.match(f"lock_busy: .*{user} is locked.*--lock-wait", result.stdout)
     assert json.loads(cli(*withdraw, "--json").stdout)["elapsed"] < 1  # the default of --lock-wait
 
@@ -155,8 +149,7 @@ def test_outcome(cli, user):
     assert (result.exit_code, result.stdout) == (OK, f"ok: k-1 changed the balance of {user} by -3 to 7\n")
     found = json.loads(cli("outcome", "USER", "k-1", "--json").stdout)
     assert (found["status"], found["amount"], found["balance"]) == ("ok", -3, 7)
-    result = cli("outcome", "USER", "k-2")
-    assert result.exit_code == REFUSED
+    result = cli("outcome", "USER", "k-2", code=REFUSED)
     assert result.stdout == f"insufficient: k-2 changed nothing; the balance of {user} was 7\n"
 
 
@@ -228,8 +221,7 @@ def test_corrupt_balance_is_a_server_error(cli, server, user, raw):
 
 
 def test_health(cli):
-    result = cli("health")
-    assert result.exit_code == OK
+    result = cli("health", code=OK)
     assert re.search(
         r"(redis|valkey) \d\S+ at redis://127\.0\.0\.1:\d+/0: master, PING .+s$", result.stdout, re.MULTILINE
     )
@@ -240,8 +232,7 @@ def test_health_as_json(cli):
     health = json.loads(cli("health", "--json").stdout)
     assert health["reachable"] is True
     assert health["latency"] > 0
-    result = invoke("health", "--json", "--url", "redis://127.0.0.1:1")
-    assert result.exit_code == FAULT
+    result = invoke("health", "--json", "--url", "redis://127.0.0.1:1", code=FAULT)
     health = json.loads(result.stdout)
     assert health["reachable"] is False
     assert "127.0.0.1:1" in health["error"]
@@ -297,8 +288,7 @@ def test_help_lists_the_commands_in_groups():
     ],
 )
 def test_each_command_has_json_and_examples_that_fit_80_columns(name):
-    result = invoke(*name.split(), "--help", COLUMNS="80")
-    assert result.exit_code == OK
+    result = invoke(*name.split(), "--help", COLUMNS="80", code=OK)
     assert "--json" in result.stdout
     assert "<bool>" not in result.stdout
     lines = [line.strip() for line in result.stdout.partition("Examples:")[2].splitlines() if line.strip()]

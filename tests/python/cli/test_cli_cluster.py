@@ -20,9 +20,7 @@ def cli(url, user):
     """Run a command that must succeed, and return its output."""
 
     def run_command(*arguments, code=OK):
-        result = invoke(*arguments, REDISLOCK_URL=url, REDISLOCK_PREFIX=user)
-        assert result.exit_code == code, result.output
-        return result.stdout
+        return invoke(*arguments, REDISLOCK_URL=url, REDISLOCK_PREFIX=user, code=code).stdout
 
     return run_command
 

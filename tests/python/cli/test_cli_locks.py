@@ -71,8 +71,7 @@ def list_locks(cli):
     """Run `redislock locks --json` until its result satisfies a condition; return locks by name."""
 
     def list_if(names, condition):
-        result = cli("locks", "--json", *names)
-        assert result.exit_code == OK, result.output
+        result = cli("locks", "--json", *names, code=OK)
         report = json.loads(result.stdout)
         locks = {each["name"]: each for each in report["locks"]}
         return condition(locks) and {**report, "locks": locks}
@@ -167,8 +166,7 @@ def test_unprintable_bytes_in_a_name_are_escaped(cli, worker, list_locks):
         (["unlock", os.fsdecode(name), "--force"], OK),
         (["unlock", os.fsdecode(name)], REFUSED),
     ]:
-        result = cli(*arguments)
-        assert result.exit_code == code
+        result = cli(*arguments, code=code)
         assert escaped in result.output
         assert "\x1b" not in result.output
         assert "\nfree" not in result.output
@@ -309,8 +307,7 @@ def test_unlock_hands_the_lock_to_the_next_waiter(cli, worker, list_locks):
     fence = list_locks()["locks"]["orders:17"]["holders"][0]["fence"]
     worker.request("orders:17", "a7", wait=60)
     list_locks(until=waiting("orders:17", 1))
-    result = cli("unlock", "orders:17", "--force")
-    assert result.exit_code == OK
+    result = cli("unlock", "orders:17", "--force", code=OK)
     released, _ = result.stdout.splitlines()
     assert released.startswith("orders:17: released, was held by ")
     assert released.endswith(f"pid {worker.pid} thread 3, fence {fence}")
@@ -342,8 +339,7 @@ def test_unlock_one_or_all_holders_of_a_semaphore(cli, worker, list_locks):
     worker.request("pool", "a1", kind="p", limit=3, wait=60)
     holders = list_locks(until=waiting("pool", 1))["locks"]["pool"]["holders"]
     chosen = next(each["token"] for each in holders if each["owner"]["number"] == 1)
-    result = cli("unlock", "pool", "--force", "--json", "--token", chosen)
-    assert result.exit_code == OK
+    result = cli("unlock", "pool", "--force", "--json", "--token", chosen, code=OK)
     report = json.loads(result.stdout)
     assert [each["token"] for each in report["released"]] == [chosen]
     assert worker.read_reply() == {"owner": "a1", "held": True}

@@ -87,8 +87,7 @@ def test_refund_can_be_repeated_after_an_unknown_outcome(cli, application, user,
     with monkeypatch.context() as patch:
         patch.setattr(redislock.Client, "refund", lose_reply)
         error_message(cli(*command), FAULT)
-    result = cli(*command)
-    assert result.exit_code == OK
+    result = cli(*command, code=OK)
     assert "stored result" in result.stdout
     assert application.balance(user) == balance
 

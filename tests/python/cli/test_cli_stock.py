@@ -25,11 +25,9 @@ def test_delivery_is_added_once(cli, user, raw):
     assert cli("stock", "add", "SKU", "5", "d1").stdout.startswith(f"missing: {user} does not exist; create")
     cli("stock", "set", "SKU", "10")
     for _ in range(2):
-        result = cli("stock", "add", "SKU", "5", "d1")
-        assert result.exit_code == OK
+        result = cli("stock", "add", "SKU", "5", "d1", code=OK)
         assert result.stdout.startswith(f"ok: added 5 to {user}, 15 of {user} left (")
     assert cli("stock", "add", "SKU", "-16", "lost").stdout.startswith(f"ok: added -16 to {user}, -1 of ")
     raw.set(f"redislock:{{{user}}}:stock", 2**53 - 1)
-    result = cli("stock", "add", "SKU", "1", "d2")
-    assert result.exit_code == REFUSED
+    result = cli("stock", "add", "SKU", "1", "d2", code=REFUSED)
     assert result.stdout.startswith("overflow: ")

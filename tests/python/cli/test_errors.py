@@ -316,8 +316,7 @@ def test_unreachable_database_is_named(row):
 )
 def test_relay_gives_up_without_a_server(row):
     database, expected = row
-    result = invoke("relay", "--database", database, "--once", "--timeout", "1", "--url", NOWHERE)
-    assert result.exit_code == FAULT
+    result = invoke("relay", "--database", database, "--once", "--timeout", "1", "--url", NOWHERE, code=FAULT)
     assert re.fullmatch(f"redislock: .*{expected}.*\n", result.stderr)
     assert "s3same" not in result.output
 

@@ -13,7 +13,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 import redis
-from command_line import FAULT, INTERRUPTED, error_message, invoke
+from command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
 from rich.console import Console
 from waiting import in_background, wait_until
 
@@ -28,13 +28,12 @@ STRATEGIES = ["naive", "lua", "lock", "watch"]
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def race(*arguments):
-    return invoke("race", *arguments)
+def race(*arguments, code=None):
+    return invoke("race", *arguments, code=code)
 
 
 def test_naive_oversells_on_a_private_server():
-    result = race("naive")
-    assert result.exit_code == 0, result.output
+    result = race("naive", code=OK)
     lines = result.stdout.splitlines()
     assert "-server" in lines[0]
     assert "temporary" in lines[0]
@@ -63,8 +62,7 @@ def test_naive_oversells_on_a_private_server():
     ],
 )
 def test_safe_strategies_do_not_oversell(server, raw, user, strategy, expected):
-    result = race(strategy, "--url", server.url, "--prefix", user)
-    assert result.exit_code == 0, result.output
+    result = race(strategy, "--url", server.url, "--prefix", user, code=OK)
     assert expected in result.stdout
     assert "sold 2 of 5; balance 3\nconsistency check: passed\n" in result.stdout
     assert "LOST" not in result.stdout
@@ -72,14 +70,12 @@ def test_safe_strategies_do_not_oversell(server, raw, user, strategy, expected):
 
 
 def test_race_with_four_buyers(server):
-    result = race("watch", "--url", server.url, "--buyers", "4")
-    assert result.exit_code == 0, result.output
+    result = race("watch", "--url", server.url, "--buyers", "4", code=OK)
     assert "D: ok after 4 attempts, balance 1" in result.stdout
 
 
 def test_json_output(server):
-    result = race("lock", "--url", server.url, "--balance", "9", "--amount", "2", "--json")
-    assert result.exit_code == 0, result.output
+    result = race("lock", "--url", server.url, "--balance", "9", "--amount", "2", "--json", code=OK)
     report = json.loads(result.stdout)
     assert report["server"]["url"].startswith(server.url)
     assert report["server"]["temporary"] is False
@@ -99,8 +95,7 @@ def test_loss_by_a_safe_strategy_fails_the_command(server, monkeypatch):
         return type(report)(**{**vars(report), "strategy": "lua"})
 
     monkeypatch.setattr(redis_race, "run", run_naive)
-    result = race("lua", "--url", server.url)
-    assert result.exit_code == 1
+    result = race("lua", "--url", server.url, code=REFUSED)
     assert "consistency check: account stock: lost 1: balance is 4, expected 3" in result.stdout
 
 
@@ -113,8 +108,7 @@ def test_failed_diagram_does_not_affect_the_output(server):
 
 
 def test_without_a_strategy_naive_comes_first(server):
-    result = race("--url", server.url, "--json")
-    assert result.exit_code == 0, result.output
+    result = race("--url", server.url, "--json", code=OK)
     assert [(each["strategy"], each["sold"]) for each in json.loads(result.stdout)] == [
         ("naive", 2),
         ("lua", 2),
@@ -122,8 +116,7 @@ def test_without_a_strategy_naive_comes_first(server):
 
 
 def test_lost_reply_charges_twice_unless_there_is_an_idempotency_key(server):
-    result = race("lua", "--lose-reply", "--url", server.url)
-    assert result.exit_code == 0, result.output
+    result = race("lua", "--lose-reply", "--url", server.url, code=OK)
     without_key, with_key = result.stdout.split("lua with an idempotency key")
     assert "lua without an idempotency key" in without_key
     assert "A: script: 5 - 1 = 4, reply lost" in without_key
@@ -161,8 +154,7 @@ def test_password_and_database_work_and_the_password_is_never_shown(start_server
         f"unix://shop:s3%40same%2F@{server.socket}?db=3",
     ):
         for arguments in (("watch", "--svg", diagram), ("lua", "--lose-reply", "--json")):
-            result = race(*arguments, "--url", url)
-            assert result.exit_code == 0, result.output
+            result = race(*arguments, "--url", url, code=OK)
             assert re.search('sold 2 of 5|"sold": 2', result.stdout)
             assert "same" not in result.output + diagram.read_text(encoding="utf-8")
 
@@ -307,8 +299,7 @@ def test_colours_are_optional(monkeypatch, server):
 def test_diagram_shows_the_race(server, tmp_path, strategy):
     files = [tmp_path / "one.svg", tmp_path / "two.svg"]
     for each in files:
-        result = race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each))
-        assert result.exit_code == 0, result.output
+        result = race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each), code=OK)
     text = files[0].read_text(encoding="utf-8")
     assert files[1].read_text(encoding="utf-8") == text
     root = ET.fromstring(text)

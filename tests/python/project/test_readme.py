@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from command_line import invoke
+from command_line import OK, invoke
 from doc_snippets import OTHER_PROGRAMS
 from nested_pytest import run_pytest
 from programs import finish, run, run_python, start
@@ -189,8 +189,7 @@ def test_shell_commands_work_twice(server):
     [(_, session)] = blocks(COMMAND_LINE, "sh")
     for order in ("order-1", "order-2"):
         for arguments in re.findall(r"^redislock (.*)$", session.replace("$order", order), re.MULTILINE):
-            result = invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url)
-            assert result.exit_code == 0, (arguments, result.output)
+            result = invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url, code=OK)
         output = invoke("balance", "erin", "--json", REDISLOCK_URL=server.url).stdout
         assert json.loads(output)["balance"] == 100 + 20  # the withdrawal is refunded
 
@@ -308,8 +307,7 @@ def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
 
         def invoke_as(user, *arguments):
             url = server.url.replace("://", f"://{user}:secret@")
-            result = invoke(*arguments, "--timeout", "10", REDISLOCK_URL=url)
-            assert result.exit_code == 0, result.output
+            result = invoke(*arguments, "--timeout", "10", REDISLOCK_URL=url, code=OK)
             return result.output
 
         relay = ("relay", "--once", "--database", database)
@@ -361,8 +359,7 @@ def test_documented_acl_suffices_for_locks(server):
         assert client.once("stock:report", ttl=60).run(lambda: "done").value == "done"
         assert client.rate_limit("stock:mails", 1, per=60).acquire().allowed
     url = server.url.replace("://", "://worker:secret@")
-    result = invoke("locks", "--url", url)
-    assert result.exit_code == 0, result.output
+    result = invoke("locks", "--url", url, code=OK)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))

@@ -116,8 +116,7 @@ def cli(own_server):
     """Run a command on the server of the test. Return its output, with errors, in one line."""
 
     def run(*arguments, code=OK):
-        result = invoke(*arguments, REDISLOCK_URL=own_server.url)
-        assert result.exit_code == code, result.output
+        result = invoke(*arguments, REDISLOCK_URL=own_server.url, code=code)
         return " ".join(result.output.split())
 
     return run

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from command_line import error_message, invoke
+from command_line import OK, REFUSED, error_message, invoke
 from matrix import LONG
 from programs import redislock_command, run
 from web_application import serve
@@ -249,8 +249,7 @@ def test_unknown_or_unsupported_strategy():
 
 
 def test_command_uses_a_private_server_by_default():
-    result = invoke("bank", "--strategy", "lua")
-    assert result.exit_code == 0, result.output
+    result = invoke("bank", "--strategy", "lua", code=OK)
     lines = result.stdout.splitlines()
     assert "-server" in lines[0]
     assert "temporary" in lines[0]
@@ -268,15 +267,13 @@ def test_command_uses_a_private_server_by_default():
 def test_command_fails_with_naive(server, user):
     arguments = ("bank", "--strategy", "naive", "--url", server.url, "--prefix", user)
     assert json.loads(invoke(*arguments, "--json").stdout)["result"] == "FAIL"
-    result = invoke(*arguments)
-    assert result.exit_code == 1, result.output
+    result = invoke(*arguments, code=REFUSED)
     assert "bank with naive: 900 operations for 3 users" in result.stdout
     assert result.stdout.splitlines()[-1].startswith("FAIL: user ")
 
 
 def test_command_without_a_strategy_shows_the_fault_first(server, user):
-    result = invoke("bank", "--url", server.url, "--prefix", user, "--json")
-    assert result.exit_code == 0, result.output
+    result = invoke("bank", "--url", server.url, "--prefix", user, "--json", code=OK)
     reports = json.loads(result.stdout)
     assert [(each["strategy"], each["result"]) for each in reports] == [("naive", "FAIL"), ("lua", "SUCCESS")]
     assert {each["user"]: each["actual"] for each in reports[1]["users"]} == EXPECTED_BALANCES
@@ -285,8 +282,7 @@ def test_command_without_a_strategy_shows_the_fault_first(server, user):
 
 def test_command_reports_that_no_race_occurred(plan_file):
     path = plan_file("[[user]]\nname = 'a'\nstart = 1\ndeposits = [{count = 1, amount = 1}]")
-    result = invoke("bank", "--strategy", "naive", "--url", "memory://", "--plan", path)
-    assert result.exit_code == 1
+    result = invoke("bank", "--strategy", "naive", "--url", "memory://", "--plan", path, code=REFUSED)
     assert re.match("redislock: run 1: no race .* repeating", result.stderr)
     assert "SUCCESS" not in result.stdout
 
@@ -295,8 +291,7 @@ def test_reset_sets_the_balances(server, user):
     with redislock.Client(server.url, prefix=user) as client:
         client.init("{bank}:1", 5)
         client.init("{bank}:4", 5)
-        result = invoke("bank", "--reset", "--url", server.url, "--prefix", user)
-        assert result.exit_code == 0, result.output
+        result = invoke("bank", "--reset", "--url", server.url, "--prefix", user, code=OK)
         assert result.stdout.splitlines()[1:] == ["user 1: 1,000", "user 2: 1,000", "user 3: 1,000"]
         assert [client.balance(account_of(each)) for each in "1234"] == [1000, 1000, 1000, 5]
 
@@ -304,8 +299,7 @@ def test_reset_sets_the_balances(server, user):
 def test_reset_finds_its_server_as_other_commands_do_and_starts_none(server, user, monkeypatch):
     monkeypatch.setattr(TemporaryServer, "start", None)
     variables = {"REDIS_URL": server.url, "REDISLOCK_PREFIX": user}
-    result = invoke("bank", "--reset", **variables)
-    assert result.exit_code == 0, result.output
+    result = invoke("bank", "--reset", code=OK, **variables)
     assert "REDIS_URL" in result.stdout.splitlines()[0]
     assert invoke("balance", "{bank}:1", **variables).stdout == "1000\n"
     monkeypatch.setitem(VARIABLES, "url", ((), "redis://127.0.0.1:1"))  # instead of localhost:6379

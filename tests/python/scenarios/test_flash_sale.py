@@ -8,7 +8,7 @@ import shlex
 import signal
 
 import pytest
-from command_line import invoke
+from command_line import OK, invoke
 from programs import redislock_command, run
 from sql_query import query
 
@@ -149,8 +149,7 @@ def test_invalid_settings_are_refused(sale, expected):
 
 
 def test_command_with_default_options():
-    result = invoke("flash-sale", "--strategy", "lua")
-    assert result.exit_code == 0, result.output
+    result = invoke("flash-sale", "--strategy", "lua", code=OK)
     lines = result.stdout.splitlines()
     assert "temporary" in lines[0]
     assert lines[1].startswith("orders go to SQLite")
@@ -174,8 +173,7 @@ def test_command_with_naive(server, user):
 
 @pytest.mark.ci
 def test_command_without_a_strategy_shows_the_fault_first(server, user):
-    result = invoke("flash-sale", "--url", server.url, "--prefix", user, *TWO)
-    assert result.exit_code == 0, result.output
+    result = invoke("flash-sale", "--url", server.url, "--prefix", user, *TWO, code=OK)
     verdicts = re.findall(r"^(FAIL: OVERSOLD|SUCCESS)", result.stdout, re.MULTILINE)
     assert verdicts == ["FAIL: OVERSOLD", "SUCCESS"]
 
