@@ -18,6 +18,7 @@ import pytest
 import redis
 from watchdog import Watchdog
 
+import redislock
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import TemporaryServer
 from redislock._servers.sentinel import TemporarySentinel
@@ -191,6 +192,13 @@ def sentinel():
         yield running
 
 
+@pytest.fixture(scope="module")
+def module_server():
+    """A running server that only the tests of one file share."""
+    with TemporaryServer(port=0) as running:
+        yield running
+
+
 @pytest.fixture
 def start_server():
     """Start servers that only this test uses. The arguments are those of TemporaryServer."""
@@ -213,6 +221,13 @@ def own_server(start_server):
     return start_server(port=0)
 
 
+@pytest.fixture
+def own_raw(own_server):
+    """A redis-py client of `own_server` that returns bytes."""
+    with redis.Redis.from_url(own_server.url) as client:
+        yield client
+
+
 @pytest.fixture(scope="session")
 def postgres():
     """A running PostgreSQL that all tests share: use your own accounts, and change no settings."""
@@ -226,6 +241,19 @@ def postgres():
 
 
 @pytest.fixture
+def database(request, tmp_path, user):
+    """The URL of an empty database: SQLite, unless the test has the parameter "postgresql"."""
+    if getattr(request, "param", "sqlite") == "sqlite":
+        return f"sqlite:///{tmp_path}/bank.db"
+    import psycopg
+
+    server = request.getfixturevalue("postgres")
+    with psycopg.connect(server.url, autocommit=True) as connection:
+        connection.execute(f'CREATE DATABASE "{user}"')
+    return server.url.replace("/postgres?", f"/{user}?")
+
+
+@pytest.fixture
 def rt(runtime):
     """Runs a test that is a coroutine function in threads, greenlets or asyncio tasks. See runtimes.py."""
     return runtime
@@ -235,6 +263,13 @@ def rt(runtime):
 def user():
     """Name an account that no other test uses."""
     return f"user-{os.getpid()}-{next(_numbers):05}"  # fixed width, so that f"{user}1" is unused, too
+
+
+@pytest.fixture
+def blocking_client(server):
+    """A blocking client of the shared server, with default options."""
+    with redislock.Client(server.url) as client:
+        yield client
 
 
 @pytest.fixture

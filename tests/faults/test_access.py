@@ -159,16 +159,15 @@ def test_error_of_a_server_with_too_many_clients_is_reported(own_server, connect
 
 
 @pytest.mark.parametrize("api", ["threads", "asyncio", "gevent"])
-def test_first_calls_wait_if_the_server_accepts_few_clients(api, own_server, user):
+def test_first_calls_wait_if_the_server_accepts_few_clients(api, own_server, user, own_raw):
     pytest.importorskip({"threads": "threading"}.get(api, api))
-    with redis.Redis.from_url(own_server.url) as raw:
-        raw.config_set("maxclients", 4)
-        for _ in range(5):  # the refusals often arrive before the first connection is ready
-            adapter = ADAPTERS[api](own_server.url, timeout=10, max_retries=1000)
-            raw.set(adapter.client.keys(user)["balance"], 100)
-            results = adapter.run_concurrently([[("withdraw_watch", (user, 1), {})]] * 16)
-            adapter.close()
-            assert {getattr(each, "status", each) for each in results} == {"ok"}
+    own_raw.config_set("maxclients", 4)
+    for _ in range(5):  # the refusals often arrive before the first connection is ready
+        adapter = ADAPTERS[api](own_server.url, timeout=10, max_retries=1000)
+        own_raw.set(adapter.client.keys(user)["balance"], 100)
+        results = adapter.run_concurrently([[("withdraw_watch", (user, 1), {})]] * 16)
+        adapter.close()
+        assert {getattr(each, "status", each) for each in results} == {"ok"}
 
 
 @pytest.mark.parametrize("address", ["open@127.0.0.1:{}", "127.0.0.1:{}?username=open"])

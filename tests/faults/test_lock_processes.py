@@ -130,23 +130,22 @@ def test_dead_waiters_delay_the_next_by_less_than_a_second(kind, event, waiters,
     last.release(lock)
 
 
-def test_waiters_recover_from_lost_notifications(own_server, locker, name):
+def test_waiters_recover_from_lost_notifications(own_server, locker, name, own_raw):
     client = locker(own_server.url)
-    with redis.Redis.from_url(own_server.url) as raw:
-        for _ in range(3):
-            held = client.acquire(name)
-            waiting = in_background(lambda: client.acquire(name, wait=30))
-            wait_until(lambda: raw.zcard(queue_key(name)) == 1)
-            # Without subscriptions, nobody receives the notification of the release.
-            raw.client_kill_filter(_type="pubsub")
-            client.release(held)
-            client.release(waiting.result(20))
-        # A holder that uses redis-py does not notify waiters.
-        raw.set(name, "redis-py", px=60000)
+    for _ in range(3):
+        held = client.acquire(name)
         waiting = in_background(lambda: client.acquire(name, wait=30))
-        wait_until(lambda: raw.zcard(queue_key(name)) == 1)
-        raw.delete(name)
+        wait_until(lambda: own_raw.zcard(queue_key(name)) == 1)
+        # Without subscriptions, nobody receives the notification of the release.
+        own_raw.client_kill_filter(_type="pubsub")
+        client.release(held)
         client.release(waiting.result(20))
+    # A holder that uses redis-py does not notify waiters.
+    own_raw.set(name, "redis-py", px=60000)
+    waiting = in_background(lambda: client.acquire(name, wait=30))
+    wait_until(lambda: own_raw.zcard(queue_key(name)) == 1)
+    own_raw.delete(name)
+    client.release(waiting.result(20))
 
 
 def test_clients_and_databases_are_independent(server, locker, name):
@@ -162,18 +161,17 @@ def test_clients_and_databases_are_independent(server, locker, name):
         assert clients[2 + db].release(lock)
 
 
-def test_waiters_without_subscribe_permission_poll(own_server, locker, name):
-    with redis.Redis.from_url(own_server.url) as raw:
-        raw.acl_setuser("default", commands=["-subscribe"], reset_channels=True, enabled=True)
-        clients = [locker(own_server.url) for _ in range(3)]
-        held = clients[0].acquire(name)
-        start = time.monotonic()
-        waiting = [in_background(lambda each=each: each.wait_for(name)) for each in clients]
-        wait_until(lambda: raw.zcard(queue_key(name)) == 3)
-        clients[0].release(held)
-        for each in concurrent.futures.as_completed(waiting, 30):
-            assert clients[0].release(each.result())
-        assert time.monotonic() - start < 15  # a waiter without notifications would poll after 20 s
+def test_waiters_without_subscribe_permission_poll(own_server, locker, name, own_raw):
+    own_raw.acl_setuser("default", commands=["-subscribe"], reset_channels=True, enabled=True)
+    clients = [locker(own_server.url) for _ in range(3)]
+    held = clients[0].acquire(name)
+    start = time.monotonic()
+    waiting = [in_background(lambda each=each: each.wait_for(name)) for each in clients]
+    wait_until(lambda: own_raw.zcard(queue_key(name)) == 3)
+    clients[0].release(held)
+    for each in concurrent.futures.as_completed(waiting, 30):
+        assert clients[0].release(each.result())
+    assert time.monotonic() - start < 15  # a waiter without notifications would poll after 20 s
 
 
 @pytest.mark.parametrize("event", ["flushall", "restart"])

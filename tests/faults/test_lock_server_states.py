@@ -23,8 +23,8 @@ def server(start_server):
 
 
 @pytest.fixture
-def client(server, connect):
-    return connect(server.url)
+def client(blocking_client):
+    return blocking_client
 
 
 @pytest.fixture

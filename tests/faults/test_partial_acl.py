@@ -123,10 +123,9 @@ def test_refused_write_of_the_fast_path_undoes_the_others(start_server, connect)
             assert contents(raw) == before, rules
 
 
-def test_full_server_applies_a_call_completely_or_not_at_all(start_server, connect):
-    url = start_server(port=0).url
-    client = connect(url, change_stream=True)
-    with redis.Redis.from_url(url, decode_responses=True) as raw:
+def test_full_server_applies_a_call_completely_or_not_at_all(own_server, connect):
+    client = connect(own_server.url, change_stream=True)
+    with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
         calls = prepare_orders(client)
         raw.config_set("maxmemory", 1)
         assert calls.pop("confirm")(client)

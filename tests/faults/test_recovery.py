@@ -16,18 +16,6 @@ from recovery_load import Run
 import redislock.recovery.tables
 
 
-@pytest.fixture
-def database(request, tmp_path, user):
-    if request.param == "sqlite":
-        return f"sqlite:///{tmp_path}/bank.db"
-    import psycopg
-
-    server = request.getfixturevalue("postgres")
-    with psycopg.connect(server.url, autocommit=True) as connection:
-        connection.execute(f'CREATE DATABASE "{user}"')
-    return server.url.replace("/postgres?", f"/{user}?")
-
-
 @pytest.mark.ci
 @pytest.mark.parametrize("repetition", range(40 if LONG else 1))
 @pytest.mark.parametrize(

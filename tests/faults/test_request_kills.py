@@ -6,8 +6,6 @@ import time
 import pytest
 from programs import start_python
 
-import redislock
-
 PROGRAM = """
 import sys
 import redislock
@@ -22,17 +20,16 @@ for number in range(10**9):
 
 
 @pytest.mark.ci
-def test_all_budgets_agree_after_clients_were_killed(server, user):
-    with redislock.Client(server.url) as client:
-        names = (user, f"{user}-free", f"{user}-paid")
-        for each in names:
-            client.init(each, 10**6)
-        for run in range(20):
-            with start_python(PROGRAM, server.url, user, run) as process:
-                assert process.stdout.readline() == "started\n"
-                time.sleep(random.uniform(0, 0.02))
-                process.kill()
-        time.sleep(0.6)
-        single, free, paid = (10**6 - client.balance(each) for each in names)
-        used = 10**9 - client.quota(user, 10**9).peek().remaining
-        assert single == free + paid == used > 0
+def test_all_budgets_agree_after_clients_were_killed(server, user, blocking_client):
+    names = (user, f"{user}-free", f"{user}-paid")
+    for each in names:
+        blocking_client.init(each, 10**6)
+    for run in range(20):
+        with start_python(PROGRAM, server.url, user, run) as process:
+            assert process.stdout.readline() == "started\n"
+            time.sleep(random.uniform(0, 0.02))
+            process.kill()
+    time.sleep(0.6)
+    single, free, paid = (10**6 - blocking_client.balance(each) for each in names)
+    used = 10**9 - blocking_client.quota(user, 10**9).peek().remaining
+    assert single == free + paid == used > 0

@@ -12,7 +12,6 @@ from changes import HOLD
 from waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
-from redislock._servers.redis import TemporaryServer
 
 STRATEGIES = ["lua", "lock", "watch"]
 START = 500_000  # of stock, account and limit; so all replies have the same length
@@ -185,26 +184,20 @@ def deliver_first_request(proxy, admin):
     wait_until(lambda: not [each for each in admin.client_list() if each["user"] == "shop"])
 
 
-@pytest.fixture(scope="module")
-def acl_server():
-    with TemporaryServer(port=0) as running:
-        yield running
-
-
 @pytest.fixture
-def admin(acl_server):
-    with redis.Redis.from_url(acl_server.url) as connection:
+def admin(module_server):
+    with redis.Redis.from_url(module_server.url) as connection:
         yield connection
 
 
 @pytest.fixture
-def make_clients(acl_server, admin, make_proxy, connect):
+def make_clients(module_server, admin, make_proxy, connect):
     """Make a proxy, a client behind it whose ACL has this rule, and a direct one with all permissions."""
 
     def make(rule):
         admin.execute_command("ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", rule)
-        proxy = make_proxy(acl_server)
-        return proxy, connect(proxy.url, username="shop", password="x"), connect(acl_server.url)
+        proxy = make_proxy(module_server)
+        return proxy, connect(proxy.url, username="shop", password="x"), connect(module_server.url)
 
     return make
 

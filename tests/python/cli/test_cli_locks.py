@@ -13,7 +13,6 @@ from programs import redislock_command, start
 from waiting import wait_until
 
 import redislock
-from redislock._servers.redis import TemporaryServer
 
 LOCK_WORKER = str(Path(__file__).parents[2] / "shared" / "lock_worker.py")
 
@@ -41,18 +40,12 @@ class LockWorker:
         return json.loads(self.program.stdout.readline())
 
 
-@pytest.fixture(scope="module")
-def running_server():
-    with TemporaryServer(port=0) as running:
-        yield running
-
-
 @pytest.fixture
-def server(running_server):
+def server(module_server):
     """The shared server without any keys."""
-    with redis.Redis.from_url(running_server.url) as client:
+    with redis.Redis.from_url(module_server.url) as client:
         client.flushall()
-    return running_server
+    return module_server
 
 
 @pytest.fixture
@@ -316,21 +309,20 @@ def test_unlock_hands_the_lock_to_the_next_waiter(cli, worker, list_locks):
     assert holder["fence"] > fence
 
 
-def test_unlock_finds_the_running_work_of_once(cli, server):
+def test_unlock_finds_the_running_work_of_once(cli, blocking_client):
     work = "{charge:17}:redislock:turn"
 
     def charge():
         assert f"{work} is held by" in error_message(cli("unlock", "charge:17"), REFUSED)
-        with client.lock("charge:17"):  # a lock with this name comes first
+        with blocking_client.lock("charge:17"):  # a lock with this name comes first
             assert "dry run: charge:17 is held" in error_message(cli("unlock", "charge:17"), REFUSED)
         result = cli("unlock", "charge:17", "--force")
         assert (result.exit_code, result.stdout.splitlines()[-1]) == (OK, f"{work}: now free")
         assert once.run(lambda: "other") == ("other", True)
 
-    with redislock.Client(server.url) as client:
-        once = client.once("charge:17", ttl=60, wait=5)
-        with pytest.raises(redislock.LockLostError):
-            once.run(charge)
+    once = blocking_client.once("charge:17", ttl=60, wait=5)
+    with pytest.raises(redislock.LockLostError):
+        once.run(charge)
 
 
 def test_unlock_one_or_all_holders_of_a_semaphore(cli, worker, list_locks):

@@ -78,18 +78,17 @@ def test_changes_must_be_a_dict(client):
 
 
 @pytest.mark.parametrize("amount", [3, 2**31, 10**14 + 1, 10**15 - 1])
-def test_refused_move_is_undone_exactly(server, raw, user, amount):
+def test_refused_move_is_undone_exactly(raw, user, amount, blocking_client):
     source, target = f"{user}-a", f"{user}-b"
-    with redislock.Client(server.url) as client:
-        for refusing in (source, target):
-            client.init(source, amount)
-            client.init(target, 1)
-            history = client.keys(refusing)["history"]
-            raw.set(history, "not a list")
-            with pytest.raises(redislock.WrongTypeError):
-                client.transfer(source, target, amount)
-            assert (client.balance(source), client.balance(target)) == (amount, 1)
-            raw.delete(history)
+    for refusing in (source, target):
+        blocking_client.init(source, amount)
+        blocking_client.init(target, 1)
+        history = blocking_client.keys(refusing)["history"]
+        raw.set(history, "not a list")
+        with pytest.raises(redislock.WrongTypeError):
+            blocking_client.transfer(source, target, amount)
+        assert (blocking_client.balance(source), blocking_client.balance(target)) == (amount, 1)
+        raw.delete(history)
 
 
 def test_dict_is_followed_only_by_the_id(client, user):

@@ -1,7 +1,9 @@
 """`acks`: a call succeeds only after this number of replicas has confirmed its change."""
 
+import functools
+
 import pytest
-from client_adapters import ADAPTERS, call, on_server
+from client_adapters import call, on_server
 
 import redislock
 from redislock import NotReplicatedError
@@ -44,19 +46,14 @@ LOCKS = {
 
 
 @pytest.fixture
-def connect(api_and_backend, sentinel, user):
+def url(sentinel):
+    return sentinel.url
+
+
+@pytest.fixture
+def connect(connect, user):
     """Create clients of a master with one replica, for which they wait as long as necessary."""
-    clients = []
-
-    def connect(**options):
-        clients.append(
-            ADAPTERS[api_and_backend[0]](sentinel.url, prefix=user, **{"acks_timeout": 10, **options})
-        )
-        return clients[-1]
-
-    yield connect
-    for each in clients:
-        each.close()
+    return functools.partial(connect, prefix=user, acks_timeout=10)
 
 
 # The other APIs create the same operations.

@@ -8,7 +8,6 @@ import pytest
 from client_adapters import on_server
 
 import redislock
-from redislock._servers.redis import TemporaryServer
 
 CHANGES = [*(f"withdraw_{each}" for each in ("lua", "lock", "watch", "naive")), "deposit", "deposit_naive"]
 KEYED = ["withdraw_lua", "withdraw_lock", "withdraw_watch", "deposit"]  # accept an idempotency key
@@ -46,10 +45,9 @@ COUNTS += [(-1, ValueError), (10**7, ValueError), (2**63, (ValueError, OverflowE
 
 
 @pytest.fixture(scope="module")
-def server():
+def server(module_server):
     """A server that receives no late requests from clients of other tests."""
-    with TemporaryServer(port=0) as own:
-        yield own
+    return module_server
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from waiting import at_most, in_background, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock.testing import TemporaryCluster, TemporaryServer
+from redislock.testing import TemporaryCluster
 
 
 class Rotation(redis.CredentialProvider):
@@ -80,9 +80,8 @@ class StreamingRotation(Rotation, redis.credentials.StreamingCredentialProvider)
 
 
 @pytest.fixture(scope="module")
-def own_server():
-    with TemporaryServer(port=0) as running:
-        yield running
+def own_server(module_server):
+    return module_server
 
 
 @pytest.fixture

@@ -73,17 +73,16 @@ def count_general_calls(raw):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("is_stock", [False, True], ids=["account", "stock"])
-def test_fast_path_agrees_with_the_general_code(start_server, is_stock):
-    url = start_server(port=0).url
+def test_fast_path_agrees_with_the_general_code(own_server, is_stock):
     seed = random.randrange(2**32)
     rng = random.Random(seed)
     fast_calls = 0
-    with redis.Redis.from_url(url, decode_responses=True) as raw:
+    with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
         for limit in (0, 1, 3, 10, 1000):
             options = {"history_limit": limit, "timeout": 60, "lock_lease": 60}
             with (
-                redislock.Client(url, prefix="fast", **options) as fast,
-                redislock.Client(url, prefix="general", change_stream=True, **options) as general,
+                redislock.Client(own_server.url, prefix="fast", **options) as fast,
+                redislock.Client(own_server.url, prefix="general", change_stream=True, **options) as general,
             ):
                 budget = fast.stock(NAME) if is_stock else NAME
                 for balance in (100, 0, -5, *rng.choices(BALANCES, k=100 if LONG else 2)):
@@ -100,9 +99,8 @@ def test_fast_path_agrees_with_the_general_code(start_server, is_stock):
     assert fast_calls > 20
 
 
-def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(start_server):
-    url = start_server(port=0).url
-    with redis.Redis.from_url(url) as raw, redislock.Client(url, timeout=60) as client:
+def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(own_server):
+    with redis.Redis.from_url(own_server.url) as raw, redislock.Client(own_server.url, timeout=60) as client:
         stock = client.stock(NAME)
         stock.set(3)
         before = count_general_calls(raw)
@@ -114,15 +112,14 @@ def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(start_se
         assert count_general_calls(raw) == before
 
 
-def test_fast_path_of_quotas_agrees_with_the_general_code(start_server):
-    url = start_server(port=0).url
+def test_fast_path_of_quotas_agrees_with_the_general_code(own_server):
     seed = random.randrange(2**32)
     rng = random.Random(seed)
     fast_calls = 0
     with (
-        redis.Redis.from_url(url, decode_responses=True) as raw,
-        redislock.Client(url, prefix="fast", timeout=60) as fast,
-        redislock.Client(url, prefix="general", timeout=60) as general,
+        redis.Redis.from_url(own_server.url, decode_responses=True) as raw,
+        redislock.Client(own_server.url, prefix="fast", timeout=60) as fast,
+        redislock.Client(own_server.url, prefix="general", timeout=60) as general,
     ):
         for limit in (10, *rng.choices((1, 100, 2**31, MAX_AMOUNT), k=100 if LONG else 3)):
             raw.flushall()

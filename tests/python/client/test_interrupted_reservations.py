@@ -7,8 +7,8 @@ import asyncio
 import random
 
 import pytest
-from client_adapters import APIS_AND_BACKENDS
 from interruptions import interrupt_each_call
+from lock_types import cancellable
 from programs import run_python
 from waiting import wait_until
 
@@ -20,9 +20,6 @@ RESERVE = {
     "stock": lambda client, name, number: client.stock(name).reserve(1, f"r{number}"),
 }
 with_all_kinds = pytest.mark.parametrize("reserve", RESERVE.values(), ids=RESERVE)
-cancellable = pytest.mark.parametrize(
-    "api_and_backend", [each for each in APIS_AND_BACKENDS if each.values[0][0] != "threads"], indirect=True
-)
 
 
 async def fill(rt, user):
@@ -35,7 +32,6 @@ async def wait_until_returned(rt, user):
         await rt.sleep(0.01)
 
 
-@pytest.mark.all_apis
 @cancellable
 @with_all_kinds
 async def test_cancelled_caller(rt, reserve, user):
@@ -64,7 +60,7 @@ async def test_client_that_closes_first(rt, reserve, user):
 
 
 @with_all_kinds
-def test_event_loop_that_ends(server, reserve, user):
+def test_event_loop_that_ends(server, reserve, user, blocking_client):
     client = redislock.asyncio.Client(server.url)
 
     async def work(number):
@@ -76,12 +72,11 @@ def test_event_loop_that_ends(server, reserve, user):
         await asyncio.sleep(0.001 + number * 0.0001)
         assert task
 
-    with redislock.Client(server.url) as other:
-        other.init(user, 100)
-        other.stock(user).set(100)
-        for number in range(20):
-            asyncio.run(main(number))
-        wait_until(lambda: other.balance(user) + other.stock(user).level() == 200)
+    blocking_client.init(user, 100)
+    blocking_client.stock(user).set(100)
+    for number in range(20):
+        asyncio.run(main(number))
+    wait_until(lambda: blocking_client.balance(user) + blocking_client.stock(user).level() == 200)
 
 
 @with_all_kinds

@@ -7,13 +7,9 @@ import asyncio
 import time
 
 import pytest
-from client_adapters import APIS_AND_BACKENDS
+from lock_types import cancellable
 
 import redislock.asyncio
-
-cancellable = pytest.mark.parametrize(
-    "api_and_backend", [each for each in APIS_AND_BACKENDS if each.values[0][0] != "threads"], indirect=True
-)
 
 
 async def read(rt, user):
@@ -67,7 +63,6 @@ async def test_block_does_not_run_if_nothing_is_reserved(rt, user):
     assert await read(rt, user) == (70, 0)
 
 
-@pytest.mark.all_apis
 @cancellable
 async def test_cancelled_block_returns_the_money(rt, user):
     await rt.result(rt.client.init(user, 100))

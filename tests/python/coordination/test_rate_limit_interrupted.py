@@ -215,21 +215,20 @@ async def test_start_times_can_be_given_back_together_if_the_interval_is_a_fract
 
 
 @pytest.mark.parametrize("ending", ["client", "event loop"])
-def test_closing_gives_the_start_times_back(server, user, ending):
+def test_closing_gives_the_start_times_back(server, user, ending, blocking_client):
     async def main():
-        client = redislock.asyncio.Client(server.url)
-        limit = client.rate_limit(user, 1, HOUR)
+        blocking_client = redislock.asyncio.Client(server.url)
+        limit = blocking_client.rate_limit(user, 1, HOUR)
         assert await limit.acquire()
         waiting = [await start_waiting(limit) for _ in range(20)]
         if ending == "client":
-            await client.aclose()
+            await blocking_client.aclose()
             results = await asyncio.gather(*waiting, return_exceptions=True)
             assert {type(each) for each in results} == {redislock.ClosedError}
 
     asyncio.run(main())
-    with redislock.Client(server.url) as client:
-        limit = client.rate_limit(user, 1, HOUR)
-        wait_until(lambda: limit.peek().reset_after <= HOUR)
+    limit = blocking_client.rate_limit(user, 1, HOUR)
+    wait_until(lambda: limit.peek().reset_after <= HOUR)
 
 
 # ---- Random interruptions

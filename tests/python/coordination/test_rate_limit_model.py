@@ -119,32 +119,30 @@ def read_state(raw, key):
     return [int(each) for each in raw.get(f"{{{key}}}:redislock:rate").split()]
 
 
-def test_clock_set_back_does_not_change_the_limit(server, raw, user):
+def test_clock_set_back_does_not_change_the_limit(raw, user, blocking_client):
     hour = 3600 * 10**6
-    with redislock.Client(server.url) as client:
-        limit = client.rate_limit(user, 1, 100, burst=9)
-        for _ in range(7):
-            assert limit.acquire()
-        # Pretend that the state was written an hour later, before the clock was set back.
-        written, tat, *rest = read_state(raw, user)
-        state = " ".join(map(str, [written + hour, tat + hour, *rest]))
-        raw.set(f"{{{user}}}:redislock:rate", state, px=10**7)
-        result = limit.peek()
-        assert result.remaining == 3
-        assert 690 < result.reset_after <= 700
-        assert [bool(limit.acquire()) for _ in range(4)] == [True, True, True, False]
-        assert read_state(raw, user)[0] < written + hour
+    limit = blocking_client.rate_limit(user, 1, 100, burst=9)
+    for _ in range(7):
+        assert limit.acquire()
+    # Pretend that the state was written an hour later, before the clock was set back.
+    written, tat, *rest = read_state(raw, user)
+    state = " ".join(map(str, [written + hour, tat + hour, *rest]))
+    raw.set(f"{{{user}}}:redislock:rate", state, px=10**7)
+    result = limit.peek()
+    assert result.remaining == 3
+    assert 690 < result.reset_after <= 700
+    assert [bool(limit.acquire()) for _ in range(4)] == [True, True, True, False]
+    assert read_state(raw, user)[0] < written + hour
 
 
-def test_rounding_errors_do_not_accumulate(server, raw, user):
+def test_rounding_errors_do_not_accumulate(raw, user, blocking_client):
     """The interval is 333 1/3 microseconds."""
-    with redislock.Client(server.url) as client:
-        limit = client.rate_limit(user, 3, 0.001, burst=3 * 10**6)
-        start = None
-        for _ in range(900):
-            assert limit.acquire(3001)
-            _, tat, fraction, *rest = read_state(raw, user)
-            start = start or (tat, fraction)
-        assert rest == [333, 1, 3, 3 * 10**6]
-        elapsed = Fraction(tat - start[0]) + Fraction(fraction - start[1], 3)
-        assert elapsed == 899 * Fraction(3001 * 1000, 3)
+    limit = blocking_client.rate_limit(user, 3, 0.001, burst=3 * 10**6)
+    start = None
+    for _ in range(900):
+        assert limit.acquire(3001)
+        _, tat, fraction, *rest = read_state(raw, user)
+        start = start or (tat, fraction)
+    assert rest == [333, 1, 3, 3 * 10**6]
+    elapsed = Fraction(tat - start[0]) + Fraction(fraction - start[1], 3)
+    assert elapsed == 899 * Fraction(3001 * 1000, 3)

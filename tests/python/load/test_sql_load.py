@@ -13,6 +13,14 @@ from redislock import load, sql
 SHORT = {"users": 8, "count": 100, "warmup": 0}
 
 
+@pytest.fixture
+def url(database):
+    """The URL of a SQLite database with the tables of redislock."""
+    with sql.connect(database) as client:
+        client.migrate()
+    return database
+
+
 @pytest.mark.parametrize("strategy", load.SQL_STRATEGIES)
 def test_run_counts_round_trips_and_passes_the_consistency_check(postgres, strategy):
     report = load.run(postgres.url, strategy=strategy, accounts=4, keys="zipf", jitter=2, **SHORT)
@@ -43,20 +51,13 @@ def test_count_rate_and_rtt(postgres):
 
 
 @pytest.mark.parametrize("rate", [None, 1000])
-def test_call_that_began_during_the_warmup_is_not_counted(tmp_path, rate):
-    url = f"sqlite:///{tmp_path}/x.db"
-    with sql.connect(url) as client:
-        client.migrate()
+def test_call_that_began_during_the_warmup_is_not_counted(url, rate):
     # Each call takes longer than the warm-up.
     report = load.run(url, strategy="atomic", users=4, count=8, warmup=0.01, rtt=0.003, rate=rate)
     assert (sum(report.statuses.values()), report.missed) == (8, 0)
 
 
-def test_no_withdrawal_starts_after_ctrl_c(tmp_path):
-    url = f"sqlite:///{tmp_path}/x.db"
-    with sql.connect(url) as client:
-        client.migrate()
-
+def test_no_withdrawal_starts_after_ctrl_c(url):
     def interrupt(progress):
         if progress.phase == "measuring" and progress.operations > 0:
             raise KeyboardInterrupt
@@ -78,10 +79,7 @@ def test_compare_says_if_the_client_was_the_limit(postgres, monkeypatch):
     assert "the client was the limit" in invoke(*command, "--count", "2").stdout
 
 
-def test_sqlite_runs_only_its_strategies(tmp_path):
-    url = f"sqlite:///{tmp_path}/x.db"
-    with sql.connect(url) as client:
-        client.migrate()
+def test_sqlite_runs_only_its_strategies(url):
     for strategy in ("atomic", "version"):
         report = load.run(url, strategy=strategy, **SHORT)
         assert report.consistency.summary == "passed"

@@ -185,17 +185,16 @@ def test_error_stays_the_same_if_the_holder_cannot_be_found_out(own_server, name
         assert caught.value.lock_name == name
 
 
-def test_errors_name_the_invalid_argument(server, name):
-    with redislock.Client(server.url) as client:
-        for value, error in (("1", TypeError), (float("nan"), ValueError)):
-            with pytest.raises(error, match="blocking_timeout must be"):
-                redislock.Lock(client, name, blocking_timeout=value).acquire()
-            with pytest.raises(error, match="blocking_timeout must be"):
-                redislock.Lock(client, name).acquire(blocking_timeout=value)
-            with pytest.raises(error, match="timeout must be"):
-                redislock.Lock(client, name, timeout=value)
-        with client.lock(name) as held, pytest.raises(ValueError, match="lease must be greater than 0"):
-            held.extend(0)
+def test_errors_name_the_invalid_argument(name, blocking_client):
+    for value, error in (("1", TypeError), (float("nan"), ValueError)):
+        with pytest.raises(error, match="blocking_timeout must be"):
+            redislock.Lock(blocking_client, name, blocking_timeout=value).acquire()
+        with pytest.raises(error, match="blocking_timeout must be"):
+            redislock.Lock(blocking_client, name).acquire(blocking_timeout=value)
+        with pytest.raises(error, match="timeout must be"):
+            redislock.Lock(blocking_client, name, timeout=value)
+    with blocking_client.lock(name) as held, pytest.raises(ValueError, match="lease must be greater than 0"):
+        held.extend(0)
 
 
 @pytest.mark.ci

@@ -20,13 +20,6 @@ from waiting import wait_until
 import redislock
 import redislock.asyncio
 
-
-@pytest.fixture
-def blocking_client(server):
-    with redislock.Client(server.url) as client:
-        yield client
-
-
 # ---- Constructors
 
 

@@ -257,13 +257,12 @@ async def test_unknown_token_is_reported_as_lost(rt, options, name):
         lock.raise_if_lost()
 
 
-def test_blocking_lock_asks_the_server_about_a_token_that_was_just_assigned(server, name):
-    with redislock.Client(server.url) as client:
-        for _ in range(20):
-            lock = redislock.Lock(client, name, timeout=30)
-            lock.local.token = b"of nobody"
-            with pytest.raises(redislock.LockLostError):
-                lock.raise_if_lost()
+def test_blocking_lock_asks_the_server_about_a_token_that_was_just_assigned(name, blocking_client):
+    for _ in range(20):
+        lock = redislock.Lock(blocking_client, name, timeout=30)
+        lock.local.token = b"of nobody"
+        with pytest.raises(redislock.LockLostError):
+            lock.raise_if_lost()
 
 
 async def test_lock_object_forgets_lost_locks_of_ended_owners(rt, name):

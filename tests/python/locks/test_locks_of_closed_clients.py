@@ -180,17 +180,16 @@ with once, client.lock(name + "-block"):
 
 
 @pytest.mark.parametrize("ending", ["SIGINT", "SIGTERM"])
-def test_ended_process_leaves_no_locks(server, ending, name):
+def test_ended_process_leaves_no_locks(server, ending, name, blocking_client):
     program = programs.start_python(ENDS, server.url, name)
     assert program.stdout.readline() == "ready\n"
     program.send_signal(getattr(signal, ending))
     programs.finish(program, None)
-    with redislock.Client(server.url) as client:
-        assert client.try_lock(f"{name}-leader")
-        assert client.try_lock(f"{name}-block")
-        assert client.change(name, lambda _: -1, strategy="lock", wait=0).status == "ok"
-        with client.once(f"{name}-once", ttl=60, wait=0) as turn:
-            assert turn.mine
+    assert blocking_client.try_lock(f"{name}-leader")
+    assert blocking_client.try_lock(f"{name}-block")
+    assert blocking_client.change(name, lambda _: -1, strategy="lock", wait=0).status == "ok"
+    with blocking_client.once(f"{name}-once", ttl=60, wait=0) as turn:
+        assert turn.mine
 
 
 def test_forked_child_does_not_release_the_locks_of_its_parent(server, name):

@@ -48,7 +48,7 @@ async def test_lock_that_others_may_release_stays_renewed(rt, how, name):
 
 
 @pytest.mark.parametrize("shared", [False, True], ids=["with block", "shared"])
-def test_renewal_ends_when_the_event_loop_closes(server, shared, name):
+def test_renewal_ends_when_the_event_loop_closes(server, shared, name, blocking_client):
     client = redislock.asyncio.Client(server.url)
     lock = client.lock(name, lease=LEASE, thread_local=not shared)
     loop = asyncio.new_event_loop()
@@ -60,11 +60,10 @@ def test_renewal_ends_when_the_event_loop_closes(server, shared, name):
 
     loop.run_until_complete(acquire())
     loop.close()
-    with redislock.Client(server.url) as other:
-        assert other.lock(name).acquire(wait=10)
+    assert blocking_client.lock(name).acquire(wait=10)
 
 
-def test_asyncio_lock_of_a_thread_does_not_end_the_renewal_of_blocking_locks(server, name):
+def test_asyncio_lock_of_a_thread_does_not_end_the_renewal_of_blocking_locks(server, name, blocking_client):
     client = redislock.asyncio.Client(server.url)  # not closed before its event loop
 
     async def acquire_for_another_thread():
@@ -75,8 +74,7 @@ def test_asyncio_lock_of_a_thread_does_not_end_the_renewal_of_blocking_locks(ser
 
         return await asyncio.to_thread(acquire)
 
-    with redislock.Client(server.url) as other:
-        held = other.lock(name, lease=LEASE).acquire()
-        assert asyncio.run(acquire_for_another_thread())
-        time.sleep(2 * LEASE)
-        held.raise_if_lost()
+    held = blocking_client.lock(name, lease=LEASE).acquire()
+    assert asyncio.run(acquire_for_another_thread())
+    time.sleep(2 * LEASE)
+    held.raise_if_lost()

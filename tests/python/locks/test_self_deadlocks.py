@@ -180,11 +180,10 @@ async def test_reentrant_lock_acquired_in_wait_for_is_held_by_the_caller(server,
         await lock.release()
 
 
-def test_thread_started_while_a_lock_is_held_waits(server, name):
-    with redislock.Client(server.url) as client:
-        held = client.lock(name).acquire()
-        waiting = in_background(lambda: client.lock(name).acquire())
-        with pytest.raises(TimeoutError):
-            waiting.result(0.2)
-        held.release()
-        assert waiting.result(10)
+def test_thread_started_while_a_lock_is_held_waits(name, blocking_client):
+    held = blocking_client.lock(name).acquire()
+    waiting = in_background(lambda: blocking_client.lock(name).acquire())
+    with pytest.raises(TimeoutError):
+        waiting.result(0.2)
+    held.release()
+    assert waiting.result(10)

@@ -14,19 +14,6 @@ from redislock.recovery.reconcile import trust_redis
 from redislock.recovery.relay import Relay
 
 
-@pytest.fixture
-def database(request, tmp_path, user):
-    """The URL of an empty database: SQLite, unless the test has the parameter "postgresql"."""
-    if getattr(request, "param", "sqlite") == "sqlite":
-        return f"sqlite:///{tmp_path}/bank.db"
-    import psycopg
-
-    server = request.getfixturevalue("postgres")
-    with psycopg.connect(server.url, autocommit=True) as connection:
-        connection.execute(f'CREATE DATABASE "{user}"')
-    return server.url.replace("/postgres?", f"/{user}?")
-
-
 @pytest.fixture(scope="session")
 def reused_server():
     with TemporaryServer() as server:

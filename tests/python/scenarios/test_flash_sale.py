@@ -25,11 +25,6 @@ TWO = ("--processes", "2")  # each process needs CPU time to start
 COUNT = "SELECT count(*), sum(qty) FROM redislock_orders"
 
 
-@pytest.fixture
-def database(tmp_path):
-    return f"sqlite:///{tmp_path}/orders.db"
-
-
 def total(output):
     """Return the successful and failed orders in the line "total"."""
     (line,) = (each for each in output.splitlines() if each.startswith("total"))

@@ -205,28 +205,26 @@ def test_interruption_after_a_lost_reply_is_no_loss_of_money(url, user, monkeypa
 # --- servers that others use, too
 
 
-def test_race_needs_only_its_own_keys_and_harmless_commands(own_server):
-    with redis.Redis.from_url(own_server.url) as admin:
-        # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
-        rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
-        admin.execute_command("ACL", "SETUSER", "shop", *rules.split())
-        admin.set("shop:{stock}:balance", 7)
-        url = own_server.url.replace("://", "://shop:secret@")
-        for strategy in TIMELINES:
-            assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
-        for lost_reply in ("repeat", "idempotency_key"):
-            assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").sold == 2
-        assert admin.acl_log() == []
-        assert admin.keys() == [b"shop:{stock}:balance"]
-        assert admin.get("shop:{stock}:balance") == b"7"
+def test_race_needs_only_its_own_keys_and_harmless_commands(own_server, own_raw):
+    # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
+    rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
+    own_raw.execute_command("ACL", "SETUSER", "shop", *rules.split())
+    own_raw.set("shop:{stock}:balance", 7)
+    url = own_server.url.replace("://", "://shop:secret@")
+    for strategy in TIMELINES:
+        assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
+    for lost_reply in ("repeat", "idempotency_key"):
+        assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").sold == 2
+    assert own_raw.acl_log() == []
+    assert own_raw.keys() == [b"shop:{stock}:balance"]
+    assert own_raw.get("shop:{stock}:balance") == b"7"
 
 
-def test_error_of_a_buyer_names_the_server(own_server):
-    with redis.Redis.from_url(own_server.url) as admin:
-        admin.execute_command("ACL", "SETUSER", "default", "-multi")
-        with pytest.raises(redislock.PermissionDeniedError, match=f":{own_server.port}/0 refused MULTI"):
-            redis_race.run(own_server.url, strategy="watch")
-        assert admin.keys() == []
+def test_error_of_a_buyer_names_the_server(own_server, own_raw):
+    own_raw.execute_command("ACL", "SETUSER", "default", "-multi")
+    with pytest.raises(redislock.PermissionDeniedError, match=f":{own_server.port}/0 refused MULTI"):
+        redis_race.run(own_server.url, strategy="watch")
+    assert own_raw.keys() == []
 
 
 def test_scripts_may_be_flushed_during_a_race(start_server, monkeypatch):
