@@ -123,22 +123,19 @@ def test_wrong_password_raises_authentication_error_immediately(login, acl_serve
     assert_no_password(health.error, repr(health), repr(health.as_dict()))
 
 
-def test_wrong_password_fails_all_asyncio_callers_with_one_attempt(acl_server, caplog):
+async def test_wrong_password_fails_all_asyncio_callers_with_one_attempt(acl_server, caplog):
     caplog.set_level(logging.DEBUG, "redislock")
     server, raw = acl_server
 
-    async def run():
-        before = raw.info("stats")["total_connections_received"]
-        async with redislock.asyncio.Client(url_of(server, "bob", WRONG), timeout=10) as client:
-            with at_most(5):
-                errors = await asyncio.gather(
-                    *(client.withdraw_lua("alice", 1) for _ in range(50)), return_exceptions=True
-                )
-            assert {type(each) for each in errors} == {AuthenticationError}
-            assert raw.info("stats")["total_connections_received"] - before == 1
-            assert_no_password(*all_messages(errors[0], client, caplog))
-
-    asyncio.run(run())
+    before = raw.info("stats")["total_connections_received"]
+    async with redislock.asyncio.Client(url_of(server, "bob", WRONG), timeout=10) as client:
+        with at_most(5):
+            errors = await asyncio.gather(
+                *(client.withdraw_lua("alice", 1) for _ in range(50)), return_exceptions=True
+            )
+        assert {type(each) for each in errors} == {AuthenticationError}
+        assert raw.info("stats")["total_connections_received"] - before == 1
+        assert_no_password(*all_messages(errors[0], client, caplog))
 
 
 def test_error_of_a_server_with_too_many_clients_is_reported(own_server, connect):

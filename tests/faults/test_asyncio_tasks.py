@@ -76,7 +76,7 @@ class Local:
     """An object that the user's code refers to."""
 
 
-def test_cancelled_calls_keep_no_objects(url, user):
+async def test_cancelled_calls_keep_no_objects(url, user):
     remaining = weakref.WeakSet()
 
     async def wait(client):
@@ -85,15 +85,12 @@ def test_cancelled_calls_keep_no_objects(url, user):
         async with asyncio.timeout(0.001):
             await client.lock(user).acquire()
 
-    async def run():
-        async with redislock.asyncio.Client(url) as client, client.lock(user):
-            for _ in range(10):
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.create_task(wait(client))
-            gc.collect()
-            assert len(remaining) <= 1  # asyncio keeps the last exception
-
-    asyncio.run(run())
+    async with redislock.asyncio.Client(url) as client, client.lock(user):
+        for _ in range(10):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.create_task(wait(client))
+        gc.collect()
+        assert len(remaining) <= 1  # asyncio keeps the last exception
 
 
 def test_closed_loop_with_running_calls_is_freed(url, user):

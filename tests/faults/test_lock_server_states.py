@@ -23,11 +23,6 @@ def server(start_server):
 
 
 @pytest.fixture
-def client(blocking_client):
-    return blocking_client
-
-
-@pytest.fixture
 def raw(server):
     with connect_redis(server) as client:
         yield client
@@ -70,8 +65,8 @@ def test_lock_is_released_and_handed_over_although_the_server_is_full(make_lock,
     assert not raw.exists(NAME)
 
 
-def test_locks_are_renewed_and_extended_although_the_server_is_full(raw, client):
-    locks = [make(client, kind, lease=RENEWED).acquire() for kind, make in EXCLUSIVE_LOCKS.items()]
+def test_locks_are_renewed_and_extended_although_the_server_is_full(raw, blocking_client):
+    locks = [make(blocking_client, kind, lease=RENEWED).acquire() for kind, make in EXCLUSIVE_LOCKS.items()]
     raw.config_set("maxmemory", 1)
     wait_until(renewal_of(*locks))
     for held in locks:
@@ -80,20 +75,20 @@ def test_locks_are_renewed_and_extended_although_the_server_is_full(raw, client)
         held.release()
 
 
-def test_commands_that_free_memory_work_on_a_full_server(raw, client):
-    client.init("alice", 100)
-    stock = client.stock("lamp")
+def test_commands_that_free_memory_work_on_a_full_server(raw, blocking_client):
+    blocking_client.init("alice", 100)
+    stock = blocking_client.stock("lamp")
     stock.set(10)
     assert stock.reserve(2, order_id="cancelled")
     assert stock.reserve(3, order_id="confirmed")
-    entity = client.entity("profile")
+    entity = blocking_client.entity("profile")
     entity.put({"name": "Alice"})
     raw.config_set("maxmemory", 1)
-    assert client.cancel(stock, "cancelled")
-    assert client.confirm(stock, "confirmed")
+    assert blocking_client.cancel(stock, "cancelled")
+    assert blocking_client.confirm(stock, "confirmed")
     assert stock.level() == 7
     assert entity.delete()
-    assert client.delete("alice")
+    assert blocking_client.delete("alice")
 
 
 # --- busy
@@ -109,8 +104,8 @@ async def test_waiting_for_a_lock_continues_while_the_server_is_busy(rt, server,
     assert await rt.join(waiter)
 
 
-def test_wait_limit_holds_while_the_server_is_busy(server, raw, client):
-    lock = client.lock(NAME, wait=0.1)
+def test_wait_limit_holds_while_the_server_is_busy(server, raw, blocking_client):
+    lock = blocking_client.lock(NAME, wait=0.1)
     with busy_server(server, raw), at_most(2), pytest.raises(redislock.ServerError, match="BUSY"):
         lock.acquire()
 
@@ -127,8 +122,8 @@ def test_caller_that_gives_up_while_the_server_is_busy_leaves_the_queue(server, 
 
 
 @with_exclusive_locks
-def test_release_is_repeated_until_the_server_is_no_longer_busy(make_lock, server, raw, client):
-    held = make_lock(client, NAME).acquire()
+def test_release_is_repeated_until_the_server_is_no_longer_busy(make_lock, server, raw, blocking_client):
+    held = make_lock(blocking_client, NAME).acquire()
     with busy_server(server, raw):
         released = in_background(held.release)
         time.sleep(0.05)
@@ -169,20 +164,20 @@ def test_locks_in_several_hash_slots_are_renewed_and_handed_over(start_server):
 # --- keys
 
 
-def test_locks_without_a_lease_leave_no_keys_that_never_expire(raw, client):
-    for lock in [client.lock(NAME, lease=None), client.semaphore("s", 2, lease=None)]:
+def test_locks_without_a_lease_leave_no_keys_that_never_expire(raw, blocking_client):
+    for lock in [blocking_client.lock(NAME, lease=None), blocking_client.semaphore("s", 2, lease=None)]:
         with lock:
             pass
-    with client.semaphore("s", 2, lease=5):
-        with client.semaphore("s", 2, lease=None):
+    with blocking_client.semaphore("s", 2, lease=5):
+        with blocking_client.semaphore("s", 2, lease=None):
             pass
         assert 0 < raw.pttl("s") <= 5000
         assert [key for key in raw.scan_iter() if raw.pttl(key) == -1] == []
 
 
-def test_lock_with_a_lease_of_more_than_a_day_stays_in_listings(raw, client):
+def test_lock_with_a_lease_of_more_than_a_day_stays_in_listings(raw, blocking_client):
     day = 86_400
-    lock = client.lock(NAME, lease=10)
+    lock = blocking_client.lock(NAME, lease=10)
     with lock as held:
         held.extend(5 * day)
         assert raw.ttl("{report}:redislock:fence") > 4 * day

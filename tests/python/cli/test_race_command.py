@@ -299,7 +299,7 @@ def test_colours_are_optional(monkeypatch, server):
 def test_diagram_shows_the_race(server, tmp_path, strategy):
     files = [tmp_path / "one.svg", tmp_path / "two.svg"]
     for each in files:
-        result = race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each), code=OK)
+        race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each), code=OK)
     text = files[0].read_text(encoding="utf-8")
     assert files[1].read_text(encoding="utf-8") == text
     root = ET.fromstring(text)

@@ -372,7 +372,7 @@ def test_connections_of_finished_event_loops_are_closed(server, user, raw):
     wait_until(lambda: count_connections(raw, f"loops-{user}") == 0)
 
 
-def test_client_does_not_keep_the_context_of_its_first_caller():
+async def test_client_does_not_keep_the_context_of_its_first_caller():
     request = contextvars.ContextVar("request")
 
     async def handle(client):
@@ -380,14 +380,11 @@ def test_client_does_not_keep_the_context_of_its_first_caller():
         assert await client.balance("nobody") is None
         return weakref.ref(request.get())
 
-    async def use():
-        async with redislock.asyncio.Client("memory://") as client:
-            reference = await asyncio.create_task(handle(client))
-            await asyncio.sleep(0)  # until then, the loop refers to the task that has just ended
-            gc.collect()
-            assert reference() is None
-
-    asyncio.run(use())
+    async with redislock.asyncio.Client("memory://") as client:
+        reference = await asyncio.create_task(handle(client))
+        await asyncio.sleep(0)  # until then, the loop refers to the task that has just ended
+        gc.collect()
+        assert reference() is None
 
 
 async def test_client_works_after_a_cancelled_call(server, user, raw):

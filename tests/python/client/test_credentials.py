@@ -165,7 +165,7 @@ def test_streaming_provider_that_refuses_callbacks(own_server, rotation, user, c
     assert "first secret" not in caplog.text
 
 
-def test_asyncio_calls_do_not_block_the_loop(own_server, rotation, user):
+async def test_asyncio_calls_do_not_block_the_loop(own_server, rotation, user):
     asked, loop_has_run = threading.Event(), threading.Event()
 
     async def credentials():
@@ -173,15 +173,12 @@ def test_asyncio_calls_do_not_block_the_loop(own_server, rotation, user):
         await asyncio.to_thread(loop_has_run.wait, 30)
         return rotation.get_credentials()
 
-    async def use():
-        async with redislock.asyncio.Client(own_server.url, credentials=credentials) as client:
-            call = asyncio.create_task(client.init(user, 5))
-            await asyncio.to_thread(asked.wait, 30)
-            await asyncio.sleep(0.01)
-            loop_has_run.set()
-            assert (await call).balance == 5
-
-    asyncio.run(use())
+    async with redislock.asyncio.Client(own_server.url, credentials=credentials) as client:
+        call = asyncio.create_task(client.init(user, 5))
+        await asyncio.to_thread(asked.wait, 30)
+        await asyncio.sleep(0.01)
+        loop_has_run.set()
+        assert (await call).balance == 5
 
 
 def test_provider_with_only_an_asynchronous_method(own_server, rotation):

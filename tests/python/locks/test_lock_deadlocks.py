@@ -39,14 +39,17 @@ def test_report_starts_with_the_caller_and_names_locks_and_times(scripts, names)
     assert scripts.holders(three) == {B}
 
 
-def test_owner_that_was_handed_a_permit_does_not_wait(scripts, names):
+@pytest.mark.parametrize(("slow", "holders"), [(False, {A, B}), (True, {B})], ids=["handed", "slow process"])
+def test_owner_for_which_a_permit_has_become_free_does_not_wait(scripts, names, slow, holders):
     permits, lock, _ = names
     scripts.acquire(permits, B, "p", limit=2)
     scripts.acquire(permits, C, "p", limit=2)
     scripts.acquire(lock, A)
     scripts.acquire(permits, A, "p", limit=2, waiter=1)
+    if slow:  # the permit is not handed to A yet
+        scripts.backdate_refresh(permits)
     scripts.release(permits, C, "p")
-    assert scripts.holders(permits) == {A, B}  # A has not claimed it yet
+    assert scripts.holders(permits) == holders  # A has not claimed it yet
     assert scripts.acquire(lock, B, waiter=2)[0] == b"queued"
 
 
@@ -59,18 +62,6 @@ def test_owner_that_was_admitted_as_a_reader_does_not_wait(scripts, names):
     scripts.release(shared, C, "w")
     assert scripts.claim(shared, B, "r")[0] == b"held"
     assert scripts.acquire(lock, B, waiter=3)[0] == b"queued"
-
-
-def test_free_permit_not_yet_handed_to_a_slow_process_is_no_deadlock(scripts, names):
-    permits, lock, _ = names
-    scripts.acquire(permits, B, "p", limit=2)
-    scripts.acquire(permits, C, "p", limit=2)
-    scripts.acquire(lock, A)
-    scripts.acquire(permits, A, "p", limit=2, waiter=1)
-    scripts.backdate_refresh(permits)
-    scripts.release(permits, C, "p")
-    assert scripts.holders(permits) == {B}
-    assert scripts.acquire(lock, B, waiter=2)[0] == b"queued"
 
 
 def test_reader_not_yet_admitted_although_no_writer_is_left_is_no_deadlock(scripts, names):

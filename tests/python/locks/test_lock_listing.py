@@ -112,20 +112,10 @@ def test_waiting_for_oneself_is_no_deadlock():
     assert deadlocks(make_lock("a", [1], [1])) == {(1, "a"): False}
 
 
-def test_semaphore_is_in_a_deadlock_only_if_all_holders_are():
-    # Thread 9 waits for nothing, so it can release its permit.
-    assert deadlocks(make_lock("s", [1, 9], [2], "p"), make_lock("b", [2], [1])) == {
-        (2, "s"): False,
-        (1, "b"): False,
-    }
-    assert deadlocks(make_lock("s", [1, 1], [2], "p"), make_lock("b", [2], [1])) == {
-        (2, "s"): True,
-        (1, "b"): True,
-    }
-
-
-def test_writer_is_in_a_deadlock_if_one_reader_is():
-    assert deadlocks(make_lock("s", [1, 9], [2], "w"), make_lock("b", [2], [1])) == {
-        (2, "s"): True,
-        (1, "b"): True,
-    }
+@pytest.mark.parametrize(
+    ("kind", "holders", "expected"), [("p", [1, 9], False), ("p", [1, 1], True), ("w", [1, 9], True)]
+)
+def test_deadlock_needs_all_holders_of_a_semaphore_but_only_one_reader(kind, holders, expected):
+    # Thread 9 waits for nothing, so it can release its lock.
+    found = deadlocks(make_lock("s", holders, [2], kind), make_lock("b", [2], [1]))
+    assert found == {(2, "s"): expected, (1, "b"): expected}

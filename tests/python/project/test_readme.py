@@ -189,7 +189,7 @@ def test_shell_commands_work_twice(server):
     [(_, session)] = blocks(COMMAND_LINE, "sh")
     for order in ("order-1", "order-2"):
         for arguments in re.findall(r"^redislock (.*)$", session.replace("$order", order), re.MULTILINE):
-            result = invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url, code=OK)
+            invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url, code=OK)
         output = invoke("balance", "erin", "--json", REDISLOCK_URL=server.url).stdout
         assert json.loads(output)["balance"] == 100 + 20  # the withdrawal is refunded
 
@@ -359,7 +359,7 @@ def test_documented_acl_suffices_for_locks(server):
         assert client.once("stock:report", ttl=60).run(lambda: "done").value == "done"
         assert client.rate_limit("stock:mails", 1, per=60).acquire().allowed
     url = server.url.replace("://", "://worker:secret@")
-    result = invoke("locks", "--url", url, code=OK)
+    invoke("locks", "--url", url, code=OK)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))

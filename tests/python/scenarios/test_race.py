@@ -61,8 +61,9 @@ def url(server):
 
 
 @pytest.mark.parametrize("strategy", TIMELINES)
-def test_steps(url, user, strategy):
+def test_steps_and_deletion_of_keys(url, raw, user, strategy):
     race = redis_race.run(url, strategy=strategy, prefix=user)
+    assert raw.keys(f"{user}*") == []
     steps = [(each.racer, each.text.action, each.commands, each.replies, each.seen) for each in race.steps]
     assert steps == TIMELINES[strategy]
     assert [each.number for each in race.steps] == list(range(1, len(steps) + 1))
@@ -102,12 +103,6 @@ def test_naive_sells_the_last_item_to_everybody(url, user):
     race = redis_race.run(url, strategy="naive", prefix=user, balance=1, buyers=5)
     assert (race.sold, race.end, race.consistency.lost) == (5, 0, 4)
     assert [bool(each.text.lost) for each in race.steps] == [False] * 6 + [True] * 4
-
-
-@pytest.mark.parametrize("strategy", TIMELINES)
-def test_keys_are_deleted(server, raw, user, strategy):
-    redis_race.run(server.url, strategy=strategy, prefix=user)
-    assert raw.keys(f"{user}*") == []
 
 
 @pytest.mark.parametrize(("strategy", "reads"), [("naive", 3), ("lock", 1), ("lock", 2), ("watch", 3)])
