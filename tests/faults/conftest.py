@@ -97,6 +97,12 @@ def connect():
         client.close()
 
 
+@pytest.fixture
+def proxied(connect, proxy):
+    """A blocking client with default options that reaches the shared server through `proxy`."""
+    return connect(proxy.url)
+
+
 @pytest.fixture(params=[5, pytest.param(0.1, marks=pytest.mark.timing)], ids=["untimed", "timed"])
 def tolerance(request):
     """Seconds that a call may take beyond its timeout."""

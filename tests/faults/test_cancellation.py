@@ -212,10 +212,9 @@ GEVENT = """
 
 
 @pytest.mark.parametrize("operation", others_in_ci(CHANGES, "lock"))
-def test_killed_greenlets_and_gevent_timeouts(operation, proxy, server, connect, raw, user):
-    client = connect(server.url)
-    client.init(user, 10**6)
-    client.init("rich", 10**6)
+def test_killed_greenlets_and_gevent_timeouts(operation, proxy, server, raw, user, blocking_client):
+    blocking_client.init(user, 10**6)
+    blocking_client.init("rich", 10**6)
     proxy.dribble(0.0003)
     output = programs.run_python(GEVENT, server.url, proxy.url, user, operation)
     counts = ast.literal_eval(output)
@@ -224,7 +223,7 @@ def test_killed_greenlets_and_gevent_timeouts(operation, proxy, server, connect,
     assert counts["cancelled"] > 10
     # `counts` does not include the 10 calls of time_out_then_sleep.
     assert counts["ok"] <= moved <= counts["ok"] + counts["cancelled"] + 10
-    wait_until(lambda: not raw.exists(client.keys(user)["lock"]))
+    wait_until(lambda: not raw.exists(blocking_client.keys(user)["lock"]))
 
 
 @pytest.mark.parametrize("debug", [False, True])

@@ -152,17 +152,16 @@ def test_server_dies_between_request_and_reply(operation, keyed, start_server, m
 
 
 @pytest.mark.parametrize("direction", ["request", "reply"])
-def test_init_reports_after_a_cut_that_it_created_the_account(direction, proxy, connect, user):
-    client = connect(proxy.url)
+def test_init_reports_after_a_cut_that_it_created_the_account(direction, proxy, user, proxied):
 
     def create(number):
-        return client.init(f"{user}-{number:04}", 5, if_missing=True)
+        return proxied.init(f"{user}-{number:04}", 5, if_missing=True)
 
     create(0)  # loads the script
     length = proxy.count_bytes(lambda: create(1))[direction]
     assert length > 5
     for position in proxy.cut_positions(direction, length):
-        warm_up(client, "deposit")
+        warm_up(proxied, "deposit")
         proxy.cut(direction, position)
         result = create(2 + position)
         assert not proxy.cut_pending, position
@@ -200,17 +199,16 @@ def test_increx_has_withdrawn_even_if_the_balance_cannot_be_read(proxy, connect,
     assert raw.get(client.keys(user)["balance"]) == "45"
 
 
-def test_lost_exec_reply_is_unknown_and_not_repeated(proxy, connect, raw, user):
-    client = connect(proxy.url)
-    client.init(user, 1000)
-    size = count_bytes(client, proxy, "watch", user, None)["reply"]
-    warm_up(client, "watch")
+def test_lost_exec_reply_is_unknown_and_not_repeated(proxy, raw, user, proxied):
+    proxied.init(user, 1000)
+    size = count_bytes(proxied, proxy, "watch", user, None)["reply"]
+    warm_up(proxied, "watch")
     connections = proxy.accepted
     proxy.cut("reply", size - VARIABLE_BYTES)
     with pytest.raises(OutcomeUnknownError, match="idempotency_key"):
-        client.withdraw_watch(user, 1)
+        proxied.withdraw_watch(user, 1)
     assert proxy.accepted == connections
-    assert raw.get(client.keys(user)["balance"]) == "997"  # the withdrawal was applied, once
+    assert raw.get(proxied.keys(user)["balance"]) == "997"  # the withdrawal was applied, once
 
 
 def test_connection_lost_after_watch_restarts_at_watch(own_server, make_proxy, connect, user):

@@ -189,14 +189,13 @@ def test_update_with_unknown_outcome_is_not_repeated(proxy, connect, server, use
     assert direct_client.entity(user).get().value == 2
 
 
-def test_rate_limit_is_not_exceeded_when_replies_are_lost(proxy, connect, user):
-    client = connect(proxy.url)
-    limit = client.rate_limit(user, 10, 1000)
+def test_rate_limit_is_not_exceeded_when_replies_are_lost(proxy, user, proxied):
+    limit = proxied.rate_limit(user, 10, 1000)
     assert limit.acquire().remaining == 9
     length = proxy.count_bytes(limit.peek)["reply"]
     allowed = 1
     for position in range(length):
-        client.balance("nobody")
+        proxied.balance("nobody")
         proxy.cut("reply", position)
         allowed += limit.acquire().allowed
         proxy.cancel_cut()
@@ -204,13 +203,12 @@ def test_rate_limit_is_not_exceeded_when_replies_are_lost(proxy, connect, user):
     assert limit.peek().remaining == 0, "some requests counted twice"
 
 
-def test_quota_counts_each_call_once_when_replies_are_lost(proxy, connect, user):
-    client = connect(proxy.url)
-    quota = client.quota(user, 1000)
+def test_quota_counts_each_call_once_when_replies_are_lost(proxy, user, proxied):
+    quota = proxied.quota(user, 1000)
     assert quota.acquire().remaining == 999
     length = proxy.count_bytes(quota.peek)["reply"]
     for position in range(length):
-        client.balance("nobody")
+        proxied.balance("nobody")
         proxy.cut("reply", position)
         assert quota.acquire()
         proxy.cancel_cut()

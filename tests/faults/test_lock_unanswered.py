@@ -59,11 +59,10 @@ def test_release_succeeds_if_the_reply_was_lost_and_the_server_is_then_busy(lock
         assert client.release(client.acquire("a"))
 
 
-def test_repeated_release_after_the_lease_raises_lock_lost(proxy, connect, name):
-    client = connect(proxy.url)
-    with client.lock(name):
+def test_repeated_release_after_the_lease_raises_lock_lost(proxy, name, proxied):
+    with proxied.lock(name):
         pass  # loads the scripts
-    lock = client.lock(name, lease=0.3, auto_renew=False)
+    lock = proxied.lock(name, lease=0.3, auto_renew=False)
     held = lock.acquire()
     proxy.hold("reply")
     with short_release_timeout(), pytest.raises(redislock.Error):

@@ -75,10 +75,9 @@ PROGRAM = """
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the number of descriptors differs")
 @pytest.mark.parametrize("api", others_in_ci(["threads", "asyncio", "gevent"], "threads"))
-def test_error_says_that_too_many_files_are_open(api, server, connect, user):
-    client = connect(server.url)
-    client.init(user, 100)
-    with client.lock(f"{user}-busy"):
+def test_error_says_that_too_many_files_are_open(api, server, user, blocking_client):
+    blocking_client.init(user, 100)
+    with blocking_client.lock(f"{user}-busy"):
         assert programs.run_python(PROGRAM, server.url, api, user) == "True\n" * 5
 
 

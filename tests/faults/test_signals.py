@@ -186,9 +186,8 @@ def test_signal_handler_that_does_not_raise_interrupts_nothing(proxy, server, co
 
 
 @pytest.mark.threads
-def test_many_interrupts_with_busy_threads(server, connect, user):
-    client = connect(server.url)
-    client.init(user, 10**6)
+def test_many_interrupts_with_busy_threads(server, user, blocking_client):
+    blocking_client.init(user, 10**6)
     program = programs.start_python(
         """
         import signal, sys, threading, redislock
@@ -233,8 +232,8 @@ def test_many_interrupts_with_busy_threads(server, connect, user):
         time.sleep(0.004)
     assert stopped.result() == "stopping\n"
     ok, interrupted = map(int, programs.finish(program).stdout.split())
-    assert ok <= 10**6 - client.balance(user) <= ok + interrupted
-    assert client.withdraw_lock(user, 1, wait=0).status == "ok"
+    assert ok <= 10**6 - blocking_client.balance(user) <= ok + interrupted
+    assert blocking_client.withdraw_lock(user, 1, wait=0).status == "ok"
 
 
 INTERRUPTED_ACQUIRE = """

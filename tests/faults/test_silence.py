@@ -131,21 +131,20 @@ def test_unresponsive_connection_is_replaced_when_callers_cancel(proxy):
 
 
 @pytest.mark.parametrize("operation", CHANGES)
-def test_late_reply_is_not_assigned_to_another_call(operation, proxy, connect, user):
-    client = connect(proxy.url)
-    client.init(user, 100)
-    client.init(user + "-other", 7)
-    change(client, operation, user)
+def test_late_reply_is_not_assigned_to_another_call(operation, proxy, user, proxied):
+    proxied.init(user, 100)
+    proxied.init(user + "-other", 7)
+    change(proxied, operation, user)
     proxy.hold("reply")
     with pytest.raises((TimeoutError, OutcomeUnknownError)):
-        change(client, operation, user, timeout=0.15)
+        change(proxied, operation, user, timeout=0.15)
     with pytest.raises(TimeoutError):
-        client.balance(user, timeout=0.05)
+        proxied.balance(user, timeout=0.05)
     proxy.release()
     for _ in range(20):
-        assert client.balance(user + "-other") == 7
-        assert client.balance("nobody") is None
-    assert client.withdraw_watch(user + "-other", 1).balance == 6
+        assert proxied.balance(user + "-other") == 7
+        assert proxied.balance("nobody") is None
+    assert proxied.withdraw_watch(user + "-other", 1).balance == 6
 
 
 async def test_late_replies_of_cancelled_calls_are_discarded(proxy, user):

@@ -52,6 +52,16 @@ def client(connect):
 
 
 @pytest.fixture
+def user_has_100(client, user):
+    client.init(user, 100)
+
+
+@pytest.fixture
+def user_has_10(client, user):
+    client.init(user, 10)
+
+
+@pytest.fixture
 def runtime(api_and_backend, url):
     """Threads, greenlets or asyncio tasks to run a test body in, with a client."""
     runtime = make_runtime(api_and_backend[0], url, timeout=10.0)

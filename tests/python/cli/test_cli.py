@@ -12,6 +12,12 @@ from programs import finish, python, redislock_command, run, start
 import redislock
 from redislock.cli._common import make_console
 
+
+@pytest.fixture
+def user_has_10(cli):
+    cli("init", "USER", "10")
+
+
 # --- accounts --------------------------------------------------------------------------------
 
 
@@ -62,8 +68,7 @@ def test_hint_is_quoted_for_the_shell(cli):
 
 
 @pytest.mark.parametrize("strategy", ["lua", "lock", "watch", "naive"])
-def test_withdraw(cli, user, strategy):
-    cli("init", "USER", "10")
+def test_withdraw(cli, user, strategy, user_has_10):
     result = cli("withdraw", "USER", "3", "--strategy", strategy, code=OK)
     assert re.fullmatch(rf"ok: withdrew 3 from {user}, balance 7 \(1 attempt, .+s\)\n", result.stdout)
     record = json.loads(cli("withdraw", "USER", "3", "--strategy", strategy, "--json").stdout)
@@ -77,8 +82,7 @@ def test_withdraw(cli, user, strategy):
     assert json.loads(result.stdout)["status"] == "missing"
 
 
-def test_deposit(cli, user):
-    cli("init", "USER", "10")
+def test_deposit(cli, user, user_has_10):
     assert cli("deposit", "USER", "5").stdout.startswith(f"ok: deposited 5 to {user}, balance 15 (")
     cli("init", "USER", str(2**53 - 1))
     result = cli("deposit", "USER", "1", code=REFUSED)
@@ -87,8 +91,7 @@ def test_deposit(cli, user):
     assert cli("deposit", "nobody", "5").stdout.startswith("missing: nobody has no account; ")
 
 
-def test_idempotency_key_applies_once_and_a_mismatch_is_a_usage_error(cli):
-    cli("init", "USER", "10")
+def test_idempotency_key_applies_once_and_a_mismatch_is_a_usage_error(cli, user_has_10):
     for _ in range(2):
         result = cli("withdraw", "USER", "3", "--idempotency-key", "order 17")
         assert (result.exit_code, result.stdout.split(" (")[0].split()[-1]) == (OK, "7")
@@ -97,18 +100,15 @@ def test_idempotency_key_applies_once_and_a_mismatch_is_a_usage_error(cli):
     assert cli("balance", "USER").stdout == "7\n"
 
 
-def test_busy_lock_is_reported_after_lock_wait(cli, server, user, raw):
-    cli("init", "USER", "10")
-    with redislock.Client(server.url) as client:
-        raw.set(client.keys(user)["lock"], "somebody else's")
+def test_busy_lock_is_reported_after_lock_wait(cli, user, raw, user_has_10, blocking_client):
+    raw.set(blocking_client.keys(user)["lock"], "somebody else's")
     withdraw = ("withdraw", "USER", "3", "--strategy", "lock", "--lock-wait", "0.01")
     result = cli(*withdraw, code=REFUSED)
     assert re.match(f"lock_busy: .*{user} is locked.*--lock-wait", result.stdout)
     assert json.loads(cli(*withdraw, "--json").stdout)["elapsed"] < 1  # the default of --lock-wait
 
 
-def test_history(cli, user):
-    cli("init", "USER", "10")
+def test_history(cli, user, user_has_10):
     assert "no deposits" in cli("history", "USER").stdout
     cli("withdraw", "USER", "3", "--idempotency-key", "k-1")
     cli("deposit", "USER", "5")
@@ -140,8 +140,7 @@ def test_history_of_a_missing_account(cli):
     assert "has no account" in error_message(cli("history", "USER"), REFUSED)
 
 
-def test_outcome(cli, user):
-    cli("init", "USER", "10")
+def test_outcome(cli, user, user_has_10):
     cli("withdraw", "USER", "3", "--idempotency-key", "k-1")
     cli("withdraw", "USER", "30", "--idempotency-key", "k-2")
     cli("deposit", "USER", "5")
@@ -176,11 +175,10 @@ def test_default_url_is_localhost():
 # --- control sequences -----------------------------------------------------------------------
 
 
-def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, server, user):
+def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user, blocking_client):
     name = f"{user}\x1b[2J\nok"
-    with redislock.Client(server.url) as client:
-        client.init(user, 1)
-        client.reserve(user, 1, name)
+    blocking_client.init(user, 1)
+    blocking_client.reserve(user, 1, name)
     for arguments in [
         ("balance", name),
         ("balance", user),
@@ -214,9 +212,8 @@ def test_correct_password_is_not_printed(start_server):
         assert "s3same" not in result.output
 
 
-def test_corrupt_balance_is_a_server_error(cli, server, user, raw):
-    with redislock.Client(server.url) as client:
-        raw.set(client.keys(user)["balance"], "12.5")
+def test_corrupt_balance_is_a_server_error(cli, user, raw, blocking_client):
+    raw.set(blocking_client.keys(user)["balance"], "12.5")
     assert user in error_message(cli("withdraw", "USER", "1"), FAULT)
 
 
@@ -322,11 +319,10 @@ def test_name_that_is_not_utf_8_causes_no_traceback(server):
 
 
 @pytest.mark.ci
-def test_closed_output_pipe_ends_the_command_silently(server, user):
-    with redislock.Client(server.url) as client:
-        client.init(user, 10_000)
-        for _ in range(900):  # for more output than Python buffers
-            client.withdraw_lua(user, 1)
+def test_closed_output_pipe_ends_the_command_silently(server, user, blocking_client):
+    blocking_client.init(user, 10_000)
+    for _ in range(900):  # for more output than Python buffers
+        blocking_client.withdraw_lua(user, 1)
     for arguments in (
         ("history", user, "--limit", "900"),
         ("history", user, "--json"),

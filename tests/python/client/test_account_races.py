@@ -24,8 +24,7 @@ def run_all(client, sequences):
 FLOOR = -20
 
 
-def test_concurrent_reservations_never_overspend(client, user):
-    client.init(user, 100)
+def test_concurrent_reservations_never_overspend(client, user, user_has_100):
     sequences = []
     for number in range(30):
         name = f"r{number}"
@@ -46,8 +45,7 @@ def test_concurrent_reservations_never_overspend(client, user):
     assert min(each.balance for each in history) >= FLOOR
 
 
-def test_concurrent_deliveries_of_one_payment_charge_once(client, user):
-    client.init(user, 100)
+def test_concurrent_deliveries_of_one_payment_charge_once(client, user, user_has_100):
     results = run_all(client, [[call("reserve", user, 7, "r"), call("confirm", user, "r", 5)]] * 20)
     assert all(result.status == "ok" for _, result in results)
     for expected in ("reserve", "confirm"):
@@ -112,8 +110,7 @@ def test_rules_are_applied_to_the_balance_that_they_have_read(client, strategy, 
 
 
 @pytest.mark.parametrize("strategy", ["watch", "lock"])
-def test_concurrent_rules_with_one_key_are_applied_once(client, strategy, user):
-    client.init(user, 100)
+def test_concurrent_rules_with_one_key_are_applied_once(client, strategy, user, user_has_100):
     change = call(
         "change",
         user,

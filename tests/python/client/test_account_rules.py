@@ -24,8 +24,7 @@ def deposit(url, user, amount):
 
 
 @with_strategies
-def test_rule_runs_again_if_the_balance_has_changed(client, url, strategy, user):
-    client.init(user, 100)
+def test_rule_runs_again_if_the_balance_has_changed(client, url, strategy, user, user_has_100):
     seen = []
 
     def rule(account):
@@ -75,8 +74,7 @@ def test_rule_that_raises_changes_nothing(connect, strategy, user):
     [each for each in APIS_AND_BACKENDS if each.values[0][0] in ("asyncio", "uvloop")],
     indirect=True,
 )
-def test_asynchronous_rule_runs_under_the_lock(client, user):
-    client.init(user, 100)
+def test_asynchronous_rule_runs_under_the_lock(client, user, user_has_100):
     seen = []
 
     async def rule(account):
@@ -92,8 +90,7 @@ def test_asynchronous_rule_runs_under_the_lock(client, user):
 
 
 @with_strategies
-def test_rule_that_takes_longer_than_the_timeout_changes_nothing(client, strategy, user):
-    client.init(user, 100)
+def test_rule_that_takes_longer_than_the_timeout_changes_nothing(client, strategy, user, user_has_100):
 
     def rule(_):
         time.sleep(1)

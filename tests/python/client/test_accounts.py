@@ -18,8 +18,7 @@ with_deposits = pytest.mark.parametrize("deposit", ["deposit", "deposit_naive"])
 
 
 @with_strategies
-def test_withdraw(client, strategy, user):
-    client.init(user, 100)
+def test_withdraw(client, strategy, user, user_has_100):
     result = client.withdraw_by(strategy, user, 3)
     assert result
     assert (result.status, result.balance, result.attempts) == ("ok", 97, 1)
@@ -29,8 +28,7 @@ def test_withdraw(client, strategy, user):
 
 
 @with_strategies
-def test_withdraw_with_the_strategy_as_argument(client, strategy, user):
-    client.init(user, 100)
+def test_withdraw_with_the_strategy_as_argument(client, strategy, user, user_has_100):
     assert client.withdraw(user, 3, strategy=strategy).balance == 97
     assert client.history(user)[0].strategy == strategy
 
@@ -165,8 +163,7 @@ def test_delete_removes_balance_and_history(client, user):
 # ---- History
 
 
-def test_history_lists_all_changes_newest_first(client, user):
-    client.init(user, 100)
+def test_history_lists_all_changes_newest_first(client, user, user_has_100):
     start = time.time()
     client.withdraw_lua(user, 1, idempotency_key="k 1")
     client.withdraw_lock(user, 2)
@@ -188,8 +185,7 @@ def test_history_lists_all_changes_newest_first(client, user):
     assert start - 1 < times[0] <= times[-1] < time.time() + 1
 
 
-def test_history_with_a_limit(client, user):
-    client.init(user, 10)
+def test_history_with_a_limit(client, user, user_has_10):
     for _ in range(4):
         client.withdraw_lua(user, 1)
     assert [e.balance for e in client.history(user, 2)] == [6, 7]

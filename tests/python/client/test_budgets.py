@@ -86,8 +86,7 @@ def test_reservation_does_not_depend_on_the_dict_of_the_caller(client, user):
     assert client.balance(user) == 93
 
 
-def test_refund_finds_a_quota_inside_a_tuple(client, user, quota):
-    client.init(user, 100)
+def test_refund_finds_a_quota_inside_a_tuple(client, user, quota, user_has_100):
     client.reserve((quota, user), 50, "r")
     assert client.confirm(user, "r").amounts == {quota: 50, user: 0}
     client.move({(quota, user): -60}, idempotency_key="m")
@@ -108,14 +107,12 @@ def test_quota_in_a_tuple_never_exceeds_its_limit(client, user, quota):
     assert client.confirm(quota, "s", 120).amounts == {quota: 120}
 
 
-def test_tuple_with_a_nearly_unlimited_account(client, user):
-    client.init(user, 100)
+def test_tuple_with_a_nearly_unlimited_account(client, user, user_has_100):
     client.init("unlimited", 2**53 - 1)
     assert client.reserve((user, "unlimited"), 5, "r").result.balances[user, "unlimited"] >= 10**15
 
 
-def test_quota_name_is_equal_to_its_quota_and_no_budget(client, user, quota):
-    client.init(user, 100)
+def test_quota_name_is_equal_to_its_quota_and_no_budget(client, user, quota, user_has_100):
     client.reserve({quota: 5, user: 5}, "r")
     [name] = [each for each in client.outcome(user, "r").amounts if each == quota]
     assert (name.name, name.kind, hash(name)) == (user, "quota:month", hash(quota))

@@ -37,8 +37,7 @@ def test_balance_in_a_result_contains_the_money(client, user, method):
         assert client.history(user)[0].balance == balance
 
 
-def test_balances_in_other_results_contain_the_money(client, user):
-    client.init(user, 100)
+def test_balances_in_other_results_contain_the_money(client, user, user_has_100):
     client.init(f"{user}-2", 0)
     for number, (expected, get_balance) in enumerate(
         (

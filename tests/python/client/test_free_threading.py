@@ -82,8 +82,7 @@ def test_one_thread_at_a_time_holds_a_lock(client, user):
     assert fences == sorted(set(fences))
 
 
-def test_threads_read_the_same_result(client, user):
-    client.init(user, 100)
+def test_threads_read_the_same_result(client, user, user_has_100):
     result = client.withdraw_lua(user, 1)
     expected = repr(result)
 

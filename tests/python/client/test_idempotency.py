@@ -18,8 +18,7 @@ def change(client, method, user, amount, key):
 
 
 @with_keyed_methods
-def test_key_charges_once(client, method, user):
-    client.init(user, 100)
+def test_key_charges_once(client, method, user, user_has_100):
     first = change(client, method, user, 3, "k")
     assert (abs(first.amount), first.replayed) == (3, False)
     for _ in range(3):
@@ -31,8 +30,7 @@ def test_key_charges_once(client, method, user):
 
 
 @with_keyed_methods
-def test_different_keys_charge_separately(client, method, user):
-    client.init(user, 100)
+def test_different_keys_charge_separately(client, method, user, user_has_100):
     balances = {
         change(client, method, user, 3, key).balance for key in ["a", "b", "a:b", "A", "ä", "{a}", "a\r\nb"]
     }
@@ -41,8 +39,7 @@ def test_different_keys_charge_separately(client, method, user):
 
 
 @pytest.mark.parametrize("second_strategy", SAFE_STRATEGIES)
-def test_key_is_shared_by_all_strategies(client, strategy, second_strategy, user):
-    client.init(user, 100)
+def test_key_is_shared_by_all_strategies(client, strategy, second_strategy, user, user_has_100):
     first = client.withdraw_by(strategy, user, 3, idempotency_key="k")
     replay = client.withdraw_by(second_strategy, user, 3, idempotency_key="k")
     assert replay.replayed
@@ -52,8 +49,7 @@ def test_key_is_shared_by_all_strategies(client, strategy, second_strategy, user
 
 
 @with_keyed_methods
-def test_key_with_another_amount_is_an_error(client, method, user):
-    client.init(user, 100)
+def test_key_with_another_amount_is_an_error(client, method, user, user_has_100):
     first = change(client, method, user, 3, "k")
     for amount in [2, 4, 30]:
         with pytest.raises(redislock.IdempotencyMismatchError, match="'k'"):
@@ -62,8 +58,7 @@ def test_key_with_another_amount_is_an_error(client, method, user):
     assert change(client, method, user, 3, "k").replayed
 
 
-def test_key_with_another_operation_is_an_error(client, strategy, user):
-    client.init(user, 100)
+def test_key_with_another_operation_is_an_error(client, strategy, user, user_has_100):
     client.withdraw_by(strategy, user, 3, idempotency_key="withdrawal")
     client.deposit(user, 3, idempotency_key="deposit")
     with pytest.raises(redislock.IdempotencyMismatchError):
@@ -119,8 +114,7 @@ def test_missing_is_not_recorded(client, method, user):
 
 
 @with_keyed_methods
-def test_outcome_returns_the_record_without_charging(client, method, user):
-    client.init(user, 100)
+def test_outcome_returns_the_record_without_charging(client, method, user, user_has_100):
     assert client.outcome(user, "k") is None
     first = change(client, method, user, 3, "k")
     recorded = client.outcome(user, "k")
@@ -130,8 +124,7 @@ def test_outcome_returns_the_record_without_charging(client, method, user):
     assert client.balance(user) == first.balance
 
 
-def test_records_survive_init_and_delete(client, strategy, user):
-    client.init(user, 10)
+def test_records_survive_init_and_delete(client, strategy, user, user_has_10):
     client.withdraw_by(strategy, user, 3, idempotency_key="k")
     client.init(user, 50)
     assert client.withdraw_by(strategy, user, 3, idempotency_key="k").replayed
@@ -154,8 +147,7 @@ def test_records_expire_after_idempotency_ttl(connect, method, user, raw):
 
 
 @with_keyed_methods
-def test_key_of_maximum_length(client, method, user):
-    client.init(user, 10)
+def test_key_of_maximum_length(client, method, user, user_has_10):
     key = "ü" * 512
     change(client, method, user, 1, key)
     assert change(client, method, user, 1, key).replayed

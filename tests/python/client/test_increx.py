@@ -53,8 +53,7 @@ def test_accounts_behave_as_with_lua(client, user):
         assert seen[0] == seen[1], (step, operation, arguments)
 
 
-def test_money_of_expired_reservations_returns(client, user):
-    client.init(user, 10)
+def test_money_of_expired_reservations_returns(client, user, user_has_10):
     client.reserve(user, 6, "open", hold=60)
     client.reserve(user, 3, "expired", hold=0.01)
     time.sleep(0.02)

@@ -112,24 +112,21 @@ def test_idempotency_record_of_another_type_prevents_changes(
     check_error(redislock.WrongTypeError, "outcome", "k")
 
 
-def test_lock_of_another_type_prevents_withdrawals_with_the_lock(client, raw, user, check_error):
-    client.init(user, 10)
+def test_lock_of_another_type_prevents_withdrawals_with_the_lock(client, raw, user, check_error, user_has_10):
     for key_type in ["list", "hash", "set", "zset", "stream"]:
         overwrite(raw, client.client.keys(user)["lock"], key_type)
         assert "type" in check_error(redislock.WrongTypeError, "withdraw_lock", 1)
 
 
 @with_keyed_changes
-def test_invalid_idempotency_record_prevents_changes(client, raw, user, check_error, change):
-    client.init(user, 10)
+def test_invalid_idempotency_record_prevents_changes(client, raw, user, check_error, change, user_has_10):
     for text in ["", "x", "withdraw 1 ok 9", "status=ok balances=9", "operation"]:
         raw.set(client.client.keys(user)["once"] + "k", text)
         assert ":once:k" in check_error(redislock.WrongTypeError, change, 1, idempotency_key="k")
     assert client.balance(user) == 10
 
 
-def test_invalid_history_entry_is_reported(client, raw, user, check_error):
-    client.init(user, 10)
+def test_invalid_history_entry_is_reported(client, raw, user, check_error, user_has_10):
     raw.rpush(client.client.keys(user)["history"], "no entry")
     check_error(redislock.WrongTypeError, "history")
 

@@ -17,8 +17,7 @@ def lock(client, user):
 
 
 @pytest.mark.timing
-def test_withdrawal_waits_for_a_held_lock_until_the_timeout(client, user, raw, lock):
-    client.init(user, 10)
+def test_withdrawal_waits_for_a_held_lock_until_the_timeout(client, user, raw, lock, user_has_10):
     raw.set(lock, "another token", px=60_000)
     start = time.monotonic()
     result = client.withdraw_lock(user, 1, wait=0.1)
@@ -37,8 +36,7 @@ def test_withdrawal_without_wait_tries_once(connect, user, raw, lock):
     assert (result.status, result.attempts) == ("lock_busy", 1)
 
 
-def test_withdrawal_continues_when_the_lock_expires(client, user, raw, lock):
-    client.init(user, 10)
+def test_withdrawal_continues_when_the_lock_expires(client, user, raw, lock, user_has_10):
     raw.set(lock, "another token", px=60_000)
     with raw.monitor() as monitor:
         withdrawal = in_background(lambda: client.withdraw_lock(user, 1, wait=30, timeout=30))

@@ -217,8 +217,7 @@ def test_invalid_arguments(shop):
     assert shop.balance("ann") == 70
 
 
-def test_concurrent_refunds_give_back_what_was_paid(client, user):
-    client.init(user, 100)
+def test_concurrent_refunds_give_back_what_was_paid(client, user, user_has_100):
     client.withdraw(user, 30, idempotency_key="c")
     results = client.run_concurrently(
         [[call("refund", user, "c", 7, idempotency_key=n // 2)] for n in range(12)]

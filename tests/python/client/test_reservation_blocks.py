@@ -12,14 +12,18 @@ from lock_types import cancellable
 import redislock.asyncio
 
 
+@pytest.fixture
+def user_has_100(runtime, user):
+    runtime.adapter.init(user, 100)
+
+
 async def read(rt, user):
     """Return the balance and the reserved money."""
     reservations = await rt.result(rt.client.reservations(user))
     return await rt.result(rt.client.balance(user)), reservations.total
 
 
-async def test_confirmed_block_charges_the_actual_price(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_confirmed_block_charges_the_actual_price(rt, user, user_has_100):
     async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
         assert (reservation.status, reservation.replayed) == ("ok", False)
         assert await read(rt, user) == (70, 30)
@@ -28,7 +32,7 @@ async def test_confirmed_block_charges_the_actual_price(rt, user):
     assert await read(rt, user) == (88, 0)
 
 
-async def test_unconfirmed_block_returns_the_money(rt, user):
+async def test_unconfirmed_block_returns_the_money(rt, user, user_has_100):
     async def use(error=None):
         async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
             await rt.result(reservation.extend(60))
@@ -36,7 +40,6 @@ async def test_unconfirmed_block_returns_the_money(rt, user):
             if error is not None:
                 raise error
 
-    await rt.result(rt.client.init(user, 100))
     await use()
     assert await read(rt, user) == (100, 0)
     with pytest.raises(LookupError):
@@ -44,8 +47,7 @@ async def test_unconfirmed_block_returns_the_money(rt, user):
     assert await read(rt, user) == (100, 0)
 
 
-async def test_block_does_not_run_if_nothing_is_reserved(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_block_does_not_run_if_nothing_is_reserved(rt, user, user_has_100):
     entered = []
 
     async def enter(amount):
@@ -64,8 +66,7 @@ async def test_block_does_not_run_if_nothing_is_reserved(rt, user):
 
 
 @cancellable
-async def test_cancelled_block_returns_the_money(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_cancelled_block_returns_the_money(rt, user, user_has_100):
     entered = []
 
     async def work():
@@ -108,16 +109,14 @@ def test_call_that_is_interrupted_when_its_reply_arrives_reserves_nothing(server
     asyncio.run(asyncio.wait_for(run(), 10))
 
 
-async def test_invalid_confirmation_does_not_keep_the_money(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_invalid_confirmation_does_not_keep_the_money(rt, user, user_has_100):
     with pytest.raises(TypeError, match="amount"):
         async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
             await rt.result(reservation.confirm(1.5))
     assert await read(rt, user) == (100, 0)
 
 
-async def test_ended_reservation_cannot_be_entered_again(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_ended_reservation_cannot_be_entered_again(rt, user, user_has_100):
     reservation = await rt.result(rt.client.reserve(user, 30, "r"))
     async with rt.holding(reservation):
         pass
@@ -126,8 +125,7 @@ async def test_ended_reservation_cannot_be_entered_again(rt, user):
             pytest.fail("nothing is reserved")
 
 
-async def test_block_cancels_only_what_no_other_call_has_used(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_block_cancels_only_what_no_other_call_has_used(rt, user, user_has_100):
     async with rt.holding(rt.client.reserve(user, 30, "r")) as first:
         async with rt.holding(rt.client.reserve(user, 30, "r")) as second:
             assert (first.replayed, second.replayed) == (False, True)
@@ -137,8 +135,7 @@ async def test_block_cancels_only_what_no_other_call_has_used(rt, user):
     assert await read(rt, user) == (100, 0)
 
 
-async def test_block_of_an_expired_reservation_keeps_the_next_one(rt, user):
-    await rt.result(rt.client.init(user, 100))
+async def test_block_of_an_expired_reservation_keeps_the_next_one(rt, user, user_has_100):
     async with rt.holding(rt.client.reserve(user, 30, "r", hold=0.05)):
         await rt.sleep(0.06)
         assert await rt.result(rt.client.reserve(user, 30, "r"))

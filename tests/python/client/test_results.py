@@ -40,8 +40,7 @@ def test_result_is_true_only_for_ok(client, user, ok, missing):
     assert bool(ok) is True
 
 
-def test_results_compare_by_value(client, user, ok, missing):
-    client.init(user, 100)
+def test_results_compare_by_value(client, user, ok, missing, user_has_100):
     same = client.withdraw_lua(user, 3)
     assert ok == same
     assert hash(ok) == hash(same)

@@ -18,8 +18,7 @@ def client(server):
         yield client
 
 
-def test_calls_are_counted_by_operation_and_result(client, user):
-    client.init(user, 10)
+def test_calls_are_counted_by_operation_and_result(client, user, user_has_10):
     assert client.withdraw(user, 3)
     assert client.withdraw_watch(user, 3)
     assert not client.withdraw(user, 30)

@@ -17,8 +17,7 @@ with_locks = pytest.mark.parametrize("make_lock", LOCKS.values(), ids=LOCKS)
 
 
 @with_locks
-async def test_with_block_may_end_in_another_thread_or_task(rt, make_lock, name):
-    lock = make_lock(rt.client, name)
+async def test_with_block_may_end_in_another_thread_or_task(rt, lock):
     block = rt.holding(lock)
     await block.__aenter__()
 

@@ -42,8 +42,7 @@ async def test_only_one_caller_holds_the_lock(rt, make_lock, shared, name):
 
 
 @with_all_locks
-async def test_acquire_and_release(rt, make_lock, name):
-    lock = make_lock(rt.client, name)
+async def test_acquire_and_release(rt, make_lock, name, lock):
     assert not is_held(lock)
     held = await rt.result(lock.acquire())
     assert is_held(lock)
@@ -119,8 +118,7 @@ async def test_tasks_that_start_together_are_served_in_order(rt, name):
 
 
 @with_all_locks
-async def test_names_may_be_str_or_bytes(rt, make_lock, name):
-    lock = make_lock(rt.client, name)
+async def test_names_may_be_str_or_bytes(rt, make_lock, name, lock):
     assert name in repr(lock)
     assert "not held" in repr(lock)
     async with rt.holding(lock):
@@ -133,8 +131,7 @@ async def test_names_may_be_str_or_bytes(rt, make_lock, name):
 
 
 @with_all_locks
-async def test_release_of_a_lock_that_is_not_held_raises(rt, make_lock, name):
-    lock = make_lock(rt.client, name)
+async def test_release_of_a_lock_that_is_not_held_raises(rt, name, lock):
     expected = "Cannot release a lock that's not owned or is already unlocked."  # as in redis-py
     with pytest.raises(redislock.LockError) as caught:
         await rt.result(lock.release())
@@ -147,11 +144,10 @@ async def test_release_of_a_lock_that_is_not_held_raises(rt, make_lock, name):
 
 
 @with_all_locks
-async def test_only_shared_lock_objects_can_be_released_by_others(rt, make_lock, name):
+async def test_only_shared_lock_objects_can_be_released_by_others(rt, make_lock, name, lock):
     async def release(lock):
         await rt.result(lock.release())
 
-    lock = make_lock(rt.client, name)
     await rt.result(lock.acquire())
     other = await rt.spawn(release, lock)
     with pytest.raises(redislock.LockError, match="not owned"):

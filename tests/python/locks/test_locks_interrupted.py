@@ -22,8 +22,7 @@ from redislock._locks.scope import Party
 
 @cancellable
 @with_exclusive_locks
-async def test_cancelled_waiter_does_not_delay_others(rt, make_lock, name):
-    lock = make_lock(rt.client, name)
+async def test_cancelled_waiter_does_not_delay_others(rt, make_lock, name, lock):
     await rt.result(lock.acquire())
 
     async def wait():

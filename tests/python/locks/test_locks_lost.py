@@ -70,8 +70,7 @@ async def test_loop_with_the_condition_not_lost_runs_until_the_lock_is_lost(rt, 
 
 
 @with_all_locks
-async def test_waiting_for_a_loss_ends_when_the_lock_is_released(rt, make_lock, name):
-    lock = make_lock(rt.client, name)
+async def test_waiting_for_a_loss_ends_when_the_lock_is_released(rt, lock):
     lost = (await rt.result(lock.acquire())).lost
 
     async def wait():

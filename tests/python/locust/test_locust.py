@@ -225,9 +225,8 @@ def test_accounts_can_have_a_negative_balance(server, user):
     assert balance_of(server, user) == 3 * run.ok("deposit") - 10**12
 
 
-def test_without_init_balance_the_balance_is_kept_and_may_be_insufficient(server, user):
-    with redislock.Client(server.url) as client:
-        client.init(user, 2)
+def test_without_init_balance_the_balance_is_kept_and_may_be_insufficient(server, user, blocking_client):
+    blocking_client.init(user, 2)
     run = run_locust("LuaUser", code=1, REDIS_CONN=server.url, USER_ID=user)
     assert "no withdrawal succeeded" in run.log
     assert run.ok("withdraw_lua") > 0  # for Locust, a refusal is not an error

@@ -305,12 +305,11 @@ def test_invalid_form_input_starts_nothing(start):
     assert code == 0, log
 
 
-def test_lost_money_fails_the_run(start, server, user):
+def test_lost_money_fails_the_run(start, user, blocking_client):
     site = start("LuaUser")
     assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
     wait_until(lambda: site.ok("withdraw_lua") > 10)
-    with redislock.Client(server.url) as client:
-        client.deposit(user, 1_000_000)  # money that the run does not know about
+    blocking_client.deposit(user, 1_000_000)  # money that the run does not know about
     site.post("/stop")
     report = site.get("/withdrawals/data")
     assert report["consistency"].startswith("lost ")

@@ -74,9 +74,13 @@ def bank(own_server, relay):
 
 
 @pytest.fixture
-def copied_ann(bank, relay):
-    """The account "ann" has 100, and the relay has copied it to the database."""
+def ann_has_100(bank):
     bank.init("ann", 100)
+
+
+@pytest.fixture
+def copied_ann(ann_has_100, relay):
+    """The account "ann" has 100, and the relay has copied it to the database."""
     finish(relay)
 
 

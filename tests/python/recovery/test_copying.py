@@ -103,12 +103,11 @@ def test_entries_are_stored_once_if_the_relay_crashes_before_it_trims(
 
 
 @on_both_databases
-def test_slow_relay_does_not_overwrite_newer_keys(bank, relay, make_relay, raw, monkeypatch):
+def test_slow_relay_does_not_overwrite_newer_keys(bank, relay, make_relay, raw, monkeypatch, ann_has_100):
     def overtake():
         assert bank.withdraw("ann", 60)
         finish(make_relay())
 
-    bank.init("ann", 100)
     before_next(monkeypatch, relay.tables, "copy", overtake)
     relay.step()
     raw.flushall()
@@ -215,8 +214,7 @@ def test_batch_is_limited_in_bytes(relay, raw):
     assert raw.xlen(STREAM) == 2
 
 
-def test_full_server_is_trimmed_and_restored(bank, relay, raw):
-    bank.init("ann", 100)
+def test_full_server_is_trimmed_and_restored(bank, relay, raw, ann_has_100):
     raw.config_set("maxmemory", 1)
     finish(relay)
     raw.flushall()

@@ -79,8 +79,7 @@ def test_two_relays_restore_although_a_statement_takes_three_seconds(
 
 
 @on_postgres
-def test_transactions_of_other_programs_are_not_ended(bank, relay, database):
-    bank.init("ann", 100)
+def test_transactions_of_other_programs_are_not_ended(relay, database, ann_has_100):
     with psycopg.connect(database) as other:
         other.execute("LOCK redislock_relay_state IN EXCLUSIVE MODE")
         for _ in range(3):

@@ -32,8 +32,7 @@ def crash_and_restore(own_server, relay):
     return run
 
 
-def test_history_has_a_limit_and_the_stream_shows_quotas(bank, raw):
-    bank.init("ann", 100)
+def test_history_has_a_limit_and_the_stream_shows_quotas(bank, raw, ann_has_100):
     for amount in (1, 2, 3):
         assert bank.move({"ann": -amount, bank.quota("calls", 10): -amount})
     assert [each.amount for each in bank.history("ann", 2)] == [-3, -2]
@@ -71,8 +70,7 @@ def test_reservation_of_a_tuple_expires_while_entries_wait(bank, relay, crash_an
     assert [bank.balance(each) for each in ("coupon", "ann", "bob")] == [99, 100, 0]
 
 
-def test_missing_coupon_of_a_tuple_is_not_created(bank, crash_and_restore):
-    bank.init("ann", 100)
+def test_missing_coupon_of_a_tuple_is_not_created(bank, crash_and_restore, ann_has_100):
     assert bank.reserve(("coupon", "ann"), 60, "job").confirm()
     crash_and_restore()
     assert (bank.balance("coupon"), bank.balance("ann")) == (None, 40)
@@ -223,9 +221,8 @@ def test_increx_is_refused_one_call_late(connect, make_relay, own_server, raw, t
 
 
 @pytest.mark.parametrize(("option", "key"), [("balance_key", "money:{user}"), ("stock_key", "goods:{sku}")])
-def test_other_keys_are_refused(bank, connect, raw, option, key):
+def test_other_keys_are_refused(connect, raw, option, key, ann_has_100):
     """The first copy would lack its keys."""
-    bank.init("ann", 100)
     other, before = connect(recovery=True, **{option: key}), contents(raw)
     for call in (lambda: other.init("ann", 1), lambda: other.balance("ann")):
         with pytest.raises(redislock.ConfigurationError, match=option):

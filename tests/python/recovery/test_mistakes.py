@@ -103,12 +103,11 @@ def test_older_snapshot_does_not_undo_a_repair(bank, relay, raw, own_server, cop
     assert bank.balance("ann") == 99
 
 
-def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch):
+def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch, ann_has_100):
     def scan_one_page(*arguments):
         yield next(scan(*arguments))
         interrupt()
 
-    bank.init("ann", 100)
     bank.reserve("ann", 60, "job")
     scan = relay.stream.scan
     with monkeypatch.context() as patch, pytest.raises(InterruptedError):  # noqa: PT012

@@ -28,8 +28,7 @@ def lose_everything(relay, raw):
 
 
 @on_both_databases
-def test_everything_about_accounts_is_restored(bank, lose_everything):
-    bank.init("ann", 100)
+def test_everything_about_accounts_is_restored(bank, lose_everything, ann_has_100):
     bank.init("{bank}:bob", -7)
     bank.init("eve", 1)
     bank.delete("eve")
@@ -96,16 +95,14 @@ def test_account_with_many_reservations_is_restored(bank, lose_everything):
     assert bank.reservations("ann").total == 5100
 
 
-def test_cancelling_does_not_bring_a_deleted_account_back(bank, lose_everything):
-    bank.init("ann", 100)
+def test_cancelling_does_not_bring_a_deleted_account_back(bank, lose_everything, ann_has_100):
     with bank.reserve("ann", 10, "r"):
         bank.delete("ann")
     lose_everything()
     assert bank.balance("ann") is None
 
 
-def test_extended_reservation_does_not_hide_expired_ones(bank, lose_everything):
-    bank.init("ann", 100)
+def test_extended_reservation_does_not_hide_expired_ones(bank, lose_everything, ann_has_100):
     bank.reserve("ann", 20, "long", hold=60)
     bank.reserve("ann", 10, "short", hold=0.05)
     time.sleep(0.1)
@@ -114,8 +111,7 @@ def test_extended_reservation_does_not_hide_expired_ones(bank, lose_everything):
     assert bank.balance("ann") == 80
 
 
-def test_members_of_an_expired_set_do_not_return(bank, raw, lose_everything):
-    bank.init("ann", 100)
+def test_members_of_an_expired_set_do_not_return(bank, raw, lose_everything, ann_has_100):
     bank.reserve("ann", 10, "old", hold=100)
     raw.delete(bank.keys("ann")["reservations"])  # like an expiry, this adds no entry
     bank.reserve("ann", 1, "new", hold=100)
@@ -196,9 +192,8 @@ def test_asyncio_calls_continue_after_the_recovery(own_server, raw, relay):
 
 
 @pytest.mark.timing
-def test_each_result_waits_for_the_database(own_server, bank):
+def test_each_result_waits_for_the_database(own_server, bank, ann_has_100):
     """A loss would undo what a caller has learned."""
-    bank.init("ann", 100)
     bank.reserve("ann", 1, "open")
     with redislock.Client(own_server.url, recovery=True, acks="database", timeout=0.1) as client:
         calls = [

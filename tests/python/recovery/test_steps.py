@@ -39,8 +39,7 @@ def late_changes(database):
     return query(database, "SELECT account, amount FROM redislock_late_changes ORDER BY entry_id")
 
 
-def test_closed_guard_stops_connections_that_have_survived(bank, relay, raw):
-    bank.init("ann", 100)
+def test_closed_guard_stops_connections_that_have_survived(bank, relay, raw, ann_has_100):
     change_server_id(raw)
     relay.step()
     assert raw.hget(HASH, "guard").startswith("closed:")
@@ -174,9 +173,8 @@ def test_slow_relay_writes_nothing_after_the_recovery(bank, relay, make_relay, r
     assert bank.balance("ann") == 40
 
 
-def test_slow_relay_writes_nothing_to_a_restarted_server(bank, relay, raw, own_server, monkeypatch):
+def test_slow_relay_writes_nothing_to_a_restarted_server(relay, raw, own_server, monkeypatch, ann_has_100):
     """The snapshot contains the same guard and the same cursor."""
-    bank.init("ann", 100)
     finish(relay)
     raw.flushall()
     step_until(relay, lambda: cursor(raw))

@@ -173,12 +173,11 @@ def test_process_that_ended_before_the_sale_does_not_count(sale):
 
 
 @pytest.mark.timing
-def test_units_of_a_missing_process_do_not_add_up(server, user):
+def test_units_of_a_missing_process_do_not_add_up(server, user, blocking_client):
     sale = Sale("lua", url=server.url, sku=user, patience=1.0, processes=2)
     with joined(dataclasses.replace(sale, processes=1), "B") as participant:
         participant.begin()
-    with redislock.Client(server.url) as client:
-        client.stock(user).order(2, "B-1")
+    blocking_client.stock(user).order(2, "B-1")
     [report] = sell(sale, "A")
     assert not report
     assert re.match("LOST: 2 units .* or B sold them", report.conclusion())
