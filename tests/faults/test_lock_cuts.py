@@ -177,7 +177,7 @@ def test_release_does_not_wait_for_a_blocked_renewal(proxy, server, locker, name
     proxy.release()
 
 
-def test_repeatedly_cut_subscription_does_not_stop_waiters(own_server, locker, name):
+def test_repeatedly_cut_subscription_does_not_stop_waiters(own_server, locker, name, own_raw):
     clients = [locker(own_server.url) for _ in range(2)]
     stop = threading.Event()
     acquired = [0] * 6
@@ -190,11 +190,10 @@ def test_repeatedly_cut_subscription_does_not_stop_waiters(own_server, locker, n
             assert client.release(held)
 
     calls = [in_background(lambda number=number: work(number)) for number in range(len(acquired))]
-    with redis.Redis.from_url(own_server.url) as raw:
-        for _ in range(8):
-            before = list(acquired)
-            raw.client_kill_filter(_type="pubsub")
-            wait_until(lambda before=before: all(a > b for a, b in zip(acquired, before, strict=True)), 20)
+    for _ in range(8):
+        before = list(acquired)
+        own_raw.client_kill_filter(_type="pubsub")
+        wait_until(lambda before=before: all(a > b for a, b in zip(acquired, before, strict=True)), 20)
     stop.set()
     for each in calls:
         each.result(20)

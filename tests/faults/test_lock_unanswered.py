@@ -13,6 +13,14 @@ import redislock.asyncio
 plain_and_reentrant = pytest.mark.parametrize("reentrant", [False, True], ids=["plain", "reentrant"])
 
 
+def release_without_an_answer(lock, proxy, direction):
+    """Hold back the request or the reply until the release has failed."""
+    proxy.hold(direction)
+    with short_release_timeout(), pytest.raises(redislock.Error):
+        lock.release()
+    proxy.release()
+
+
 @plain_and_reentrant
 def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, connect, server, raw, name):
     client = connect(proxy.url)
@@ -20,10 +28,7 @@ def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, c
     with lock:
         pass  # loads the scripts, so that the server executes the release below
     held = lock.acquire()
-    proxy.hold("reply")
-    with short_release_timeout(), pytest.raises(redislock.Error):
-        lock.release()
-    proxy.release()
+    release_without_an_answer(lock, proxy, "reply")
     assert held.remaining == 0.0
     with pytest.raises(redislock.LockError):
         held.raise_if_lost()
@@ -42,10 +47,7 @@ def test_unanswered_release_can_be_repeated(direction, reentrant, proxy, connect
     with lock:
         pass  # loads the scripts
     lock.acquire()
-    proxy.hold(direction)
-    with short_release_timeout(), pytest.raises(redislock.Error):
-        lock.release()
-    proxy.release()
+    release_without_an_answer(lock, proxy, direction)
     lock.release()
     assert not is_held(lock)
     assert not raw.exists(name)
@@ -64,10 +66,7 @@ def test_repeated_release_after_the_lease_raises_lock_lost(proxy, name, proxied)
         pass  # loads the scripts
     lock = proxied.lock(name, lease=0.3, auto_renew=False)
     held = lock.acquire()
-    proxy.hold("reply")
-    with short_release_timeout(), pytest.raises(redislock.Error):
-        lock.release()
-    proxy.release()
+    release_without_an_answer(lock, proxy, "reply")
     assert held.lost.wait(5)
     with pytest.raises(redislock.LockLostError):
         lock.release()

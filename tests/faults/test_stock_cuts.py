@@ -319,21 +319,20 @@ def test_forbidden_command_changes_nothing(kind, make_clients, admin, user):
         assert (result.status, result.replayed) == ("ok", False), command
 
 
-def test_full_server_refuses_orders_but_returns_expired_reservations(own_server, connect, user):
+def test_full_server_refuses_orders_but_returns_expired_reservations(own_server, connect, user, own_raw):
     client = connect(own_server.url)
     stock = client.stock(user)
     stock.set(10)
     assert stock.reserve(1, "kept")
     assert stock.reserve(3, "expires", hold=0.001)
     wait_until(lambda: client.outcome(stock, "expires").state == "expired")
-    with redis.Redis.from_url(own_server.url) as admin:
-        admin.config_set("maxmemory", 1)
-        assert stock.level() == 9, "expired reservations are returned nevertheless"
-        for strategy in STRATEGIES:
-            with pytest.raises(ServerError, match="OOM"):
-                stock.order(1, "more", strategy=strategy)
-        assert stock.level() == 9
-        admin.config_set("maxmemory", 0)
+    own_raw.config_set("maxmemory", 1)
+    assert stock.level() == 9, "expired reservations are returned nevertheless"
+    for strategy in STRATEGIES:
+        with pytest.raises(ServerError, match="OOM"):
+            stock.order(1, "more", strategy=strategy)
+    assert stock.level() == 9
+    own_raw.config_set("maxmemory", 0)
     assert client.confirm(stock, "kept")
     assert [stock.order(3, each, strategy=each).balance for each in STRATEGIES] == [6, 3, 0]
     assert stock.order(1, "last").status == "insufficient"

@@ -38,22 +38,16 @@ def page():
 
 
 @pytest.fixture
-def redis_server(start_server):
-    """A server of this test: the guides use fixed names of locks and accounts."""
-    return start_server(port=0)
-
-
-@pytest.fixture
-def bank(redis_server):
-    """A client of this server, on which alice has 5,000."""
-    with Client(redis_server.url) as client:
+def bank(own_server):
+    """A client of `own_server`, on which alice has 5,000. The guides use fixed names of accounts."""
+    with Client(own_server.url) as client:
         client.init("alice", 5000)
         yield client
 
 
 @pytest.fixture
-def raw(redis_server):
-    with redis.Redis.from_url(redis_server.url) as client:
+def raw(own_server):
+    with redis.Redis.from_url(own_server.url) as client:
         yield client
 
 
@@ -69,7 +63,7 @@ def project(request, page, tmp_path):
 
 
 @pytest.fixture
-def start_in_project(project, redis_server):
+def start_in_project(project, own_server):
     """Start programs in this folder, and kill them after the test. They write to `output.txt`."""
     started = []
     options = {
@@ -78,7 +72,7 @@ def start_in_project(project, redis_server):
         "PATH": f"{sysconfig.get_path('scripts')}{os.pathsep}{os.environ['PATH']}",
         "HOME": project,
         "PYTHONUNBUFFERED": "1",
-        "REDISLOCK_URL": redis_server.url,
+        "REDISLOCK_URL": own_server.url,
     }
 
     def start(*command, **variables):
@@ -93,6 +87,6 @@ def start_in_project(project, redis_server):
 
 
 @pytest.fixture
-def start_python(redis_server):
-    """Start Python code as programs that use `redis_server`."""
-    return functools.partial(programs.start_python, stderr=subprocess.STDOUT, REDISLOCK_URL=redis_server.url)
+def start_python(own_server):
+    """Start Python code as programs that use `own_server`."""
+    return functools.partial(programs.start_python, stderr=subprocess.STDOUT, REDISLOCK_URL=own_server.url)

@@ -121,11 +121,11 @@ def test_forget(page, start_web_server, bank):
     assert count == 25
 
 
-def test_query_without_redis(page, start_python, redis_server):
+def test_query_without_redis(page, start_python, own_server):
     code = page("cache.md")["python"][0].replace("Client()", "Client(timeout=2)")
     program = start_python(code + WITHOUT_REDIS)
     assert "lamp" in program.stdout.readline()
-    redis_server.kill()
+    own_server.kill()
     output = program.communicate("\n", timeout=30)[0]
     assert "lamp" in output
     assert program.returncode == 0, output

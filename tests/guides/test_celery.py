@@ -29,10 +29,10 @@ app.conf.beat_schedule = {"report": {"task": "tasks.nightly_report", "schedule":
 
 
 @pytest.fixture
-def start(start_in_project, project, redis_server):
+def start(start_in_project, project, own_server):
     """Start a program that uses the test's server also as the broker."""
     (project / "settings.py").write_text(SETTINGS)
-    return lambda *command: start_in_project(*command, CELERY_BROKER_URL=f"{redis_server.url}/1")
+    return lambda *command: start_in_project(*command, CELERY_BROKER_URL=f"{own_server.url}/1")
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ def test_work_is_done_once(start, output):
     assert len(output("begin invoice")) == len(output("begin report")) == 1
 
 
-def test_export_of_a_killed_process_continues_with_its_lock(start, output, redis_server):
+def test_export_of_a_killed_process_continues_with_its_lock(start, output, own_server):
     start_worker(start)
     assert start_export(start) == 0
     process = int(output(r"begin export acme in (\d+)")[0])
@@ -94,7 +94,7 @@ def test_export_of_a_killed_process_continues_with_its_lock(start, output, redis
     output(r"exports.export\S+ received", 2)
     assert start_export(start) == 0
     output("an export is already running")
-    with redis.Redis.from_url(redis_server.url, decode_responses=True) as raw:
+    with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
         token = raw.get("export:acme")
     # The work starts again as soon as the lease has ended. Do not wait for this.
     assert start("redislock", "unlock", f"exported:{token}", "--force").wait(20) == 0

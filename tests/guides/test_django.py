@@ -12,14 +12,14 @@ pytest.importorskip("django")
 
 
 @pytest.fixture
-def start_command(project, start_in_project, redis_server):
+def start_command(project, start_in_project, own_server):
     """Create a Django project with the files of the page. Return a function that starts its `manage.py`."""
     assert start_in_project("django-admin", "startproject", "mysite", ".").wait(30) == 0
     with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write('INSTALLED_APPS.append("shop")\n')
 
     def start_command(*arguments):
-        url = f"{redis_server.url}?timeout=1"
+        url = f"{own_server.url}?timeout=1"
         return start_in_project("python", "manage.py", *arguments, REDISLOCK_URL=url)
 
     return start_command
@@ -73,25 +73,25 @@ assert place_order("alice", 4500).status == "refused"
 
 
 @pytest.mark.timing
-def test_charge_without_a_reply_is_repeated(project, manage, start_command, bank, redis_server):
+def test_charge_without_a_reply_is_repeated(project, manage, start_command, bank, own_server):
     program = f"""
 import os, signal, threading
 from shop.orders import place_order
 
 assert place_order("alice", 10).status == "paid"
-os.kill({redis_server.pid}, signal.SIGSTOP)
+os.kill({own_server.pid}, signal.SIGSTOP)
 assert place_order("alice", 100).status == "new"
-os.kill({redis_server.pid}, signal.SIGCONT)
+os.kill({own_server.pid}, signal.SIGCONT)
 
 assert place_order("alice", 200).status == "paid"
-os.kill({redis_server.pid}, signal.SIGSTOP)
+os.kill({own_server.pid}, signal.SIGSTOP)
 threading.Timer(0.3, os.kill, [os.getpid(), signal.SIGKILL]).start()
 place_order("alice", 990)
 """
     try:
         assert start_command("shell", "-c", program).wait(30) == -signal.SIGKILL
     finally:
-        os.kill(redis_server.pid, signal.SIGCONT)
+        os.kill(own_server.pid, signal.SIGCONT)
     assert "OutcomeUnknownError" in (project / "output.txt").read_text()
     wait_until(lambda: bank.balance("alice") < 4000)  # Redis has received the request of the killed process
     assert statuses(project) == ["paid", "new", "paid", "new"]

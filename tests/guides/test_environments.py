@@ -73,12 +73,12 @@ def test_command(page, serve, start_in_project, project):
     assert (project / "output.txt").read_text().endswith("invoice for acme\n")
 
 
-def test_greenlets_of_all_workers_wait_for_the_lock(serve, redis_server):
+def test_greenlets_of_all_workers_wait_for_the_lock(serve, own_server):
     _, url = serve()
     with ThreadPoolExecutor(16) as threads:
         numbers = [each.text for each in threads.map(lambda _: post(url, 0.02), range(32))]
     assert sorted(map(int, numbers)) == list(range(1, 33))
-    with Client(redis_server.url) as client, client.lock("invoice:acme"):
+    with Client(own_server.url) as client, client.lock("invoice:acme"):
         assert post(url, 0).status_code == 503
 
 
@@ -153,9 +153,9 @@ def programs(page):
 
 
 @pytest.fixture
-def start_function(programs, start_python, redis_server):
+def start_function(programs, start_python, own_server):
     """Start a program that handles events. `job` is done where the page says "here"."""
-    with redis.Redis.from_url(redis_server.url) as admin:
+    with redis.Redis.from_url(own_server.url) as admin:
         admin.config_set("timeout", 1)  # the server closes connections after a second without requests
 
     def start(name, *events, job="pass", runtime="serve(sys.stdin)"):
@@ -181,7 +181,7 @@ def output_of(function):
     return "".join(iter(function.stdout.readline, "end\n"))
 
 
-def test_order_is_charged_once_if_its_message_arrives_again_after_a_pause(start_function, bank, redis_server):
+def test_order_is_charged_once_if_its_message_arrives_again_after_a_pause(start_function, bank, own_server):
     function = start_function("handler.py")
     send(function, message("order-1"))
     assert output_of(function) == "order-1 ok\n"
@@ -189,14 +189,14 @@ def test_order_is_charged_once_if_its_message_arrives_again_after_a_pause(start_
     function.send_signal(signal.SIGSTOP)
 
     def connections_are_closed():
-        with redis.Redis.from_url(redis_server.url) as raw:
+        with redis.Redis.from_url(own_server.url) as raw:
             return len(raw.client_list()) == 1
 
     wait_until(connections_are_closed)
     function.send_signal(signal.SIGCONT)
     send(function, message("order-1", "order-2"))
     assert output_of(function) == "order-1 ok\norder-2 ok\n"
-    with Client(redis_server.url) as client:
+    with Client(own_server.url) as client:
         assert client.balance("alice") == 5000 - 2 * 30
 
 
@@ -247,8 +247,8 @@ def cells(page):
 
 
 @pytest.fixture
-def kernel(redis_server, monkeypatch, tmp_path):
-    monkeypatch.setenv("REDISLOCK_URL", redis_server.url)
+def kernel(own_server, monkeypatch, tmp_path):
+    monkeypatch.setenv("REDISLOCK_URL", own_server.url)
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
     return jupyter_client.KernelManager()
 

@@ -15,12 +15,12 @@ pytest.importorskip("uvicorn")
 
 
 @pytest.fixture
-def serve(start_in_project, project, redis_server):
+def serve(start_in_project, project, own_server):
     """Start the application in a web server, and return the process and its URL."""
 
     def serve(timeout=30):
         (project / "output.txt").unlink(missing_ok=True)
-        url = f"{redis_server.url}?timeout={timeout}"
+        url = f"{own_server.url}?timeout={timeout}"
         program = start_in_project("uvicorn", "shop:app", "--port", "0", REDISLOCK_URL=url)
         found = wait_until(lambda: re.search(r"running on (\S+)", (project / "output.txt").read_text()), 20)
         return program, found[1]
@@ -61,24 +61,24 @@ def test_refusals(serve, bank):
     assert bank.balance("alice") == 1000
 
 
-def test_request_without_a_reply_of_redis_is_repeated(serve, bank, redis_server, project):
+def test_request_without_a_reply_of_redis_is_repeated(serve, bank, own_server, project):
     _, url = serve(timeout=2)
     assert pay(url, 10, "order-16").status_code == 200
-    os.kill(redis_server.pid, signal.SIGSTOP)
+    os.kill(own_server.pid, signal.SIGSTOP)
     try:
         assert pay(url).status_code == 500
         wait_until(lambda: "OutcomeUnknownError" in (project / "output.txt").read_text())
     finally:
-        os.kill(redis_server.pid, signal.SIGCONT)
+        os.kill(own_server.pid, signal.SIGCONT)
     assert pay(url).json() == {"balance": 4000}
     assert bank.balance("alice") == 4000
 
 
 @pytest.mark.timing
-def test_request_is_repeated_after_the_web_server_was_killed(serve, bank, redis_server):
+def test_request_is_repeated_after_the_web_server_was_killed(serve, bank, own_server):
     program, url = serve()
     assert pay(url, 10, "order-16").status_code == 200
-    os.kill(redis_server.pid, signal.SIGSTOP)
+    os.kill(own_server.pid, signal.SIGSTOP)
     try:
         with ThreadPoolExecutor(1) as thread:
             response = thread.submit(pay, url)
@@ -88,7 +88,7 @@ def test_request_is_repeated_after_the_web_server_was_killed(serve, bank, redis_
             with pytest.raises(httpx.TransportError):
                 response.result(10)
     finally:
-        os.kill(redis_server.pid, signal.SIGCONT)
+        os.kill(own_server.pid, signal.SIGCONT)
     wait_until(lambda: bank.balance("alice") == 4000)  # Redis has received it
     assert pay(serve()[1]).json() == {"balance": 4000}
     assert bank.balance("alice") == 4000

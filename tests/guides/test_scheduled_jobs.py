@@ -58,12 +58,12 @@ def test_each_machine_tries_a_job_that_fails_and_later_starts_try_again(code, st
     assert start_python(code("report.py")).communicate(timeout=30)[0].startswith("sending")
 
 
-def test_job_does_not_run_without_redis_but_at_a_later_start(code, start_python, redis_server):
-    redis_server.kill()
+def test_job_does_not_run_without_redis_but_at_a_later_start(code, start_python, own_server):
+    own_server.kill()
     output = start_python(code("report.py")).communicate(timeout=30)[0]
     assert "redislock.ConnectionError" in output
     assert "sending" not in output
-    redis_server.start()
+    own_server.start()
     assert start_python(code("report.py")).communicate(timeout=30)[0].startswith("sending")
 
 

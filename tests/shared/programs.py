@@ -3,9 +3,13 @@
 Keyword arguments in capitals are environment variables; None removes one. All others go to `Popen`.
 """
 
+import importlib.util
 import os
+import signal
 import subprocess
 import sys
+import traceback
+import warnings
 from pathlib import Path
 from textwrap import dedent
 
@@ -88,6 +92,27 @@ def run_python(source, *arguments, **options):
 def run_tool(*command, cwd=None):
     """Run a program of the system, such as a compiler, without the sanitizer of this process."""
     run(command, cwd=cwd, sanitized=True, LD_PRELOAD=None)
+
+
+def run_in_child(function):
+    """Call a function in a forked child of this process. Fail if it raises or hangs."""
+    with warnings.catch_warnings(action="ignore"):  # the process has threads
+        child = os.fork()
+    if child == 0:
+        try:
+            signal.alarm(60)
+            function()
+            os._exit(0)
+        finally:
+            traceback.print_exc()
+            os._exit(1)
+    assert os.waitpid(child, 0)[1] == 0
+
+
+def skip_without(package):
+    """Skip the test if a package is missing, without importing it: Locust would patch this process."""
+    if importlib.util.find_spec(package) is None:
+        pytest.skip(f"{package} is not installed")
 
 
 def kill_all():

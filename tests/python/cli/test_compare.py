@@ -16,7 +16,6 @@ from increx import has_increx
 from programs import finish, redislock_command, start
 from waiting import wait_until
 
-from redislock._servers import redis as redis_server
 from redislock.cli._target import server_from_environment
 
 STRATEGIES = ["lua", "lock", "watch", "naive"]
@@ -128,11 +127,7 @@ def test_demonstrations_prefer_redislock_url_and_ignore_redis_url(command, serve
     assert "127.0.0.1:1" in error_message(result, FAULT)
 
 
-def test_without_an_installed_server_memory_is_used_and_named(compare, monkeypatch):
-    def find_no_server():
-        raise redis_server.ServerNotFoundError("redis")
-
-    monkeypatch.setattr(redis_server, "find_server", find_no_server)
+def test_without_an_installed_server_memory_is_used_and_named(compare, no_installed_server):
     result = compare(url=None)
     assert re.match("memory://.*redis is not installed; install it", result.stdout)
     assert "\nUse lua.\n" in result.stdout
@@ -292,11 +287,10 @@ def test_signal_during_the_deletion_of_keys_leaves_none(start_comparison, start_
 
 
 @pytest.mark.ci
-def test_undeletable_keys_are_named(start_comparison, own_server, user):
+def test_undeletable_keys_are_named(start_comparison, own_server, user, own_raw):
     program = start_comparison("--url", own_server.url, "--strategies", "naive", "--duration", "60")
-    with redis.Redis(port=own_server.port) as raw:
-        wait_until(lambda: raw.keys(f"{user}:load-*:history"))
-        raw.acl_setuser("default", enabled=True, commands=["-evalsha", "-eval"])
+    wait_until(lambda: own_raw.keys(f"{user}:load-*:history"))
+    own_raw.acl_setuser("default", enabled=True, commands=["-evalsha", "-eval"])
     program.terminate()
     assert re.search(f"could not delete .* {user}:load-", finish(program, 128 + signal.SIGTERM).stderr)
 

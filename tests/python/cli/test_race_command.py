@@ -17,7 +17,6 @@ from command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
 from rich.console import Console
 from waiting import in_background, wait_until
 
-from redislock._servers import redis as redis_server
 from redislock.cli.race import timeline
 from redislock.cli.race.diagram import draw
 from redislock.scenarios.race import redis as redis_race
@@ -177,11 +176,7 @@ def test_unsupported_server_is_refused_with_advice(url, reason):
         assert "s3same" not in message
 
 
-def test_without_an_installed_server_the_command_says_how_to_install_one(monkeypatch):
-    def find_no_server():
-        raise redis_server.ServerNotFoundError("redis")
-
-    monkeypatch.setattr(redis_server, "find_server", find_no_server)
+def test_without_an_installed_server_the_command_says_how_to_install_one(no_installed_server):
     assert re.search("redis is not installed; install it .* --url", error_message(race(), FAULT))
 
 
@@ -189,36 +184,34 @@ def test_without_an_installed_server_the_command_says_how_to_install_one(monkeyp
 
 
 @pytest.fixture
-def interrupt_race(start_server, monkeypatch):
+def interrupt_race(own_server, own_raw, monkeypatch):
     """Run a race of 26 buyers. Halfway, while one waits for a reply, press Ctrl-C or kill the server."""
-    server, step, interruptions = start_server(port=0), redis_race._Runner._step, []
+    step, interruptions = redis_race._Runner._step, []
 
     def interrupt(code):
-        wait_until(lambda: raw.info("clients")["blocked_clients"])
+        wait_until(lambda: own_raw.info("clients")["blocked_clients"])
         if code == FAULT:
-            server.kill()
+            own_server.kill()
         else:
             os.kill(os.getpid(), signal.SIGINT)
-            raw.client_unpause()
+            own_raw.client_unpause()
 
     def run(code, *arguments):
         def step_or_block(runner, buyer):
             if (
                 len(runner._steps) == 40
             ):  # all buyers have tried to get the lock, and 14 have made a second step
-                raw.client_pause(60_000, all=False)
+                own_raw.client_pause(60_000, all=False)
                 interruptions.append(in_background(lambda: interrupt(code)))
             return step(runner, buyer)
 
         monkeypatch.setattr(redis_race._Runner, "_step", step_or_block)
-        result = race("lock", "--buyers", "26", "--url", server.url, *arguments)
+        result = race("lock", "--buyers", "26", "--url", own_server.url, *arguments, code=code)
         interruptions[0].result(30)
-        assert result.exit_code == code, result.output
-        assert code == FAULT or raw.keys() == []
+        assert code == FAULT or own_raw.keys() == []
         return result
 
-    with redis.Redis.from_url(server.url) as raw:
-        yield run
+    return run
 
 
 def test_ctrl_c_prints_the_steps_so_far(interrupt_race):

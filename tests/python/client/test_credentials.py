@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import os
 import threading
 import weakref
 
@@ -10,6 +9,7 @@ import pytest
 import redis
 import redis.asyncio
 from client_adapters import ADAPTERS
+from programs import run_in_child
 from waiting import at_most, in_background, wait_until
 
 import redislock
@@ -286,19 +286,14 @@ def test_locks_are_renewed_after_a_change(own_server, rotation, name):
         assert not held.lost.is_set()
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_child(own_server, rotation, user):
+    def child():
+        rotation.current = "user-1", "first secret"
+        assert client.withdraw_lua(user, 1).balance == 4
+
     with redislock.Client(own_server.url, credentials=rotation) as client:
         client.init(user, 5)
-        child = os.fork()
-        if child == 0:
-            code = 1
-            try:
-                rotation.current = "user-1", "first secret"
-                code = 0 if client.withdraw_lua(user, 1).balance == 4 else 2
-            finally:
-                os._exit(code)
-        assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+        run_in_child(child)
         assert client.balance(user) == 4
 
 

@@ -4,13 +4,11 @@ import asyncio
 import contextlib
 import gc
 import os
-import signal
 import sys
 import time
-import traceback
-import warnings
 
 import pytest
+from programs import run_in_child
 
 pytest.importorskip("opentelemetry.sdk", reason="opentelemetry-sdk is not installed")
 
@@ -22,20 +20,6 @@ from waiting import wait_until
 
 import redislock
 from redislock import Client, otel
-
-
-def run_in_child(function):
-    with warnings.catch_warnings(action="ignore"):  # the process has threads
-        child = os.fork()
-    if child == 0:
-        try:
-            signal.alarm(60)
-            function()
-            os._exit(0)
-        finally:
-            traceback.print_exc()
-            os._exit(1)
-    assert os.waitpid(child, 0)[1] == 0
 
 
 @pytest.mark.parametrize("step", STEPS)

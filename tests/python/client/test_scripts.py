@@ -5,19 +5,9 @@ import logging
 import sys
 import time
 
-import pytest
-import redis
 from client_adapters import call, on_server
 
 import redislock.asyncio
-
-
-@pytest.fixture
-def new_server(start_server):
-    """A server without cached scripts, and a redis-py client of it."""
-    server = start_server()
-    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
-        yield server, raw
 
 
 def run_all_scripts(client, user):
@@ -35,37 +25,34 @@ def count_calls(raw, command):
     return raw.info("commandstats").get(f"cmdstat_{command}", {}).get("calls", 0)
 
 
-def test_each_script_is_sent_once_and_then_called_by_digest(new_server):
-    server, raw = new_server
-    with redislock.Client(server.url) as client:
+def test_each_script_is_sent_once_and_then_called_by_digest(own_server, own_raw):
+    with redislock.Client(own_server.url) as client:
         run_all_scripts(client, "first")
-        sent = count_calls(raw, "eval")
+        sent = count_calls(own_raw, "eval")
         assert 0 < sent <= 5  # accounts have four scripts; `withdraw_lock` also uses one for its lock
         for i in range(9):
             run_all_scripts(client, f"user {i}")
-        assert count_calls(raw, "eval") == sent
-        assert count_calls(raw, "evalsha") >= 10 * 7  # seven calls in each run
+        assert count_calls(own_raw, "eval") == sent
+        assert count_calls(own_raw, "evalsha") >= 10 * 7  # seven calls in each run
 
 
-def test_flushed_scripts_are_sent_again(new_server):
-    server, raw = new_server
-    with redislock.Client(server.url) as client:
+def test_flushed_scripts_are_sent_again(own_server, own_raw):
+    with redislock.Client(own_server.url) as client:
         run_all_scripts(client, "0")
         for i in range(1, 4):
-            raw.script_flush()
+            own_raw.script_flush()
             run_all_scripts(client, str(i))
 
 
-async def test_calls_in_flight_send_an_unknown_script_once(new_server):
-    server, raw = new_server
+async def test_calls_in_flight_send_an_unknown_script_once(own_server, own_raw):
 
-    async with redislock.asyncio.Client(server.url) as client:
+    async with redislock.asyncio.Client(own_server.url) as client:
         await client.init("alice", 2000)
-        raw.script_flush()
-        sent = count_calls(raw, "eval")
+        own_raw.script_flush()
+        sent = count_calls(own_raw, "eval")
         results = await asyncio.gather(*(client.withdraw_lua("alice", 1) for _ in range(2000)))
         assert [each.balance for each in results] == list(range(1999, -1, -1))
-        assert count_calls(raw, "eval") == sent + 1
+        assert count_calls(own_raw, "eval") == sent + 1
 
 
 @on_server

@@ -46,6 +46,14 @@ async def cancel(task):
     await asyncio.wait([task])
 
 
+async def cancel_during(work, coroutine):
+    """Run a caller that handles its cancellation, and cancel it as soon as the work has started."""
+    caller = asyncio.create_task(coroutine)
+    await work.started.wait()
+    caller.cancel()
+    await caller
+
+
 async def test_work_continues_if_its_caller_is_cancelled(rt, user):
     once, work = rt.client.once(user, ttl=60), Work()
     caller = asyncio.create_task(once.run(work))
@@ -71,10 +79,7 @@ async def test_callers_that_give_up_too_early_do_not_repeat_the_work(rt, user, h
                 await asyncio.wait_for(charged(), 0.02)
 
     charged = once(charge) if how == "decorator" else lambda: once.run(charge)
-    caller = asyncio.create_task(give_up())
-    await work.started.wait()
-    caller.cancel()
-    await caller
+    await cancel_during(work, give_up())
     work.may_end.set()
     assert await charged() == (1 if how == "decorator" else (1, False))
 
@@ -139,10 +144,7 @@ async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
         await use_often()
 
     once, work = rt.client.once(user, ttl=60), Work(use_often)
-    caller = asyncio.create_task(call())
-    await work.started.wait()
-    caller.cancel()
-    await caller
+    await cancel_during(work, call())
     work.may_end.set()
     assert await once.run(work) == (1, False)
 
@@ -166,10 +168,7 @@ async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, us
 
     work, cancelled = Work(enter), asyncio.Event()
     work.may_end.set()
-    caller = asyncio.create_task(call())
-    await work.started.wait()
-    caller.cancel()
-    await caller
+    await cancel_during(work, call())
     assert await rt.client.once(user, ttl=60).run(work) == (1, False)
     assert order == ["caller", "work"]
 
@@ -199,10 +198,7 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
             await other
 
     work, held = Work(), asyncio.Event()
-    caller = asyncio.create_task(call())
-    await work.started.wait()
-    caller.cancel()
-    await caller
+    await cancel_during(work, call())
 
 
 async def test_only_one_of_several_works_may_use_the_locks_of_the_caller(rt, user):

@@ -61,14 +61,6 @@ def test_naive_loses_money_under_contention(url):
     assert "lost" in report.consistency.detail
 
 
-@pytest.mark.parametrize("strategy", load.STRATEGIES)
-def test_single_user_has_no_conflicts(url, strategy):
-    report = load.run(url, strategy=strategy, users=1, count=50, warmup=0)
-    assert report.consistency.summary == "passed"
-    assert report.attempts == report.statuses["ok"] == 50
-    assert load.NO_CONFLICT in report.notes
-
-
 def test_figures_are_consistent(url):
     progress = []
     report = load.run(url, strategy="lua", users=16, duration=0.12, warmup=0, on_progress=progress.append)
@@ -95,14 +87,17 @@ def test_exhausted_balance_is_reported(url):
     assert any("ran out" in note for note in report.notes)
 
 
-@pytest.mark.parametrize(
-    ("strategy", "round_trips", "statements"), [("lua", 1, 1), ("lock", 2, 4), ("watch", 2, None)]
-)
-def test_round_trips_and_statements_are_counted(url, strategy, round_trips, statements):
+@pytest.mark.parametrize("strategy", load.STRATEGIES)
+def test_single_user_has_no_conflicts_and_round_trips_and_statements_are_counted(url, strategy):
     report = load.run(url, strategy=strategy, users=1, count=50, warmup=0)
-    assert report.round_trips == 50 * round_trips
-    # watch may also send UNWATCH or LTRIM. MULTI and EXEC count as statements.
-    assert report.statements == 50 * statements if statements else report.statements >= 50 * 8
+    assert report.consistency.summary == "passed"
+    assert report.attempts == report.statuses["ok"] == 50
+    assert load.NO_CONFLICT in report.notes
+    if strategy in SAFE_STRATEGIES:
+        round_trips, statements = {"lua": (1, 1), "lock": (2, 4), "watch": (2, None)}[strategy]
+        assert report.round_trips == 50 * round_trips
+        # watch may also send UNWATCH or LTRIM. MULTI and EXEC count as statements.
+        assert report.statements == 50 * statements if statements else report.statements >= 50 * 8
 
 
 def test_rtt_is_added_to_each_round_trip(url):

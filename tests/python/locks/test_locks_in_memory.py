@@ -5,11 +5,11 @@ import itertools
 import os
 import threading
 import time
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from lock_types import WAITER, CriticalSection
+from programs import run_in_child
 from waiting import in_background, wait_until
 
 import redislock
@@ -219,26 +219,19 @@ def test_forked_child_acquires_with_tokens_of_its_own(backend, server, url, name
             with lock as held:
                 return held.token
 
-        new_token()
-        with warnings.catch_warnings(
-            action="ignore", category=DeprecationWarning
-        ):  # this process has threads
-            child = os.fork()
-        if child == 0:
+        def child():
             tokens = {new_token() for _ in range(3)}
-            os._exit(0 if len(tokens) == 3 and all(b":%d:" % os.getpid() in each for each in tokens) else 1)
-    assert os.waitpid(child, 0)[1] == 0
+            assert len(tokens) == 3
+            assert all(b":%d:" % os.getpid() in each for each in tokens)
+
+        new_token()
+        run_in_child(child)
 
 
 def test_tokens_are_unique_also_in_a_forked_child():
     first = _core.make_token("t1")
     reader, writer = os.pipe()
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # this process has threads
-        child = os.fork()
-    if child == 0:
-        os.write(writer, b" ".join(_core.make_token("t1") for _ in range(40)))
-        os._exit(0)
-    os.waitpid(child, 0)
+    run_in_child(lambda: os.write(writer, b" ".join(_core.make_token("t1") for _ in range(40))))
     child_tokens = {each.rpartition(b"/")[2] for each in os.read(reader, 65536).split()}
     os.close(reader)
     os.close(writer)

@@ -5,12 +5,12 @@ import gc
 import os
 import signal
 import time
-import warnings
 import weakref
 
 import programs
 import pytest
 from lock_types import ALL_LOCKS, RENEWED, WAITER, cancellable, close, is_held, make_drop_in_lock, renewal_of
+from programs import run_in_child
 
 import redislock
 
@@ -195,12 +195,7 @@ def test_ended_process_leaves_no_locks(server, ending, name, blocking_client):
 def test_forked_child_does_not_release_the_locks_of_its_parent(server, name):
     client = redislock.Client(server.url)
     held = client.lock(name).acquire()
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # this process has threads
-        child = os.fork()
-    if child == 0:
-        client.close()
-        os._exit(0)
-    assert os.waitpid(child, 0)[1] == 0
+    run_in_child(client.close)
     assert client.lock(name).locked()
     held.raise_if_lost()
     client.close()

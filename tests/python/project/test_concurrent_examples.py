@@ -20,10 +20,9 @@ CALLERS = 64
 
 
 @pytest.fixture
-def bank(server):
+def bank(blocking_client):
     """A client of the server that the examples use."""
-    with redislock.Client(server.url) as client:
-        yield client
+    return blocking_client
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ import time
 from pathlib import Path
 
 import pytest
-import redis
 from doc_snippets import run_snippets
 
 from redislock import Client
@@ -21,12 +20,10 @@ def documented_rule(user):
 
 
 @pytest.fixture
-def shop(start_server):
+def shop(own_server, own_raw):
     """A server, and its URL for a user with the permissions that accounts need."""
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as admin:
-        admin.execute_command("ACL", "SETUSER", "shop", *documented_rule("shop"))
-        yield admin, server.url.replace("://", "://shop:secret@")
+    own_raw.execute_command("ACL", "SETUSER", "shop", *documented_rule("shop"))
+    return own_raw, own_server.url.replace("://", "://shop:secret@")
 
 
 def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop):

@@ -41,11 +41,9 @@ def start(command, **variables):
 
 
 @pytest.fixture
-def redis_server(start_server):
+def redis_server(own_server, own_raw):
     """The URL of a temporary server, and a redis-py client."""
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as client:
-        yield server.url, client
+    return own_server.url, own_raw
 
 
 SELLING = {

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import redis
 from nested_pytest import run_pytest
-from programs import SHORT_NAMES, VARIABLES, run
+from programs import SHORT_NAMES, VARIABLES, run, skip_without
 
 from redislock import Client
 from redislock._servers.redis import TemporaryServer
@@ -53,8 +53,8 @@ def test_every_example_is_tested():
 
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_program(name, server):
-    if "gevent" in name and importlib.util.find_spec("gevent") is None:
-        pytest.skip("gevent is not installed")
+    if "gevent" in name:
+        skip_without("gevent")
     for _ in range(2):
         result = run([sys.executable, EXAMPLES / name], REDIS_CONN=server.url)
         assert re.fullmatch(PROGRAMS[name], result.stdout), result.stdout
@@ -94,10 +94,9 @@ only_demo_app = pytest.mark.parametrize("web", ["demo_app"], indirect=True)
 
 
 @pytest.fixture
-def bank(server):
+def bank(blocking_client):
     """A client for the accounts that the application uses."""
-    with Client(server.url) as client:
-        yield client
+    return blocking_client
 
 
 STRATEGIES = ["watch", "lua", "lock"]

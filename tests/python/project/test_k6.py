@@ -1,13 +1,12 @@
 """examples/k6.js drives the example web application and detects missing money."""
 
 import contextlib
-import importlib.util
 import re
 import shutil
 import threading
 
 import pytest
-from programs import run
+from programs import run, skip_without
 from web_application import EXAMPLES, serve
 
 from redislock import Client
@@ -22,8 +21,7 @@ def web(server):
     """The URL of the example application, which runs on a local port."""
     if shutil.which("k6") is None:
         pytest.skip("k6 is not installed: https://grafana.com/docs/k6/latest/set-up/install-k6/")
-    if importlib.util.find_spec("uvicorn") is None:
-        pytest.skip("uvicorn is not installed")
+    skip_without("uvicorn")
     with serve("fastapi_app", REDIS_CONN=server.url, KEY_PREFIX=PREFIX) as url:
         yield url
 

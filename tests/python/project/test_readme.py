@@ -18,7 +18,7 @@ import redis
 from command_line import OK, invoke
 from doc_snippets import OTHER_PROGRAMS
 from nested_pytest import run_pytest
-from programs import finish, run, run_python, start
+from programs import finish, run, run_python, skip_without, start
 from waiting import in_background, wait_until
 
 import redislock
@@ -71,12 +71,6 @@ def shell(server, tmp_path):
     """Options for programs: they use the temporary server, and the commands of this environment."""
     path = f"{sysconfig.get_path('scripts')}{os.pathsep}{os.environ['PATH']}"
     return {"cwd": tmp_path, "stderr": subprocess.STDOUT, "PATH": path, "REDIS_CONN": server.url}
-
-
-def skip_without(package):
-    """Skip the test if a package is missing, without importing it: Locust would patch this process."""
-    if importlib.util.find_spec(package) is None:
-        pytest.skip(f"{package} is not installed")
 
 
 # --- README ---------------------------------------------------------------------------------------

@@ -1,6 +1,5 @@
 """The pytest plugin, tested in separate pytest runs."""
 
-import importlib.util
 import os
 import sys
 from textwrap import dedent
@@ -31,11 +30,6 @@ def run_suite(tmp_path, server):
         return run_pytest(*ARGUMENTS, *arguments, cwd=tmp_path, **variables)
 
     return run_suite
-
-
-def skip_without(module):
-    if importlib.util.find_spec(module) is None:
-        pytest.skip(f"{module} is not installed")
 
 
 # --- a suite that does not use the plugin
@@ -69,7 +63,7 @@ UNRELATED_SUITE = """
 )
 def test_unrelated_suite_is_not_affected(run_suite, plugin, arguments):
     if plugin:
-        skip_without(plugin)
+        programs.skip_without(plugin)
     run_suite(UNRELATED_SUITE, *arguments).assert_outcomes(passed=2)
 
 
@@ -167,7 +161,7 @@ def test_damaged_server_is_replaced_for_the_next_test(run_suite, action):
 
 @pytest.mark.ci
 def test_each_xdist_worker_has_its_own_server(run_suite, tmp_path):
-    skip_without("xdist")
+    programs.skip_without("xdist")
     suite = """
         import os, pathlib, time
         import pytest
@@ -438,7 +432,7 @@ RUNNING = """
 
 @pytest.mark.ci
 def test_running_server_has_a_database_per_worker_and_is_not_stopped(run_suite, tmp_path, start_server):
-    skip_without("xdist")
+    programs.skip_without("xdist")
     (tmp_path / "seen").mkdir()
     server = start_server(port=0, config={"requirepass": "s3same"})
     url = server.url.replace("redis://", "redis://:s3same@")
@@ -595,7 +589,7 @@ def test_naive_async_callable_fails_and_a_correct_one_passes(run_suite):
 
 
 def test_check_inside_an_event_loop_needs_the_async_fixture(run_suite):
-    skip_without("pytest_asyncio")
+    programs.skip_without("pytest_asyncio")
     suite = """
         import pytest
         from redislock.asyncio import Client
@@ -615,7 +609,7 @@ def test_check_inside_an_event_loop_needs_the_async_fixture(run_suite):
 
 @pytest.mark.ci
 def test_check_uses_greenlets_after_monkey_patching(run_suite):
-    skip_without("gevent")
+    programs.skip_without("gevent")
     suite = """
         from gevent import monkey
         monkey.patch_all()
