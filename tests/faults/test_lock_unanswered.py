@@ -1,6 +1,5 @@
 """The reply to a lock's release does not arrive in time."""
 
-import asyncio
 import time
 
 import pytest
@@ -14,6 +13,14 @@ import redislock.asyncio
 plain_and_reentrant = pytest.mark.parametrize("reentrant", [False, True], ids=["plain", "reentrant"])
 
 
+def release_without_an_answer(lock, proxy, direction):
+    """Hold back the request or the reply until the release has failed."""
+    proxy.hold(direction)
+    with short_release_timeout(), pytest.raises(redislock.Error):
+        lock.release()
+    proxy.release()
+
+
 @plain_and_reentrant
 def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, connect, server, raw, name):
     client = connect(proxy.url)
@@ -21,10 +28,7 @@ def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, c
     with lock:
         pass  # loads the scripts, so that the server executes the release below
     held = lock.acquire()
-    proxy.hold("reply")
-    with short_release_timeout(), pytest.raises(redislock.Error):
-        lock.release()
-    proxy.release()
+    release_without_an_answer(lock, proxy, "reply")
     assert held.remaining == 0.0
     with pytest.raises(redislock.LockError):
         held.raise_if_lost()
@@ -43,10 +47,7 @@ def test_unanswered_release_can_be_repeated(direction, reentrant, proxy, connect
     with lock:
         pass  # loads the scripts
     lock.acquire()
-    proxy.hold(direction)
-    with short_release_timeout(), pytest.raises(redislock.Error):
-        lock.release()
-    proxy.release()
+    release_without_an_answer(lock, proxy, direction)
     lock.release()
     assert not is_held(lock)
     assert not raw.exists(name)
@@ -60,16 +61,12 @@ def test_release_succeeds_if_the_reply_was_lost_and_the_server_is_then_busy(lock
         assert client.release(client.acquire("a"))
 
 
-def test_repeated_release_after_the_lease_raises_lock_lost(proxy, connect, name):
-    client = connect(proxy.url)
-    with client.lock(name):
+def test_repeated_release_after_the_lease_raises_lock_lost(proxy, name, proxied):
+    with proxied.lock(name):
         pass  # loads the scripts
-    lock = client.lock(name, lease=0.3, auto_renew=False)
+    lock = proxied.lock(name, lease=0.3, auto_renew=False)
     held = lock.acquire()
-    proxy.hold("reply")
-    with short_release_timeout(), pytest.raises(redislock.Error):
-        lock.release()
-    proxy.release()
+    release_without_an_answer(lock, proxy, "reply")
     assert held.lost.wait(5)
     with pytest.raises(redislock.LockLostError):
         lock.release()
@@ -128,19 +125,16 @@ def test_inner_with_block_releases_its_own_permit(proxy, connect, raw, name):
     proxy.wait_for(lambda: not raw.exists(name))
 
 
-def test_unanswered_release_in_asyncio(proxy, raw, name):
-    async def main():
-        async with redislock.asyncio.Client(proxy.url) as client:
-            lock = client.lock(name, reentrant=True)
-            held = await lock.acquire()
-            proxy.hold("reply")
-            with short_release_timeout(), pytest.raises(redislock.Error):
-                await lock.release()
-            proxy.release()
-            assert held.remaining == 0.0
-            wait_until(lambda: not raw.exists(name), 10)
-            async with lock:
-                assert await lock.owned()
-            assert not raw.exists(name)
-
-    asyncio.run(main())
+async def test_unanswered_release_in_asyncio(proxy, raw, name):
+    async with redislock.asyncio.Client(proxy.url) as client:
+        lock = client.lock(name, reentrant=True)
+        held = await lock.acquire()
+        proxy.hold("reply")
+        with short_release_timeout(), pytest.raises(redislock.Error):
+            await lock.release()
+        proxy.release()
+        assert held.remaining == 0.0
+        wait_until(lambda: not raw.exists(name), 10)
+        async with lock:
+            assert await lock.owned()
+        assert not raw.exists(name)

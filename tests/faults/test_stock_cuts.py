@@ -12,7 +12,6 @@ from changes import HOLD
 from waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
-from redislock._servers.redis import TemporaryServer
 
 STRATEGIES = ["lua", "lock", "watch"]
 START = 500_000  # of stock, account and limit; so all replies have the same length
@@ -185,26 +184,20 @@ def deliver_first_request(proxy, admin):
     wait_until(lambda: not [each for each in admin.client_list() if each["user"] == "shop"])
 
 
-@pytest.fixture(scope="module")
-def acl_server():
-    with TemporaryServer(port=0) as running:
-        yield running
-
-
 @pytest.fixture
-def admin(acl_server):
-    with redis.Redis.from_url(acl_server.url) as connection:
+def admin(module_server):
+    with redis.Redis.from_url(module_server.url) as connection:
         yield connection
 
 
 @pytest.fixture
-def make_clients(acl_server, admin, make_proxy, connect):
+def make_clients(module_server, admin, make_proxy, connect):
     """Make a proxy, a client behind it whose ACL has this rule, and a direct one with all permissions."""
 
     def make(rule):
         admin.execute_command("ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", rule)
-        proxy = make_proxy(acl_server)
-        return proxy, connect(proxy.url, username="shop", password="x"), connect(acl_server.url)
+        proxy = make_proxy(module_server)
+        return proxy, connect(proxy.url, username="shop", password="x"), connect(module_server.url)
 
     return make
 
@@ -326,22 +319,20 @@ def test_forbidden_command_changes_nothing(kind, make_clients, admin, user):
         assert (result.status, result.replayed) == ("ok", False), command
 
 
-def test_full_server_refuses_orders_but_returns_expired_reservations(start_server, connect, user):
-    server = start_server(port=0)
-    client = connect(server.url)
+def test_full_server_refuses_orders_but_returns_expired_reservations(own_server, connect, user, own_raw):
+    client = connect(own_server.url)
     stock = client.stock(user)
     stock.set(10)
     assert stock.reserve(1, "kept")
     assert stock.reserve(3, "expires", hold=0.001)
     wait_until(lambda: client.outcome(stock, "expires").state == "expired")
-    with redis.Redis.from_url(server.url) as admin:
-        admin.config_set("maxmemory", 1)
-        assert stock.level() == 9, "expired reservations are returned nevertheless"
-        for strategy in STRATEGIES:
-            with pytest.raises(ServerError, match="OOM"):
-                stock.order(1, "more", strategy=strategy)
-        assert stock.level() == 9
-        admin.config_set("maxmemory", 0)
+    own_raw.config_set("maxmemory", 1)
+    assert stock.level() == 9, "expired reservations are returned nevertheless"
+    for strategy in STRATEGIES:
+        with pytest.raises(ServerError, match="OOM"):
+            stock.order(1, "more", strategy=strategy)
+    assert stock.level() == 9
+    own_raw.config_set("maxmemory", 0)
     assert client.confirm(stock, "kept")
     assert [stock.order(3, each, strategy=each).balance for each in STRATEGIES] == [6, 3, 0]
     assert stock.order(1, "last").status == "insufficient"

@@ -12,6 +12,7 @@ from command_line import OK, invoke
 from programs import finish, redislock_command, start
 
 from redislock import load
+from redislock._servers import redis as redis_server
 
 
 @pytest.fixture
@@ -34,9 +35,7 @@ def compare(server, user, monkeypatch, clean_environment):
         words = [each for pair in defaults.items() if pair[1] is not None for each in pair]
         command = ["redislock", "compare", *map(str, [*words, *arguments])]
         monkeypatch.setattr(sys, "argv", command)  # it is part of the report
-        result = invoke(*command[1:], **{"COLUMNS": "200", "REDISLOCK_PREFIX": user, **variables})
-        assert result.exit_code == code, result.output
-        return result
+        return invoke(*command[1:], code=code, **{"COLUMNS": "200", "REDISLOCK_PREFIX": user, **variables})
 
     return run
 
@@ -52,6 +51,14 @@ def on_progress(monkeypatch):
 
     monkeypatch.setattr(load, "execute", lambda url, settings, _: execute(url, settings, call_all))
     return callbacks
+
+
+@pytest.fixture
+def no_installed_server(monkeypatch):
+    def find_no_server():
+        raise redis_server.ServerNotFoundError("redis")
+
+    monkeypatch.setattr(redis_server, "find_server", find_no_server)
 
 
 @pytest.fixture

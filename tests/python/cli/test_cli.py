@@ -12,6 +12,12 @@ from programs import finish, python, redislock_command, run, start
 import redislock
 from redislock.cli._common import make_console
 
+
+@pytest.fixture
+def user_has_10(cli):
+    cli("init", "USER", "10")
+
+
 # --- accounts --------------------------------------------------------------------------------
 
 
@@ -53,8 +59,7 @@ def test_balance_of_a_missing_account(cli, user):
     message = error_message(cli("balance", "USER"), REFUSED)
     assert f"{user} has no account" in message
     assert f"redislock init {user} BALANCE" in message
-    result = cli("balance", "USER", "--json")
-    assert result.exit_code == REFUSED
+    result = cli("balance", "USER", "--json", code=REFUSED)
     assert json.loads(result.stdout) == {"user": user, "balance": None, "reserved": 0, "reservations": []}
 
 
@@ -63,37 +68,30 @@ def test_hint_is_quoted_for_the_shell(cli):
 
 
 @pytest.mark.parametrize("strategy", ["lua", "lock", "watch", "naive"])
-def test_withdraw(cli, user, strategy):
-    cli("init", "USER", "10")
-    result = cli("withdraw", "USER", "3", "--strategy", strategy)
-    assert result.exit_code == OK
+def test_withdraw(cli, user, strategy, user_has_10):
+    result = cli("withdraw", "USER", "3", "--strategy", strategy, code=OK)
     assert re.fullmatch(rf"ok: withdrew 3 from {user}, balance 7 \(1 attempt, .+s\)\n", result.stdout)
     record = json.loads(cli("withdraw", "USER", "3", "--strategy", strategy, "--json").stdout)
     assert record.pop("elapsed") > 0
     assert redislock.Result(**record) == redislock.Result(
         "ok", 4, amount=-3, balances={user: 4}, amounts={user: -3}
     )
-    result = cli("withdraw", "USER", "5", "--strategy", strategy)
-    assert result.exit_code == REFUSED
+    result = cli("withdraw", "USER", "5", "--strategy", strategy, code=REFUSED)
     assert result.stdout.startswith(f"insufficient: {user} has only 4 (")
-    result = cli("withdraw", "nobody", "5", "--strategy", strategy, "--json")
-    assert result.exit_code == REFUSED
+    result = cli("withdraw", "nobody", "5", "--strategy", strategy, "--json", code=REFUSED)
     assert json.loads(result.stdout)["status"] == "missing"
 
 
-def test_deposit(cli, user):
-    cli("init", "USER", "10")
+def test_deposit(cli, user, user_has_10):
     assert cli("deposit", "USER", "5").stdout.startswith(f"ok: deposited 5 to {user}, balance 15 (")
     cli("init", "USER", str(2**53 - 1))
-    result = cli("deposit", "USER", "1")
-    assert result.exit_code == REFUSED
+    result = cli("deposit", "USER", "1", code=REFUSED)
     assert result.stdout.startswith("overflow: ")
     assert f"{2**53 - 1:,}" in result.stdout
     assert cli("deposit", "nobody", "5").stdout.startswith("missing: nobody has no account; ")
 
 
-def test_idempotency_key_applies_once_and_a_mismatch_is_a_usage_error(cli):
-    cli("init", "USER", "10")
+def test_idempotency_key_applies_once_and_a_mismatch_is_a_usage_error(cli, user_has_10):
     for _ in range(2):
         result = cli("withdraw", "USER", "3", "--idempotency-key", "order 17")
         assert (result.exit_code, result.stdout.split(" (")[0].split()[-1]) == (OK, "7")
@@ -102,19 +100,15 @@ def test_idempotency_key_applies_once_and_a_mismatch_is_a_usage_error(cli):
     assert cli("balance", "USER").stdout == "7\n"
 
 
-def test_busy_lock_is_reported_after_lock_wait(cli, server, user, raw):
-    cli("init", "USER", "10")
-    with redislock.Client(server.url) as client:
-        raw.set(client.keys(user)["lock"], "somebody else's")
+def test_busy_lock_is_reported_after_lock_wait(cli, user, raw, user_has_10, blocking_client):
+    raw.set(blocking_client.keys(user)["lock"], "somebody else's")
     withdraw = ("withdraw", "USER", "3", "--strategy", "lock", "--lock-wait", "0.01")
-    result = cli(*withdraw)
-    assert result.exit_code == REFUSED
+    result = cli(*withdraw, code=REFUSED)
     assert re.match(f"lock_busy: .*{user} is locked.*--lock-wait", result.stdout)
     assert json.loads(cli(*withdraw, "--json").stdout)["elapsed"] < 1  # the default of --lock-wait
 
 
-def test_history(cli, user):
-    cli("init", "USER", "10")
+def test_history(cli, user, user_has_10):
     assert "no deposits" in cli("history", "USER").stdout
     cli("withdraw", "USER", "3", "--idempotency-key", "k-1")
     cli("deposit", "USER", "5")
@@ -146,8 +140,7 @@ def test_history_of_a_missing_account(cli):
     assert "has no account" in error_message(cli("history", "USER"), REFUSED)
 
 
-def test_outcome(cli, user):
-    cli("init", "USER", "10")
+def test_outcome(cli, user, user_has_10):
     cli("withdraw", "USER", "3", "--idempotency-key", "k-1")
     cli("withdraw", "USER", "30", "--idempotency-key", "k-2")
     cli("deposit", "USER", "5")
@@ -155,8 +148,7 @@ def test_outcome(cli, user):
     assert (result.exit_code, result.stdout) == (OK, f"ok: k-1 changed the balance of {user} by -3 to 7\n")
     found = json.loads(cli("outcome", "USER", "k-1", "--json").stdout)
     assert (found["status"], found["amount"], found["balance"]) == ("ok", -3, 7)
-    result = cli("outcome", "USER", "k-2")
-    assert result.exit_code == REFUSED
+    result = cli("outcome", "USER", "k-2", code=REFUSED)
     assert result.stdout == f"insufficient: k-2 changed nothing; the balance of {user} was 7\n"
 
 
@@ -183,11 +175,10 @@ def test_default_url_is_localhost():
 # --- control sequences -----------------------------------------------------------------------
 
 
-def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, server, user):
+def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user, blocking_client):
     name = f"{user}\x1b[2J\nok"
-    with redislock.Client(server.url) as client:
-        client.init(user, 1)
-        client.reserve(user, 1, name)
+    blocking_client.init(user, 1)
+    blocking_client.reserve(user, 1, name)
     for arguments in [
         ("balance", name),
         ("balance", user),
@@ -221,15 +212,13 @@ def test_correct_password_is_not_printed(start_server):
         assert "s3same" not in result.output
 
 
-def test_corrupt_balance_is_a_server_error(cli, server, user, raw):
-    with redislock.Client(server.url) as client:
-        raw.set(client.keys(user)["balance"], "12.5")
+def test_corrupt_balance_is_a_server_error(cli, user, raw, blocking_client):
+    raw.set(blocking_client.keys(user)["balance"], "12.5")
     assert user in error_message(cli("withdraw", "USER", "1"), FAULT)
 
 
 def test_health(cli):
-    result = cli("health")
-    assert result.exit_code == OK
+    result = cli("health", code=OK)
     assert re.search(
         r"(redis|valkey) \d\S+ at redis://127\.0\.0\.1:\d+/0: master, PING .+s$", result.stdout, re.MULTILINE
     )
@@ -240,18 +229,16 @@ def test_health_as_json(cli):
     health = json.loads(cli("health", "--json").stdout)
     assert health["reachable"] is True
     assert health["latency"] > 0
-    result = invoke("health", "--json", "--url", "redis://127.0.0.1:1")
-    assert result.exit_code == FAULT
+    result = invoke("health", "--json", "--url", "redis://127.0.0.1:1", code=FAULT)
     health = json.loads(result.stdout)
     assert health["reachable"] is False
     assert "127.0.0.1:1" in health["error"]
 
 
-def test_health_shows_why_the_server_refuses_the_connection(start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as only_client:
+def test_health_shows_why_the_server_refuses_the_connection(own_server):
+    with redis.Redis.from_url(own_server.url) as only_client:
         only_client.config_set("maxclients", 1)
-        message = error_message(invoke("health", "--url", server.url), FAULT)
+        message = error_message(invoke("health", "--url", own_server.url), FAULT)
     assert re.search("/0 refused .*max number of clients", message)
 
 
@@ -298,8 +285,7 @@ def test_help_lists_the_commands_in_groups():
     ],
 )
 def test_each_command_has_json_and_examples_that_fit_80_columns(name):
-    result = invoke(*name.split(), "--help", COLUMNS="80")
-    assert result.exit_code == OK
+    result = invoke(*name.split(), "--help", COLUMNS="80", code=OK)
     assert "--json" in result.stdout
     assert "<bool>" not in result.stdout
     lines = [line.strip() for line in result.stdout.partition("Examples:")[2].splitlines() if line.strip()]
@@ -333,11 +319,10 @@ def test_name_that_is_not_utf_8_causes_no_traceback(server):
 
 
 @pytest.mark.ci
-def test_closed_output_pipe_ends_the_command_silently(server, user):
-    with redislock.Client(server.url) as client:
-        client.init(user, 10_000)
-        for _ in range(900):  # for more output than Python buffers
-            client.withdraw_lua(user, 1)
+def test_closed_output_pipe_ends_the_command_silently(server, user, blocking_client):
+    blocking_client.init(user, 10_000)
+    for _ in range(900):  # for more output than Python buffers
+        blocking_client.withdraw_lua(user, 1)
     for arguments in (
         ("history", user, "--limit", "900"),
         ("history", user, "--json"),

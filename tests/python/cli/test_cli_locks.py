@@ -13,7 +13,6 @@ from programs import redislock_command, start
 from waiting import wait_until
 
 import redislock
-from redislock._servers.redis import TemporaryServer
 
 LOCK_WORKER = str(Path(__file__).parents[2] / "shared" / "lock_worker.py")
 
@@ -41,18 +40,12 @@ class LockWorker:
         return json.loads(self.program.stdout.readline())
 
 
-@pytest.fixture(scope="module")
-def running_server():
-    with TemporaryServer(port=0) as running:
-        yield running
-
-
 @pytest.fixture
-def server(running_server):
+def server(module_server):
     """The shared server without any keys."""
-    with redis.Redis.from_url(running_server.url) as client:
+    with redis.Redis.from_url(module_server.url) as client:
         client.flushall()
-    return running_server
+    return module_server
 
 
 @pytest.fixture
@@ -71,8 +64,7 @@ def list_locks(cli):
     """Run `redislock locks --json` until its result satisfies a condition; return locks by name."""
 
     def list_if(names, condition):
-        result = cli("locks", "--json", *names)
-        assert result.exit_code == OK, result.output
+        result = cli("locks", "--json", *names, code=OK)
         report = json.loads(result.stdout)
         locks = {each["name"]: each for each in report["locks"]}
         return condition(locks) and {**report, "locks": locks}
@@ -167,8 +159,7 @@ def test_unprintable_bytes_in_a_name_are_escaped(cli, worker, list_locks):
         (["unlock", os.fsdecode(name), "--force"], OK),
         (["unlock", os.fsdecode(name)], REFUSED),
     ]:
-        result = cli(*arguments)
-        assert result.exit_code == code
+        result = cli(*arguments, code=code)
         assert escaped in result.output
         assert "\x1b" not in result.output
         assert "\nfree" not in result.output
@@ -309,8 +300,7 @@ def test_unlock_hands_the_lock_to_the_next_waiter(cli, worker, list_locks):
     fence = list_locks()["locks"]["orders:17"]["holders"][0]["fence"]
     worker.request("orders:17", "a7", wait=60)
     list_locks(until=waiting("orders:17", 1))
-    result = cli("unlock", "orders:17", "--force")
-    assert result.exit_code == OK
+    result = cli("unlock", "orders:17", "--force", code=OK)
     released, _ = result.stdout.splitlines()
     assert released.startswith("orders:17: released, was held by ")
     assert released.endswith(f"pid {worker.pid} thread 3, fence {fence}")
@@ -319,21 +309,20 @@ def test_unlock_hands_the_lock_to_the_next_waiter(cli, worker, list_locks):
     assert holder["fence"] > fence
 
 
-def test_unlock_finds_the_running_work_of_once(cli, server):
+def test_unlock_finds_the_running_work_of_once(cli, blocking_client):
     work = "{charge:17}:redislock:turn"
 
     def charge():
         assert f"{work} is held by" in error_message(cli("unlock", "charge:17"), REFUSED)
-        with client.lock("charge:17"):  # a lock with this name comes first
+        with blocking_client.lock("charge:17"):  # a lock with this name comes first
             assert "dry run: charge:17 is held" in error_message(cli("unlock", "charge:17"), REFUSED)
         result = cli("unlock", "charge:17", "--force")
         assert (result.exit_code, result.stdout.splitlines()[-1]) == (OK, f"{work}: now free")
         assert once.run(lambda: "other") == ("other", True)
 
-    with redislock.Client(server.url) as client:
-        once = client.once("charge:17", ttl=60, wait=5)
-        with pytest.raises(redislock.LockLostError):
-            once.run(charge)
+    once = blocking_client.once("charge:17", ttl=60, wait=5)
+    with pytest.raises(redislock.LockLostError):
+        once.run(charge)
 
 
 def test_unlock_one_or_all_holders_of_a_semaphore(cli, worker, list_locks):
@@ -342,8 +331,7 @@ def test_unlock_one_or_all_holders_of_a_semaphore(cli, worker, list_locks):
     worker.request("pool", "a1", kind="p", limit=3, wait=60)
     holders = list_locks(until=waiting("pool", 1))["locks"]["pool"]["holders"]
     chosen = next(each["token"] for each in holders if each["owner"]["number"] == 1)
-    result = cli("unlock", "pool", "--force", "--json", "--token", chosen)
-    assert result.exit_code == OK
+    result = cli("unlock", "pool", "--force", "--json", "--token", chosen, code=OK)
     report = json.loads(result.stdout)
     assert [each["token"] for each in report["released"]] == [chosen]
     assert worker.read_reply() == {"owner": "a1", "held": True}

@@ -13,11 +13,10 @@ from xml.etree import ElementTree as ET
 
 import pytest
 import redis
-from command_line import FAULT, INTERRUPTED, error_message, invoke
+from command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
 from rich.console import Console
 from waiting import in_background, wait_until
 
-from redislock._servers import redis as redis_server
 from redislock.cli.race import timeline
 from redislock.cli.race.diagram import draw
 from redislock.scenarios.race import redis as redis_race
@@ -28,13 +27,12 @@ STRATEGIES = ["naive", "lua", "lock", "watch"]
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def race(*arguments):
-    return invoke("race", *arguments)
+def race(*arguments, code=None):
+    return invoke("race", *arguments, code=code)
 
 
 def test_naive_oversells_on_a_private_server():
-    result = race("naive")
-    assert result.exit_code == 0, result.output
+    result = race("naive", code=OK)
     lines = result.stdout.splitlines()
     assert "-server" in lines[0]
     assert "temporary" in lines[0]
@@ -63,8 +61,7 @@ def test_naive_oversells_on_a_private_server():
     ],
 )
 def test_safe_strategies_do_not_oversell(server, raw, user, strategy, expected):
-    result = race(strategy, "--url", server.url, "--prefix", user)
-    assert result.exit_code == 0, result.output
+    result = race(strategy, "--url", server.url, "--prefix", user, code=OK)
     assert expected in result.stdout
     assert "sold 2 of 5; balance 3\nconsistency check: passed\n" in result.stdout
     assert "LOST" not in result.stdout
@@ -72,14 +69,12 @@ def test_safe_strategies_do_not_oversell(server, raw, user, strategy, expected):
 
 
 def test_race_with_four_buyers(server):
-    result = race("watch", "--url", server.url, "--buyers", "4")
-    assert result.exit_code == 0, result.output
+    result = race("watch", "--url", server.url, "--buyers", "4", code=OK)
     assert "D: ok after 4 attempts, balance 1" in result.stdout
 
 
 def test_json_output(server):
-    result = race("lock", "--url", server.url, "--balance", "9", "--amount", "2", "--json")
-    assert result.exit_code == 0, result.output
+    result = race("lock", "--url", server.url, "--balance", "9", "--amount", "2", "--json", code=OK)
     report = json.loads(result.stdout)
     assert report["server"]["url"].startswith(server.url)
     assert report["server"]["temporary"] is False
@@ -99,8 +94,7 @@ def test_loss_by_a_safe_strategy_fails_the_command(server, monkeypatch):
         return type(report)(**{**vars(report), "strategy": "lua"})
 
     monkeypatch.setattr(redis_race, "run", run_naive)
-    result = race("lua", "--url", server.url)
-    assert result.exit_code == 1
+    result = race("lua", "--url", server.url, code=REFUSED)
     assert "consistency check: account stock: lost 1: balance is 4, expected 3" in result.stdout
 
 
@@ -113,8 +107,7 @@ def test_failed_diagram_does_not_affect_the_output(server):
 
 
 def test_without_a_strategy_naive_comes_first(server):
-    result = race("--url", server.url, "--json")
-    assert result.exit_code == 0, result.output
+    result = race("--url", server.url, "--json", code=OK)
     assert [(each["strategy"], each["sold"]) for each in json.loads(result.stdout)] == [
         ("naive", 2),
         ("lua", 2),
@@ -122,8 +115,7 @@ def test_without_a_strategy_naive_comes_first(server):
 
 
 def test_lost_reply_charges_twice_unless_there_is_an_idempotency_key(server):
-    result = race("lua", "--lose-reply", "--url", server.url)
-    assert result.exit_code == 0, result.output
+    result = race("lua", "--lose-reply", "--url", server.url, code=OK)
     without_key, with_key = result.stdout.split("lua with an idempotency key")
     assert "lua without an idempotency key" in without_key
     assert "A: script: 5 - 1 = 4, reply lost" in without_key
@@ -161,8 +153,7 @@ def test_password_and_database_work_and_the_password_is_never_shown(start_server
         f"unix://shop:s3%40same%2F@{server.socket}?db=3",
     ):
         for arguments in (("watch", "--svg", diagram), ("lua", "--lose-reply", "--json")):
-            result = race(*arguments, "--url", url)
-            assert result.exit_code == 0, result.output
+            result = race(*arguments, "--url", url, code=OK)
             assert re.search('sold 2 of 5|"sold": 2', result.stdout)
             assert "same" not in result.output + diagram.read_text(encoding="utf-8")
 
@@ -185,11 +176,7 @@ def test_unsupported_server_is_refused_with_advice(url, reason):
         assert "s3same" not in message
 
 
-def test_without_an_installed_server_the_command_says_how_to_install_one(monkeypatch):
-    def find_no_server():
-        raise redis_server.ServerNotFoundError("redis")
-
-    monkeypatch.setattr(redis_server, "find_server", find_no_server)
+def test_without_an_installed_server_the_command_says_how_to_install_one(no_installed_server):
     assert re.search("redis is not installed; install it .* --url", error_message(race(), FAULT))
 
 
@@ -197,36 +184,34 @@ def test_without_an_installed_server_the_command_says_how_to_install_one(monkeyp
 
 
 @pytest.fixture
-def interrupt_race(start_server, monkeypatch):
+def interrupt_race(own_server, own_raw, monkeypatch):
     """Run a race of 26 buyers. Halfway, while one waits for a reply, press Ctrl-C or kill the server."""
-    server, step, interruptions = start_server(port=0), redis_race._Runner._step, []
+    step, interruptions = redis_race._Runner._step, []
 
     def interrupt(code):
-        wait_until(lambda: raw.info("clients")["blocked_clients"])
+        wait_until(lambda: own_raw.info("clients")["blocked_clients"])
         if code == FAULT:
-            server.kill()
+            own_server.kill()
         else:
             os.kill(os.getpid(), signal.SIGINT)
-            raw.client_unpause()
+            own_raw.client_unpause()
 
     def run(code, *arguments):
         def step_or_block(runner, buyer):
             if (
                 len(runner._steps) == 40
             ):  # all buyers have tried to get the lock, and 14 have made a second step
-                raw.client_pause(60_000, all=False)
+                own_raw.client_pause(60_000, all=False)
                 interruptions.append(in_background(lambda: interrupt(code)))
             return step(runner, buyer)
 
         monkeypatch.setattr(redis_race._Runner, "_step", step_or_block)
-        result = race("lock", "--buyers", "26", "--url", server.url, *arguments)
+        result = race("lock", "--buyers", "26", "--url", own_server.url, *arguments, code=code)
         interruptions[0].result(30)
-        assert result.exit_code == code, result.output
-        assert code == FAULT or raw.keys() == []
+        assert code == FAULT or own_raw.keys() == []
         return result
 
-    with redis.Redis.from_url(server.url) as raw:
-        yield run
+    return run
 
 
 def test_ctrl_c_prints_the_steps_so_far(interrupt_race):
@@ -307,8 +292,7 @@ def test_colours_are_optional(monkeypatch, server):
 def test_diagram_shows_the_race(server, tmp_path, strategy):
     files = [tmp_path / "one.svg", tmp_path / "two.svg"]
     for each in files:
-        result = race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each))
-        assert result.exit_code == 0, result.output
+        race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each), code=OK)
     text = files[0].read_text(encoding="utf-8")
     assert files[1].read_text(encoding="utf-8") == text
     root = ET.fromstring(text)

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import os
 import threading
 import weakref
 
@@ -10,11 +9,12 @@ import pytest
 import redis
 import redis.asyncio
 from client_adapters import ADAPTERS
+from programs import run_in_child
 from waiting import at_most, in_background, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock.testing import TemporaryCluster, TemporaryServer
+from redislock.testing import TemporaryCluster
 
 
 class Rotation(redis.CredentialProvider):
@@ -80,9 +80,8 @@ class StreamingRotation(Rotation, redis.credentials.StreamingCredentialProvider)
 
 
 @pytest.fixture(scope="module")
-def own_server():
-    with TemporaryServer(port=0) as running:
-        yield running
+def own_server(module_server):
+    return module_server
 
 
 @pytest.fixture
@@ -166,7 +165,7 @@ def test_streaming_provider_that_refuses_callbacks(own_server, rotation, user, c
     assert "first secret" not in caplog.text
 
 
-def test_asyncio_calls_do_not_block_the_loop(own_server, rotation, user):
+async def test_asyncio_calls_do_not_block_the_loop(own_server, rotation, user):
     asked, loop_has_run = threading.Event(), threading.Event()
 
     async def credentials():
@@ -174,15 +173,12 @@ def test_asyncio_calls_do_not_block_the_loop(own_server, rotation, user):
         await asyncio.to_thread(loop_has_run.wait, 30)
         return rotation.get_credentials()
 
-    async def use():
-        async with redislock.asyncio.Client(own_server.url, credentials=credentials) as client:
-            call = asyncio.create_task(client.init(user, 5))
-            await asyncio.to_thread(asked.wait, 30)
-            await asyncio.sleep(0.01)
-            loop_has_run.set()
-            assert (await call).balance == 5
-
-    asyncio.run(use())
+    async with redislock.asyncio.Client(own_server.url, credentials=credentials) as client:
+        call = asyncio.create_task(client.init(user, 5))
+        await asyncio.to_thread(asked.wait, 30)
+        await asyncio.sleep(0.01)
+        loop_has_run.set()
+        assert (await call).balance == 5
 
 
 def test_provider_with_only_an_asynchronous_method(own_server, rotation):
@@ -290,19 +286,14 @@ def test_locks_are_renewed_after_a_change(own_server, rotation, name):
         assert not held.lost.is_set()
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_child(own_server, rotation, user):
+    def child():
+        rotation.current = "user-1", "first secret"
+        assert client.withdraw_lua(user, 1).balance == 4
+
     with redislock.Client(own_server.url, credentials=rotation) as client:
         client.init(user, 5)
-        child = os.fork()
-        if child == 0:
-            code = 1
-            try:
-                rotation.current = "user-1", "first secret"
-                code = 0 if client.withdraw_lua(user, 1).balance == 4 else 2
-            finally:
-                os._exit(code)
-        assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+        run_in_child(child)
         assert client.balance(user) == 4
 
 

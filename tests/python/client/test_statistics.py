@@ -18,8 +18,7 @@ def client(server):
         yield client
 
 
-def test_calls_are_counted_by_operation_and_result(client, user):
-    client.init(user, 10)
+def test_calls_are_counted_by_operation_and_result(client, user, user_has_10):
     assert client.withdraw(user, 3)
     assert client.withdraw_watch(user, 3)
     assert not client.withdraw(user, 30)
@@ -74,9 +73,8 @@ def test_times_of_locks(client, user):
     assert stats.lock_holds.total > 0.25
 
 
-def test_connections(start_server):
-    server = start_server(port=0)
-    with Client(server.url) as client, redis.Redis(port=server.port) as other:
+def test_connections(own_server):
+    with Client(own_server.url) as client, redis.Redis(port=own_server.port) as other:
         assert client.stats().connections == 0
         client.balance("alice")
         assert (client.stats().connections, client.stats().reconnects) == (1, 0)

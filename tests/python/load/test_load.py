@@ -61,14 +61,6 @@ def test_naive_loses_money_under_contention(url):
     assert "lost" in report.consistency.detail
 
 
-@pytest.mark.parametrize("strategy", load.STRATEGIES)
-def test_single_user_has_no_conflicts(url, strategy):
-    report = load.run(url, strategy=strategy, users=1, count=50, warmup=0)
-    assert report.consistency.summary == "passed"
-    assert report.attempts == report.statuses["ok"] == 50
-    assert load.NO_CONFLICT in report.notes
-
-
 def test_figures_are_consistent(url):
     progress = []
     report = load.run(url, strategy="lua", users=16, duration=0.12, warmup=0, on_progress=progress.append)
@@ -95,14 +87,17 @@ def test_exhausted_balance_is_reported(url):
     assert any("ran out" in note for note in report.notes)
 
 
-@pytest.mark.parametrize(
-    ("strategy", "round_trips", "statements"), [("lua", 1, 1), ("lock", 2, 4), ("watch", 2, None)]
-)
-def test_round_trips_and_statements_are_counted(url, strategy, round_trips, statements):
+@pytest.mark.parametrize("strategy", load.STRATEGIES)
+def test_single_user_has_no_conflicts_and_round_trips_and_statements_are_counted(url, strategy):
     report = load.run(url, strategy=strategy, users=1, count=50, warmup=0)
-    assert report.round_trips == 50 * round_trips
-    # watch may also send UNWATCH or LTRIM. MULTI and EXEC count as statements.
-    assert report.statements == 50 * statements if statements else report.statements >= 50 * 8
+    assert report.consistency.summary == "passed"
+    assert report.attempts == report.statuses["ok"] == 50
+    assert load.NO_CONFLICT in report.notes
+    if strategy in SAFE_STRATEGIES:
+        round_trips, statements = {"lua": (1, 1), "lock": (2, 4), "watch": (2, None)}[strategy]
+        assert report.round_trips == 50 * round_trips
+        # watch may also send UNWATCH or LTRIM. MULTI and EXEC count as statements.
+        assert report.statements == 50 * statements if statements else report.statements >= 50 * 8
 
 
 def test_rtt_is_added_to_each_round_trip(url):
@@ -258,18 +253,17 @@ def test_other_changes_of_the_accounts_are_found(server, raw, user, make_change,
 
 
 @pytest.mark.ci
-def test_stalled_server_makes_outcomes_unknown(start_server):
-    server = start_server(port=0)
+def test_stalled_server_makes_outcomes_unknown(own_server):
 
     def stall(progress):
         if progress.phase == "measuring" and progress.operations == sum(progress.statuses.values()):
-            os.kill(server.pid, signal.SIGSTOP)
+            os.kill(own_server.pid, signal.SIGSTOP)
         elif progress.phase == "measuring":  # a withdrawal has ended with an error
-            os.kill(server.pid, signal.SIGCONT)
+            os.kill(own_server.pid, signal.SIGCONT)
             raise KeyboardInterrupt
 
     with pytest.raises(load.Interrupted) as caught:
-        load.run(server.url, strategy="lua", users=8, duration=60, warmup=0, timeout=1, on_progress=stall)
+        load.run(own_server.url, strategy="lua", users=8, duration=60, warmup=0, timeout=1, on_progress=stall)
     report = caught.value.report
     assert report.consistency.passed
     assert report.consistency.unknown > 0
@@ -280,15 +274,14 @@ def test_stalled_server_makes_outcomes_unknown(start_server):
 
 
 @pytest.mark.ci
-def test_dead_server_raises_an_error(start_server):
-    server = start_server(port=0)
+def test_dead_server_raises_an_error(own_server):
 
     def kill(progress):
-        if server.running:
-            server.kill()
+        if own_server.running:
+            own_server.kill()
 
     with pytest.raises((redislock.ConnectionError, redislock.TimeoutError)):
-        load.run(server.url, strategy="lua", duration=0.2, warmup=0, timeout=1, on_progress=kill)
+        load.run(own_server.url, strategy="lua", duration=0.2, warmup=0, timeout=1, on_progress=kill)
 
 
 # --- deletion of keys

@@ -5,12 +5,12 @@ import gc
 import os
 import signal
 import time
-import warnings
 import weakref
 
 import programs
 import pytest
 from lock_types import ALL_LOCKS, RENEWED, WAITER, cancellable, close, is_held, make_drop_in_lock, renewal_of
+from programs import run_in_child
 
 import redislock
 
@@ -148,18 +148,17 @@ def test_release_in_the_background_survives_the_end_of_the_client(url, user):
 
 
 @pytest.mark.timing
-def test_closing_waits_at_most_one_second_for_the_server(start_server, name):
-    server = start_server(port=0)
-    client = redislock.Client(server.url)
+def test_closing_waits_at_most_one_second_for_the_server(own_server, name):
+    client = redislock.Client(own_server.url)
     held = client.lock(name).acquire()
-    os.kill(server.pid, signal.SIGSTOP)
+    os.kill(own_server.pid, signal.SIGSTOP)
     begin = time.monotonic()
     client.close()
     duration = time.monotonic() - begin
-    os.kill(server.pid, signal.SIGCONT)
+    os.kill(own_server.pid, signal.SIGCONT)
     assert held.lost.is_set()
     assert 0.9 < duration < 1.5
-    with redislock.Client(server.url) as other:
+    with redislock.Client(own_server.url) as other:
         assert other.lock(name).acquire(wait=5)
 
 
@@ -181,28 +180,22 @@ with once, client.lock(name + "-block"):
 
 
 @pytest.mark.parametrize("ending", ["SIGINT", "SIGTERM"])
-def test_ended_process_leaves_no_locks(server, ending, name):
+def test_ended_process_leaves_no_locks(server, ending, name, blocking_client):
     program = programs.start_python(ENDS, server.url, name)
     assert program.stdout.readline() == "ready\n"
     program.send_signal(getattr(signal, ending))
     programs.finish(program, None)
-    with redislock.Client(server.url) as client:
-        assert client.try_lock(f"{name}-leader")
-        assert client.try_lock(f"{name}-block")
-        assert client.change(name, lambda _: -1, strategy="lock", wait=0).status == "ok"
-        with client.once(f"{name}-once", ttl=60, wait=0) as turn:
-            assert turn.mine
+    assert blocking_client.try_lock(f"{name}-leader")
+    assert blocking_client.try_lock(f"{name}-block")
+    assert blocking_client.change(name, lambda _: -1, strategy="lock", wait=0).status == "ok"
+    with blocking_client.once(f"{name}-once", ttl=60, wait=0) as turn:
+        assert turn.mine
 
 
 def test_forked_child_does_not_release_the_locks_of_its_parent(server, name):
     client = redislock.Client(server.url)
     held = client.lock(name).acquire()
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # this process has threads
-        child = os.fork()
-    if child == 0:
-        client.close()
-        os._exit(0)
-    assert os.waitpid(child, 0)[1] == 0
+    run_in_child(client.close)
     assert client.lock(name).locked()
     held.raise_if_lost()
     client.close()

@@ -6,24 +6,12 @@ import threading
 import pytest
 import redis
 from command_line import OK, invoke
+from relay_steps import finish
 
 import redislock
 from redislock._servers.redis import TemporaryServer
 from redislock.recovery.reconcile import trust_redis
 from redislock.recovery.relay import Relay
-
-
-@pytest.fixture
-def database(request, tmp_path, user):
-    """The URL of an empty database: SQLite, unless the test has the parameter "postgresql"."""
-    if getattr(request, "param", "sqlite") == "sqlite":
-        return f"sqlite:///{tmp_path}/bank.db"
-    import psycopg
-
-    server = request.getfixturevalue("postgres")
-    with psycopg.connect(server.url, autocommit=True) as connection:
-        connection.execute(f'CREATE DATABASE "{user}"')
-    return server.url.replace("/postgres?", f"/{user}?")
 
 
 @pytest.fixture(scope="session")
@@ -86,6 +74,17 @@ def bank(own_server, relay):
 
 
 @pytest.fixture
+def ann_has_100(bank):
+    bank.init("ann", 100)
+
+
+@pytest.fixture
+def copied_ann(ann_has_100, relay):
+    """The account "ann" has 100, and the relay has copied it to the database."""
+    finish(relay)
+
+
+@pytest.fixture
 def running():
     """`with running(relay):` lets a relay work in a thread."""
 
@@ -108,8 +107,7 @@ def cli(own_server):
     """Run a command on the server of the test. Return its output, with errors, in one line."""
 
     def run(*arguments, code=OK):
-        result = invoke(*arguments, REDISLOCK_URL=own_server.url)
-        assert result.exit_code == code, result.output
+        result = invoke(*arguments, REDISLOCK_URL=own_server.url, code=code)
         return " ".join(result.output.split())
 
     return run

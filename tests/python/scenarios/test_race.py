@@ -61,8 +61,9 @@ def url(server):
 
 
 @pytest.mark.parametrize("strategy", TIMELINES)
-def test_steps(url, user, strategy):
+def test_steps_and_deletion_of_keys(url, raw, user, strategy):
     race = redis_race.run(url, strategy=strategy, prefix=user)
+    assert raw.keys(f"{user}*") == []
     steps = [(each.racer, each.text.action, each.commands, each.replies, each.seen) for each in race.steps]
     assert steps == TIMELINES[strategy]
     assert [each.number for each in race.steps] == list(range(1, len(steps) + 1))
@@ -104,12 +105,6 @@ def test_naive_sells_the_last_item_to_everybody(url, user):
     assert [bool(each.text.lost) for each in race.steps] == [False] * 6 + [True] * 4
 
 
-@pytest.mark.parametrize("strategy", TIMELINES)
-def test_keys_are_deleted(server, raw, user, strategy):
-    redis_race.run(server.url, strategy=strategy, prefix=user)
-    assert raw.keys(f"{user}*") == []
-
-
 @pytest.mark.parametrize(("strategy", "reads"), [("naive", 3), ("lock", 1), ("lock", 2), ("watch", 3)])
 def test_keys_are_deleted_after_an_interrupt(server, raw, user, monkeypatch, strategy, reads):
     calls = []
@@ -127,14 +122,13 @@ def test_keys_are_deleted_after_an_interrupt(server, raw, user, monkeypatch, str
     assert raw.keys(f"{user}*") == []
 
 
-def test_unresponsive_server_ends_the_race_at_the_timeout(start_server, user):
-    server = start_server(port=0)
-    os.kill(server.pid, signal.SIGSTOP)
+def test_unresponsive_server_ends_the_race_at_the_timeout(own_server, user):
+    os.kill(own_server.pid, signal.SIGSTOP)
     try:
         with pytest.raises(redislock.TimeoutError):
-            redis_race.run(server.url, prefix=user, timeout=0.1)
+            redis_race.run(own_server.url, prefix=user, timeout=0.1)
     finally:
-        os.kill(server.pid, signal.SIGCONT)
+        os.kill(own_server.pid, signal.SIGCONT)
 
 
 def test_server_not_reachable(user):
@@ -206,30 +200,26 @@ def test_interruption_after_a_lost_reply_is_no_loss_of_money(url, user, monkeypa
 # --- servers that others use, too
 
 
-def test_race_needs_only_its_own_keys_and_harmless_commands(start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as admin:
-        # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
-        rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
-        admin.execute_command("ACL", "SETUSER", "shop", *rules.split())
-        admin.set("shop:{stock}:balance", 7)
-        url = server.url.replace("://", "://shop:secret@")
-        for strategy in TIMELINES:
-            assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
-        for lost_reply in ("repeat", "idempotency_key"):
-            assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").sold == 2
-        assert admin.acl_log() == []
-        assert admin.keys() == [b"shop:{stock}:balance"]
-        assert admin.get("shop:{stock}:balance") == b"7"
+def test_race_needs_only_its_own_keys_and_harmless_commands(own_server, own_raw):
+    # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
+    rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
+    own_raw.execute_command("ACL", "SETUSER", "shop", *rules.split())
+    own_raw.set("shop:{stock}:balance", 7)
+    url = own_server.url.replace("://", "://shop:secret@")
+    for strategy in TIMELINES:
+        assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
+    for lost_reply in ("repeat", "idempotency_key"):
+        assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").sold == 2
+    assert own_raw.acl_log() == []
+    assert own_raw.keys() == [b"shop:{stock}:balance"]
+    assert own_raw.get("shop:{stock}:balance") == b"7"
 
 
-def test_error_of_a_buyer_names_the_server(start_server):
-    server = start_server(port=0)
-    with redis.Redis.from_url(server.url) as admin:
-        admin.execute_command("ACL", "SETUSER", "default", "-multi")
-        with pytest.raises(redislock.PermissionDeniedError, match=f":{server.port}/0 refused MULTI"):
-            redis_race.run(server.url, strategy="watch")
-        assert admin.keys() == []
+def test_error_of_a_buyer_names_the_server(own_server, own_raw):
+    own_raw.execute_command("ACL", "SETUSER", "default", "-multi")
+    with pytest.raises(redislock.PermissionDeniedError, match=f":{own_server.port}/0 refused MULTI"):
+        redis_race.run(own_server.url, strategy="watch")
+    assert own_raw.keys() == []
 
 
 def test_scripts_may_be_flushed_during_a_race(start_server, monkeypatch):
