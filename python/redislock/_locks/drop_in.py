@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from redislock._base.durations import to_seconds
 from redislock._base.errors import LockError
 from redislock._base.pickling import NotPicklable
-from redislock._locks.callbacks import log_losses, stop_watching
+from redislock._locks.callbacks import leave_to_others, log_losses
 from redislock._locks.clients import client_for, runner_for
 from redislock._locks.target import LockOptions, TokenLock, to_wait
 
@@ -41,7 +41,7 @@ class Local:
         held, assigned = self._lock._held(), self._lock._assigned_token
         if held is None:
             return None
-        stop_watching(held._native)  # another process may get the token, so the exit must not release it
+        leave_to_others(held._native)
         token: bytes = held.token
         return assigned if assigned is not None and token == self._lock._encode(assigned) else token
 
@@ -50,13 +50,13 @@ class Local:
         lock, state = self._lock, self._lock._state()
         lock._assigned_token = token
         for held in list(state):
-            stop_watching(held._native)
+            leave_to_others(held._native)
         state.clear()
         if token is not None:  # another lock object has acquired the lock
             log_losses()
             native = lock._target.adopt(lock._encode(token))
             lock._mutex._store(native, lock._mutex._owner(), state)
-            stop_watching(native)
+            leave_to_others(native)
 
 
 class BaseDropIn(NotPicklable):
