@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from sqlalchemy import (
+    DDL,
     BigInteger,
     CheckConstraint,
     Column,
@@ -18,6 +19,7 @@ from sqlalchemy import (
     SmallInteger,
     Table,
     Text,
+    event,
 )
 
 __all__ = ["VERSION", "accounts", "history", "metadata", "requests"]
@@ -33,10 +35,12 @@ accounts = Table(
     Column("user_id", Text, primary_key=True),
     Column("balance", BigInteger, nullable=False),
     Column("version", BigInteger, nullable=False, server_default="0"),
-    # Leaves free space for new row versions, so that updates do not have to change the index.
-    postgresql_with={"fillfactor": "50"},
 )
 """One row per account. `version` counts the changes of its balance."""
+
+# Leaves free space for new row versions, so that updates do not have to change the index.
+_FILLFACTOR: Final = DDL("ALTER TABLE %(fullname)s SET (fillfactor = 50)")  # type: ignore[no-untyped-call]
+event.listen(accounts, "after_create", _FILLFACTOR.execute_if(dialect="postgresql"))
 
 history = Table(
     "redislock_history",
