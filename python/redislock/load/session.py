@@ -35,7 +35,7 @@ _DRAIN_TIMEOUT: Final = 1.0  # seconds to wait for withdrawals in flight after a
 _SEQUENTIAL_LIMIT: Final = 64  # up to this number of accounts, no thread pool is used
 _THREADS: Final = 16
 _MAX_READS: Final = 10  # number of times that a balance is read while it may still change
-_BUSY: Final = 0.75  # share of one core from which Python threads mostly wait for the GIL
+_BUSY: Final = 0.5  # share of one core from which the Python threads take longer than the database
 _CLIENT_LIMIT: Final = (
     "the client was the limit, because its Python threads used most of the one core that they share; "
     "the database may be faster"
