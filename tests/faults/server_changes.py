@@ -33,9 +33,9 @@ def find_pair(cluster: TemporaryCluster, slot: int) -> tuple[Any, Any, list[Any]
     """Return the master that has the slot, its replica, and the other masters."""
     ranges = send_command(cluster.nodes[0].socket, "CLUSTER SLOTS")
     [ports] = [
-        [int(each[1][1:]) for each in (master, *replicas)]
+        [each[1] for each in (master, *replicas)]
         for first, last, master, *replicas in ranges
-        if int(first[1:]) <= slot <= int(last[1:])
+        if first <= slot <= last
     ]
     master, replica = (next(each for each in cluster.nodes if each.port == port) for port in ports)
     return master, replica, [each for each in cluster.nodes if is_master(each) and each is not master]

@@ -102,7 +102,7 @@ def test_planned_failover(deployment):
         Observer(deployment.replicas, "key", deployment.sentinels) as observer,
     ):
         # Only this Sentinel announces the failover.
-        assert send_command(deployment.sentinels[1].socket, "SENTINEL FAILOVER redislock") == "+OK"
+        assert send_command(deployment.sentinels[1].socket, "SENTINEL FAILOVER redislock") == "OK"
         observer.await_promotion(15)
         time.sleep(4)  # the old master becomes a replica
         load.stop()
@@ -122,7 +122,7 @@ def test_planned_failover_with_short_lived_clients(deployment):
     with redislock.Client(url) as client:
         client.init("user", INITIAL_BALANCE)
     # A client has to find this Sentinel, the only one that knows the new master at first.
-    assert send_command(deployment.sentinels[1].socket, "SENTINEL FAILOVER redislock") == "+OK"
+    assert send_command(deployment.sentinels[1].socket, "SENTINEL FAILOVER redislock") == "OK"
     begin = time.monotonic()
     ends = []
     while time.monotonic() < begin + 5:  # until the old master is a replica

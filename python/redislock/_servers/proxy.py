@@ -18,17 +18,15 @@ import socket
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock._servers.resp import Command, Message, Stream
+from redislock._servers.redis import HOST
+from redislock._servers.resp import Address, Command, Message, Stream, connect
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Self
 
-__all__ = ["Proxy", "Request", "connect"]
+__all__ = ["Proxy", "Request"]
 
-Address = str | tuple[str, int]
-
-HOST: Final = "127.0.0.1"
 # Clients send these when they connect, or to check a connection. They neither read nor change keys.
 _HANDSHAKE: Final = frozenset(
     b"AUTH CLIENT COMMAND CONFIG ECHO HELLO INFO PING QUIT ROLE SCRIPT SELECT".split()
@@ -37,18 +35,6 @@ _HANDSHAKE: Final = frozenset(
 _EMPTY_TRANSACTION: Final = [(b"MULTI",), (b"EXEC",)]
 _SUBSCRIBE: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE".split())
 _LARGE_PIPELINE: Final = 4000  # characters; redis-py sends a pipeline in parts of about 6000 bytes
-
-
-def connect(address: Address, timeout: float | None) -> Stream:
-    """Connect to the path of a Unix socket, or to a host and a port. Raises OSError."""
-    if not isinstance(address, str):
-        return Stream(socket.create_connection(address, timeout))
-    with contextlib.ExitStack() as on_error:
-        connection = on_error.enter_context(socket.socket(socket.AF_UNIX))
-        connection.settimeout(timeout)
-        connection.connect(address)
-        on_error.pop_all()
-    return Stream(connection)
 
 
 @dataclasses.dataclass(eq=False)

@@ -16,7 +16,7 @@ import shutil
 import signal
 import socket
 import urllib.parse
-from typing import IO, TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from redislock._servers.process import (
     BaseServer,
@@ -26,6 +26,7 @@ from redislock._servers.process import (
     read_version,
     server_environment,
 )
+from redislock._servers.resp import connect, decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -224,27 +225,15 @@ def _is_ready(path: Path, timeout: float) -> bool:
     with contextlib.suppress(OSError):
         # Errors about a missing password or permission also show that the server is ready.
         reply = str(send_command(path, "PING", timeout=timeout))
-        return reply.startswith(("+PONG", "-NOAUTH", "-NOPERM"))
+        return reply.startswith(("PONG", "NOAUTH", "NOPERM"))
     return False
 
 
 def send_command(path: Path, command: str, *, timeout: float = 2.0) -> Any:
-    """Return a server's reply: a string, a list, ``+status``, ``-error`` or ``:number``. Raises OSError."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-        connection.settimeout(timeout)
-        connection.connect(str(path))
-        connection.sendall(f"{command}\r\n".encode())
-        with connection.makefile("rb") as stream:
-            return _read_reply(stream)
-
-
-def _read_reply(stream: IO[bytes]) -> Any:
-    first = stream.readline().decode().rstrip()
-    if first.startswith("*"):
-        return [_read_reply(stream) for _ in range(int(first[1:]))]
-    if first.startswith("$"):
-        return stream.read(int(first[1:]) + 2)[:-2].decode()  # without the line break at the end
-    return first
+    """Return a server's reply: None, an int, a string, an `ErrorReply` or a list. Raises OSError."""
+    server = connect(str(path), timeout)
+    with server.socket:
+        return decode(server.call(*command.encode().split()))
 
 
 def _quote(text: str) -> str:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import dataclasses
-from typing import TYPE_CHECKING, Any, Final
+import contextlib
+import socket
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import Sequence
 
-__all__ = ["Command", "ErrorReply", "Message", "Stream"]
+__all__ = ["Address", "Command", "ErrorReply", "Message", "Stream", "connect", "decode", "to_text"]
 
+Address = str | tuple[str, int]
 Command = tuple[bytes, ...]
 
 _STRINGS: Final = (b"$", b"=", b"!")
@@ -23,8 +24,7 @@ class ErrorReply(str):
     __slots__ = ()
 
 
-@dataclasses.dataclass(frozen=True)
-class Message:
+class Message(NamedTuple):
     """One command or reply."""
 
     raw: bytes
@@ -51,6 +51,11 @@ class Stream:
         for command in commands:
             parts += [b"*%d\r\n" % len(command), *(b"$%d\r\n%b\r\n" % (len(each), each) for each in command)]
         self.socket.sendall(b"".join(parts))
+
+    def call(self, *command: bytes) -> Any:
+        """Send a command, and return the value of its reply."""
+        self.send([command])
+        return self.read().value
 
     def read(self) -> Message:
         """Wait for the next message, and return it."""
@@ -89,3 +94,29 @@ class Stream:
         if not (received := self.socket.recv(1 << 16)):
             raise ConnectionError("the connection was closed")
         self._buffer += received
+
+
+def connect(address: Address, timeout: float | None) -> Stream:
+    """Connect to the path of a Unix socket, or to a host and a port. Raises OSError."""
+    if not isinstance(address, str):
+        return Stream(socket.create_connection(address, timeout))
+    with contextlib.ExitStack() as on_error:
+        connection = on_error.enter_context(socket.socket(socket.AF_UNIX))
+        connection.settimeout(timeout)
+        connection.connect(address)
+        on_error.pop_all()
+    return Stream(connection)
+
+
+def decode(value: Any) -> Any:
+    """Return commands or replies with text instead of bytes."""
+    if isinstance(value, (list, tuple)):
+        return [decode(each) for each in value]
+    return value.decode(errors="backslashreplace") if isinstance(value, bytes) else value
+
+
+def to_text(value: Any) -> str:
+    """Return a key, an argument or a reply as one text."""
+    if isinstance(value, list):
+        return f"[{', '.join(map(to_text, value))}]"
+    return "nil" if value is None else str(decode(value))

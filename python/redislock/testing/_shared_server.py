@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     Server = TypeVar("Server", bound=TemporaryServer | ServerGroup | RunningServer)
 
 # Replies to FLUSHALL of masters, replicas and Sentinels.
-_EXPECTED: Final = ("+OK", "-READONLY", "-ERR unknown command")
+_EXPECTED: Final = ("OK", "READONLY", "ERR unknown command")
 
 
 @contextlib.contextmanager

@@ -72,7 +72,7 @@ def commands_drawn(source, relevant=None):
 @pytest.mark.parametrize("strategy", ["naive", "lua", "lock", "watch"])
 def test_diagram_shows_the_commands_on_the_wire(server, strategy):
     race = redis_race.run(server.url, strategy=strategy, balance=5, amount=3, buyers=2)
-    sent = [(step.racer, tuple(each.split()[0] for each in step.commands)) for step in race.steps]
+    sent = [(step.buyer, tuple(each.split()[0] for each in step.commands)) for step in race.steps]
     assert commands_drawn(DIAGRAMS / f"{strategy}.puml") == sent
 
 
@@ -81,7 +81,7 @@ def test_diagram_shows_the_statements_of_a_sql_strategy(postgres, strategy):
     race = sql_race.run(postgres.url, strategy=strategy, balance=5, amount=3, buyers=2)
     drawn = commands_drawn(DIAGRAMS / f"{strategy}.puml", SQL_COMMANDS)
     for name in "AB":
-        steps = [step for step in race.steps if step.racer == name and step.text.reply != "none yet"]
+        steps = [step for step in race.steps if step.buyer == name and step.text.reply != "none yet"]
         sent = [each.split()[0] for step in steps for each in step.commands]
         assert [each for caller, commands in drawn if caller == name for each in commands] == sent
 

@@ -64,7 +64,7 @@ def url(server):
 def test_steps_and_deletion_of_keys(url, raw, user, strategy):
     race = redis_race.run(url, strategy=strategy, prefix=user)
     assert raw.keys(f"{user}*") == []
-    steps = [(each.racer, each.text.action, each.commands, each.replies, each.seen) for each in race.steps]
+    steps = [(each.buyer, each.text.action, each.commands, each.replies, each.balance) for each in race.steps]
     assert steps == TIMELINES[strategy]
     assert [each.number for each in race.steps] == list(range(1, len(steps) + 1))
     saved = {each.number: each.text.prevented for each in race.steps if each.text.prevented}
@@ -170,8 +170,8 @@ def test_invalid_arguments(user, options, error, expected):
 def test_lost_reply(url, raw, user, lost_reply, balance, action, note, end, summary):
     race = redis_race.run(url, strategy="lua", lost_reply=lost_reply, balance=balance, prefix=user)
     first, _, last = race.steps
-    assert (first.racer, first.status, first.text.reply) == ("A", "", "reply lost")
-    assert (last.racer, last.text.action) == ("A", action)
+    assert (first.buyer, first.status, first.text.reply) == ("A", "", "reply lost")
+    assert (last.buyer, last.text.action) == ("A", action)
     assert re.fullmatch(note, "".join(last.text.notes))
     assert (race.end, race.consistency.summary) == (end, summary)
     assert raw.keys(f"{user}*") == []

@@ -17,7 +17,7 @@ def run_race(postgres, strategy, **options):
 
 def test_for_update_waits_for_the_row_lock(postgres):
     race = run_race(postgres, "for_update")
-    assert [(each.racer, each.text.action) for each in race.steps] == [
+    assert [(each.buyer, each.text.action) for each in race.steps] == [
         ("A", "locks the row, reads 5"),
         ("B", "waits for the row"),
         ("A", "UPDATE: 5 - 1 = 4"),
@@ -35,7 +35,7 @@ def test_for_update_waits_for_the_row_lock(postgres):
 def test_only_one_buyer_waits_for_the_row_lock_at_a_time(postgres):
     # If two waited, PostgreSQL could choose either.
     race = run_race(postgres, "for_update", buyers=4, balance=3)
-    assert [(each.racer, each.text.action.partition(" ")[0]) for each in race.steps] == [
+    assert [(each.buyer, each.text.action.partition(" ")[0]) for each in race.steps] == [
         ("A", "locks"),
         *(("B", "waits"), ("A", "UPDATE:"), ("B", "gets")),
         *(("C", "waits"), ("B", "UPDATE:"), ("C", "gets")),

@@ -7,14 +7,13 @@ from html import escape
 from typing import TYPE_CHECKING, Final
 
 from redislock._base.strategies import STRATEGIES
-from redislock.cli.race.timeline import describe_interruption
-from redislock.scenarios.race.steps import NO_REPLY, show_balance
+from redislock.cli.race.timeline import describe_interruption, show_balance
+from redislock.scenarios.race.model import NO_REPLY
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from redislock.scenarios.race.model import Race
-    from redislock.scenarios.race.steps import Step
+    from redislock.scenarios.race.model import Race, Step
 
 _COLUMN: Final = 230  # distance between two lifelines
 _EDGE: Final = 105  # distance between the border and the first lifeline
@@ -102,7 +101,7 @@ class _Diagram:
             yield _text(x, 73, head, "ink strong", "middle")
 
     def _round_trip(self, step: Step) -> Iterator[str]:
-        here, there = self._x[step.racer], self._x[""]
+        here, there = self._x[step.buyer], self._x[""]
         side = 1 if there > here else -1
         # Labels are beside the buyer, where no other arrow crosses them.
         label = here + side * _COLUMN / 2
@@ -112,7 +111,7 @@ class _Diagram:
         yield _arrow(here, there, y)
         yield _text(label, y + 20, step.text.reply, "ink code", "middle")
         yield _arrow(there, label if step.text.reply == NO_REPLY else here, y + 26, dashed=True)
-        balance = "-" if step.seen is None else str(step.seen)
+        balance = "-" if step.balance is None else str(step.balance)
         width = max(26, 9 * len(balance) + 12)
         yield _rect("balance", there - width / 2, y + 1, width, 24, radius=12)
         yield _text(there, y + 18, balance, "ink strong", "middle")

@@ -8,11 +8,9 @@ from rich.table import Table
 from rich.text import Text
 
 from redislock.cli._common import make_console
-from redislock.scenarios.race.steps import describe_steps, show_balance
 
 if TYPE_CHECKING:
-    from redislock.scenarios.race.model import Race
-    from redislock.scenarios.race.steps import Step
+    from redislock.scenarios.race.model import Race, Step
 
 _MIN_COLUMN: Final = 26  # width of a buyer's column in characters
 _MAX_COLUMN: Final = 44
@@ -37,8 +35,7 @@ class TimelinePrinter:
         if self._console.is_terminal and width >= _OTHER_COLUMNS + _MIN_COLUMN * len(race.buyers):
             self._console.print(_table(race, width))
         else:
-            for line in describe_steps(race.steps):
-                self._print(line, _STYLES.get(line.split(":")[0].strip()))
+            self._print_lines(race)
         self._print("")
         for name, result in race.results.items():
             balance = "" if result.balance is None else f", balance {result.balance:,}"
@@ -53,8 +50,22 @@ class TimelinePrinter:
                 text, style = f"{check.summary} (expected)", "yellow"
             self._print(f"consistency check: {text}", style)
 
+    def _print_lines(self, race: Race) -> None:
+        """Print a line for each step, and one for each update that was lost or saved."""
+        width = max((len(each.text.action) for each in race.steps), default=0)
+        for step in race.steps:
+            state = f"balance {show_balance(step.balance)}  [{' | '.join(step.commands)}]"
+            self._print(f"{step.number:>2}  {step.buyer}: {step.text.action:<{width}}  {state}")
+            for note in step.text.notes:
+                self._print(f"    {note}", _STYLES[note.split(":")[0]])
+
     def _print(self, line: str, style: str | None = None) -> None:
         self._console.print(line, style=style, soft_wrap=not self._console.is_terminal)
+
+
+def show_balance(balance: int | None) -> str:
+    """Return a balance as text."""
+    return "missing" if balance is None else f"{balance:,}"
 
 
 def describe_interruption(race: Race) -> str:
@@ -73,8 +84,8 @@ def _table(race: Race, width: int) -> Table:
         table.add_column(name, width=column)
     table.add_column("balance", justify="right", no_wrap=True)
     for step in race.steps:
-        cells = [_cell(step) if name == step.racer else Text() for name in race.buyers]
-        table.add_row(str(step.number), *cells, show_balance(step.seen))
+        cells = [_cell(step) if name == step.buyer else Text() for name in race.buyers]
+        table.add_row(str(step.number), *cells, show_balance(step.balance))
     return table
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import string
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from redislock._base.strategies import UNSAFE
 from redislock.load.consistency import AccountRecord, Consistency, check_account, combine
@@ -16,17 +16,53 @@ if TYPE_CHECKING:
 
     from redislock import Result
     from redislock.load.consistency import Entry
-    from redislock.scenarios.race.steps import Step
-
-__all__ = ["MAX_BUYERS", "LostReply", "Race", "describe_lost_update", "logger", "name_buyers"]
 
 MAX_BUYERS: Final = len(string.ascii_uppercase)
 HISTORY_LIMIT: Final = 1000
 USER: Final = "stock"
+NO_REPLY: Final = "reply lost"
+"""`StepText.reply` of a step whose reply did not arrive."""
 
 LostReply = Literal["repeat", "idempotency_key"]
 
 logger = logging.getLogger("redislock.race")
+
+
+class StepText(NamedTuple):
+    """Describes a step."""
+
+    action: str
+    """What the buyer did."""
+    request: str = ""
+    """The abbreviated request."""
+    reply: str = ""
+    """The abbreviated reply."""
+    prevented: str = ""
+    """How the strategy prevented a lost update in this step; usually empty."""
+    lost: str = ""
+    """Which update was lost in this step; usually empty."""
+
+    @property
+    def notes(self) -> list[str]:
+        """What was lost or prevented, if anything."""
+        return ["LOST: " + self.lost] * bool(self.lost) + ["SAVED: " + self.prevented] * bool(self.prevented)
+
+
+@dataclasses.dataclass(frozen=True)
+class Step:
+    """One turn of one buyer: on Redis a round trip, on PostgreSQL the statements around a read or a write."""
+
+    number: int
+    buyer: str
+    """The name: ``A``, ``B``, ..."""
+    text: StepText
+    balance: int | None
+    """The balance that another client saw after the step."""
+    commands: tuple[str, ...]
+    """All commands that were sent together."""
+    replies: tuple[str, ...]
+    status: str
+    """The buyer's final status if this was its last step, else empty."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -94,7 +130,6 @@ class Race:
         steps = [vars(each) | each.text._asdict() for each in self.steps]
         for each in steps:
             del each["text"]
-            each["buyer"], each["balance"] = each.pop("racer"), each.pop("seen")
         return {
             **{field.name: getattr(self, field.name) for field in dataclasses.fields(self)},
             "buyers": list(self.buyers),

@@ -12,19 +12,19 @@ from __future__ import annotations
 import contextlib
 import functools
 import secrets
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from redislock import Client, ConfigurationError, Error, OutcomeUnknownError
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.options import environment_prefix, read_default
 from redislock._base.strategies import ON_REDIS, or_list
+from redislock._servers.resp import decode
 from redislock.load.settings import check_integer
 from redislock.probe import delete_keys
 from redislock.scenarios.race.buyer import open_buyers
-from redislock.scenarios.race.model import USER, Race, logger, name_buyers
+from redislock.scenarios.race.model import USER, Race, Step, logger, name_buyers
 from redislock.scenarios.race.redis_steps import RoundTrip, StepDescriber
 from redislock.scenarios.race.runner import Runner
-from redislock.scenarios.race.steps import Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -162,7 +162,7 @@ class _Runner(Runner):
 
     def _step(self, index: int) -> Step | None:
         buyer = self._buyers[index]
-        before = self._steps[-1].seen if self._steps else self._race.balance
+        before = self._steps[-1].balance if self._steps else self._race.balance
         trip = self._forward(buyer)
         buyer.wait()
         if buyer.result is not None:
@@ -175,11 +175,11 @@ class _Runner(Runner):
         pairs = list(zip(trip.commands, trip.replies, strict=True))
         return Step(
             number=len(self._steps) + 1,
-            racer=buyer.name,
+            buyer=buyer.name,
             text=self._describer.describe(buyer.name, trip, before, after),
             commands=tuple(self._describer.command(command) for command, _ in pairs),
             replies=tuple(self._describer.reply(command, reply) for command, reply in pairs),
-            seen=after,
+            balance=after,
             status="" if buyer.result is None else str(buyer.result.status),
         )
 
@@ -187,18 +187,11 @@ class _Runner(Runner):
         """Forward the buyer's next request, if there is one."""
         if (request := buyer.wait()) is None:
             return None
-        commands = _decode(request.commands)
+        commands = decode(request.commands)
         if self._describer.can_change_balance(commands):
             self._withdrawing.add(buyer.name)
         is_lost = self._race.lost_reply is not None and not self._steps
-        return RoundTrip(commands, _decode(buyer.forward(request, lose_reply=is_lost)), is_lost)
-
-
-def _decode(value: Any) -> Any:
-    """Return commands or replies with text instead of bytes."""
-    if isinstance(value, (list, tuple)):
-        return [_decode(each) for each in value]
-    return value.decode(errors="backslashreplace") if isinstance(value, bytes) else value
+        return RoundTrip(commands, decode(buyer.forward(request, lose_reply=is_lost)), is_lost)
 
 
 def _clean_up(client: Client, keys: list[str], prefix: str) -> None:

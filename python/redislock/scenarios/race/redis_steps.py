@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from redislock._servers.resp import ErrorReply
-from redislock.scenarios.race.model import describe_lost_update
-from redislock.scenarios.race.steps import NO_REPLY, StepText
+from redislock._servers.resp import ErrorReply, to_text
+from redislock.scenarios.race.model import NO_REPLY, StepText, describe_lost_update
 
 __all__ = ["RoundTrip", "StepDescriber"]
 
@@ -101,9 +100,7 @@ class StepDescriber:
             return "the time"
         if command[0] == "GET" and self._names.get(command[1]) == "lock":
             return "nil" if reply is None else "token"
-        if isinstance(reply, list):
-            return f"[{', '.join('nil' if each is None else str(each) for each in reply)}]"
-        return "nil" if reply is None else str(reply)
+        return to_text(reply)
 
     def _name_keys(self, arguments: list[str]) -> list[str]:
         """Return short names for the account's keys. Omit the key of recovery, which a race does not use."""
@@ -137,10 +134,8 @@ class StepDescriber:
 
     def _describe_repetition(self, buyer: str, reply: str, before: int | None, after: int | None) -> StepText:
         status, _, _ = reply.partition(" ")
-        request, unknown = (
-            "EVALSHA withdraw, again",
-            "the server cannot tell the repetition from a new request",
-        )
+        request = "EVALSHA withdraw, again"
+        unknown = "the server cannot tell the repetition from a new request"
         if before != after:
             action = f"script again: {before} - {self._amount} = {after}"
             return StepText(action, request, reply, lost=f"{unknown}: {buyer} is charged twice")

@@ -12,8 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from redislock import Client, Result, sql
-    from redislock.scenarios.race.model import Race
-    from redislock.scenarios.race.steps import Step
+    from redislock.scenarios.race.model import Race, Step
 
 __all__ = ["Runner"]
 

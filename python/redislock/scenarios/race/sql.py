@@ -22,10 +22,9 @@ import redislock
 from redislock import Error, sql
 from redislock._base.limits import MAX_BALANCE
 from redislock.load.settings import check_integer
-from redislock.scenarios.race.model import HISTORY_LIMIT, Race, logger, name_buyers
+from redislock.scenarios.race.model import HISTORY_LIMIT, Race, Step, logger, name_buyers
 from redislock.scenarios.race.runner import Runner
 from redislock.scenarios.race.sql_steps import Statement, Turn
-from redislock.scenarios.race.steps import Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -199,11 +198,11 @@ class _Runner(Runner):
             self._writer = buyer.name
         return Step(
             number=len(self._steps) + 1,
-            racer=buyer.name,
+            buyer=buyer.name,
             text=turn.describe(),
             commands=tuple(each.readable for each in turn.statements),
             replies=tuple(each.reply for each in turn.statements),
-            seen=after,
+            balance=after,
             status="" if buyer.result is None else str(buyer.result.status),
         )
 

@@ -6,8 +6,7 @@ import dataclasses
 import re
 from typing import TYPE_CHECKING, Any
 
-from redislock.scenarios.race.model import USER, describe_lost_update
-from redislock.scenarios.race.steps import StepText
+from redislock.scenarios.race.model import USER, StepText, describe_lost_update
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from redislock._servers.resp import to_text
 from redislock.testing._race.model import Entry
 
 if TYPE_CHECKING:
@@ -22,20 +23,11 @@ _READ: Final = {
 }
 
 
-def to_text(value: Any) -> str:
-    """Return a key, an argument or a reply as text."""
-    if isinstance(value, list):
-        return f"[{', '.join(map(to_text, value))}]"
-    if isinstance(value, bytes):
-        return value.decode(errors="backslashreplace")
-    return "nil" if value is None else str(value)
-
-
 class Database:
     """Database 0 of a server that `Race` has started."""
 
     def __init__(self, server: Stream) -> None:
-        self._server = server
+        self._call = server.call
 
     def flush(self) -> None:
         """Delete all data."""
@@ -77,7 +69,3 @@ class Database:
 
     def _expires(self, key: bytes) -> bool:
         return bool(self._call(b"PTTL", key) != -1)
-
-    def _call(self, *command: bytes) -> Any:
-        self._server.send([command])
-        return self._server.read().value

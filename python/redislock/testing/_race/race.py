@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 import functools
 import inspect
-import math
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock._servers.proxy import HOST, Proxy, connect
-from redislock._servers.redis import TemporaryServer
+from redislock._servers.proxy import Proxy
+from redislock._servers.redis import HOST, TemporaryServer
+from redislock._servers.resp import connect
+from redislock.load.settings import check_integer
+from redislock.testing._callables import check_seconds
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
 from redislock.testing._race.scheduler import Scheduler
@@ -28,6 +30,7 @@ __tracebackhide__ = True  # pytest shows the report without these frames
 
 _NAMES: Final = "ABC"
 _SERVER_TIMEOUT: Final = 30.0
+_MAX_COUNT: Final = 1_000_000
 
 
 class Race:
@@ -89,7 +92,9 @@ class Race:
             max_runs: the search fails as incomplete if it needs more runs.
         """
         _check_arguments(callers, faults, setup=setup, check=check)
-        _check_limits(depth=depth, timeout=timeout, max_runs=max_runs)
+        check_integer(depth, "depth", 1, _MAX_COUNT)
+        check_integer(max_runs, "max_runs", 1, _MAX_COUNT)
+        check_seconds(timeout, "timeout")
         functions = {name: _bind(self._loop, each) for name, each in zip(_NAMES, callers, strict=False)}
 
         def execute(names: str, plan: Plan, baseline: Baseline) -> Run:
@@ -153,10 +158,3 @@ def _check_arguments(callers: Collection[object], faults: Collection[str], **opt
             raise TypeError(f"{name} must be a function, such as lambda: shop.buy(1), not {value!r}")
     if not isinstance(faults, (list, tuple, set, frozenset)) or not set(faults) <= set(FAULTS):
         raise ValueError(f"faults must be a list with some of {', '.join(FAULTS)}, not {faults!r}")
-
-
-def _check_limits(**limits: object) -> None:
-    for name, value in limits.items():
-        kinds, text = ((int, float), "number of seconds") if name == "timeout" else ((int,), "integer")
-        if type(value) not in kinds or not 0 < value < math.inf:  # type: ignore[operator]
-            raise ValueError(f"{name} must be a positive {text}, not {value!r}")

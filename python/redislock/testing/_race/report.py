@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Final
 
-from redislock.testing._race.database import to_text
+from redislock._servers.resp import to_text
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Event
 
 if TYPE_CHECKING:

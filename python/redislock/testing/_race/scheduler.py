@@ -12,8 +12,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock._servers.resp import Message
-from redislock.testing._race.database import to_text
+from redislock._servers.resp import Message, to_text
 from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
 
 if TYPE_CHECKING:
