@@ -7,6 +7,7 @@ import threading
 
 import psutil
 import pytest
+import redis
 from programs import start_python
 from waiting import wait_until
 
@@ -93,24 +94,34 @@ def test_ctrl_c_during_the_start_raises_keyboard_interrupt(server, raw, user):
 
 
 @pytest.mark.ci
-def test_second_ctrl_c_does_not_wait(start_server, user):
+def test_second_ctrl_c_does_not_wait(start_server):
     server = start_server(port=0)
     interrupts = 0
 
+    def resume_after_the_run():  # for the consistency check
+        wait_until(lambda: not workers(psutil.Process()))
+        admin.client_unpause()
+
     def stop(progress):
         nonlocal interrupts
-        if interrupts == 1 or (progress.operations and not interrupts):
-            interrupts += 1
-            if interrupts == 1:
-                psutil.Process(server.pid).suspend()
-            else:  # resume it after the run, for the consistency check
-                threading.Timer(2, psutil.Process(server.pid).resume).start()
-            os.kill(os.getpid(), signal.SIGINT)
+        if interrupts == 2 or not progress.operations:
+            return
+        if interrupts == 0:
+            admin.client_pause(100_000, all=False)
+            wait_until(lambda: admin.info("clients")["blocked_clients"])  # now a withdrawal is in flight
+            resumer.start()
+        interrupts += 1
+        os.kill(os.getpid(), signal.SIGINT)
 
-    with pytest.raises(load.Interrupted) as caught:
-        load.run(server.url, users=4, processes=2, duration=60.0, warmup=0, timeout=20.0, on_progress=stop)
-    assert caught.value.report.consistency.passed
-    assert caught.value.report.consistency.unknown > 0
+    resumer = threading.Thread(target=resume_after_the_run)
+    with redis.Redis.from_url(server.url) as admin:
+        with pytest.raises(load.Interrupted) as caught:
+            load.run(server.url, users=4, processes=2, duration=60, warmup=0, timeout=60, on_progress=stop)
+        resumer.join()
+    report = caught.value.report
+    assert report.consistency.passed
+    assert report.consistency.unknown > 0
+    assert "run ended" in report.errors["outcome_unknown"]["first"]  # not a timeout
 
 
 @pytest.mark.ci
