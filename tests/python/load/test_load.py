@@ -256,9 +256,11 @@ def test_other_changes_of_the_accounts_are_found(server, raw, user, make_change,
 def test_stalled_server_makes_outcomes_unknown(own_server):
 
     def stall(progress):
-        if progress.phase == "measuring" and progress.operations == sum(progress.statuses.values()):
+        if progress.phase != "measuring" or not progress.statuses:
+            return  # until the connection is ready, nothing is sent that could have an unknown outcome
+        if progress.operations == sum(progress.statuses.values()):
             os.kill(own_server.pid, signal.SIGSTOP)
-        elif progress.phase == "measuring":  # a withdrawal has ended with an error
+        else:  # a withdrawal has ended with an error
             os.kill(own_server.pid, signal.SIGCONT)
             raise KeyboardInterrupt
 
