@@ -45,9 +45,20 @@ def test_results_of_processes_are_combined(server, strategy):
     assert abs(round(report.throughput * report.elapsed) - report.statuses["ok"]) <= 3 * 17
 
 
-def test_naive_conflicts_between_processes(server):
+def test_naive_conflicts_between_processes(server, raw, user):
+    start = 10**9
+
+    def stop_after_a_loss(progress):  # with a fixed count, one process could finish before the other begins
+        if progress.phase == "measuring":
+            [key] = raw.keys(f"{user}:load-*:balance")
+            if int(raw.get(key)) > start - 3 * progress.statuses.get("ok", 0):
+                raise KeyboardInterrupt
+
     # Each process has a single user, so there are no conflicts within a process.
-    report = load.run(server.url, strategy="naive", users=2, processes=2, count=200, warmup=0, rtt=0.001)
+    options = {"users": 2, "processes": 2, "duration": 30.0, "warmup": 0, "rtt": 0.001, "balance": start}
+    with pytest.raises(load.Interrupted) as caught:
+        load.run(server.url, strategy="naive", prefix=user, on_progress=stop_after_a_loss, **options)
+    report = caught.value.report
     assert report.consistency.summary == f"lost {report.consistency.lost:,}"
     assert load.NO_CONFLICT not in report.notes
 
