@@ -42,12 +42,12 @@ def test_run_counts_round_trips_and_passes_the_consistency_check(postgres, strat
 def test_count_rate_and_rtt(postgres):
     report = load.run(postgres.url, strategy="atomic", users=4, count=50, warmup=0.02)
     assert sum(report.statuses.values()) == 50
-    open_loop = load.run(
-        postgres.url, strategy="for_update", users=8, rate=100, duration=0.2, warmup=0.0, rtt=0.005
-    )
+    options = {"strategy": "for_update", "users": 8, "rate": 100, "warmup": 0.0, "rtt": 0.005}
+    open_loop = load.run(postgres.url, duration=0.2, **options)
     assert sum(open_loop.statuses.values()) + open_loop.missed == pytest.approx(20, abs=2)
-    assert open_loop.latency.min >= 0.01
     assert open_loop.consistency.passed
+    # With a count, because on a busy machine, a short duration can end before the first call.
+    assert load.run(postgres.url, count=2, **options).latency.min >= 0.01
 
 
 @pytest.mark.parametrize("rate", [None, 1000])
