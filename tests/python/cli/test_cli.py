@@ -1,6 +1,7 @@
 """The command line: output, streams and exit codes."""
 
 import json
+import os
 import re
 from pathlib import Path
 
@@ -333,8 +334,10 @@ def test_closed_output_pipe_ends_the_command_silently(server, user, blocking_cli
         ("--help",),
         ("--version",),
     ):
-        program = start(redislock_command(*arguments), REDIS_CONN=server.url)
-        program.stdout.close()
+        reader, writer = os.pipe()
+        os.close(reader)  # first, or a fast command could write its output before
+        program = start(redislock_command(*arguments), stdout=writer, REDIS_CONN=server.url)
+        os.close(writer)
         assert program.stderr.read() == "", arguments
         assert program.wait() == 141, arguments  # 128 + SIGPIPE, as in a shell
 
