@@ -99,13 +99,15 @@ def test_naive_oversells(server, user):
 
 @pytest.mark.timing
 def test_restarted_process_sells_nothing_twice(server, user):
-    others = [start(name, server.url, "--sku", user) for name in "BC"]
-    programs.finish(start("A", server.url, "--sku", user, "--crash", "2"), 1)
-    codes, outputs = finish([start("A", server.url, "--sku", user), *others])
+    # B and C have at most 27 orders, so A can sell two units even if it is late.
+    arguments = ("--sku", user, "--stock", "30")
+    others = [start(name, server.url, *arguments) for name in "BC"]
+    programs.finish(start("A", server.url, *arguments, "--crash", "2"), 1)
+    codes, outputs = finish([start("A", server.url, *arguments), *others])
     assert codes == [0, 0, 0], outputs
     assert "Process A: order exists already, " in outputs[0]
     [total] = {ordered(each)["total"] for each in outputs}
-    assert total == 10
+    assert total == 30
 
 
 @pytest.mark.ci
