@@ -43,7 +43,8 @@ def test_results_appear_in_locusts_statistics_and_match_the_balance(server, user
 
 
 def test_conflicts_fail_requests_but_not_the_run(server, user):
-    entry, log = run_swarm(server, user, "WatchSwarm", "--max-retries", "0")
+    until = {"requests": 50, "failures": 1}  # the first user can make 50 requests before the others start
+    entry, log = run_swarm(server, user, "WatchSwarm", "--max-retries", "0", until=until)
     assert 0 < entry["num_failures"] < entry["num_requests"]
     assert "RefusedError('conflict')" in log
     assert balance_of(server, user) == START - 3 * (entry["num_requests"] - entry["num_failures"])
