@@ -294,12 +294,14 @@ async def test_multi_lock_has_a_fencing_token_for_each_name(rt, name):
 
 
 async def test_semaphore_limits_the_number_of_holders(rt, name):
-    section = CriticalSection()
+    section, entered = CriticalSection(), []
 
     async def work():
         for _ in range(5):
             async with rt.holding(rt.client.semaphore(name, 3, **WAITER)) as held:
                 with section.enter(held.lost):
+                    entered.append(1)
+                    await rt.wait_until(lambda: len(entered) >= 3)  # the others may start late
                     await rt.sleep(0.01)
 
     await rt.run_concurrently(*[work] * 6)

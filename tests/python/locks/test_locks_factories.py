@@ -15,7 +15,7 @@ import redis
 import redis.asyncio
 from client_adapters import on_server
 from lock_types import WAITER, CriticalSection
-from waiting import wait_until
+from waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
@@ -287,8 +287,11 @@ def test_attributes_can_be_added_and_methods_replaced(server, lock_class, monkey
 def test_very_long_and_infinite_timeouts(blocking_client, name, seconds):
     holder = blocking_client.lock(name, thread_local=False)
     holder.acquire()
-    threading.Timer(0.1, holder.release).start()
+    releasing = in_background(
+        lambda: (wait_until(lambda: blocking_client.locks(name)[0].waiters), holder.release())
+    )
     assert redislock.Lock(blocking_client, name, blocking_timeout=seconds).acquire()
+    releasing.result(30)  # before the client is closed
 
 
 class LockOnThirdAttempt(redislock.Lock):
