@@ -6,6 +6,7 @@ import time
 
 import pytest
 from client_adapters import combine_apis_with
+from lock_types import WAITER
 
 import redislock
 import redislock.asyncio
@@ -116,14 +117,14 @@ async def test_work_may_use_the_reentrant_locks_of_its_caller(rt, user, how, lea
     await cancel(caller)
     assert await rt.client.try_lock(f"{user}-lock", wait=wait) is None  # the work still uses it
     work.may_end.set()
-    async with rt.client.lock(f"{user}-lock", wait=5):
+    async with rt.client.lock(f"{user}-lock", wait=5, **WAITER):
         pass
 
 
 async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
     """Not even if the caller's task continues, and the lock is reentrant."""
 
-    lock = rt.client.lock(f"{user}-lock", reentrant=True)
+    lock = rt.client.lock(f"{user}-lock", reentrant=True, **WAITER)
     inside = 0
 
     async def use():
@@ -151,7 +152,7 @@ async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
 
 @pytest.mark.parametrize("reentrant", [False, True])
 async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, user, reentrant):
-    lock, order = rt.client.lock(f"{user}-lock", reentrant=reentrant), []
+    lock, order = rt.client.lock(f"{user}-lock", reentrant=reentrant, **WAITER), []
 
     async def enter():
         await cancelled.wait()
@@ -184,7 +185,7 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
     async def wait_for_work():
         async with rt.client.lock(f"{user}-b"):
             held.set()
-            async with rt.client.lock(f"{user}-a"):
+            async with rt.client.lock(f"{user}-a", **WAITER):
                 pass
 
     async def call():
@@ -194,7 +195,7 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
         await held.wait()
         await asyncio.sleep(0.05)  # until the other task waits
         asyncio.get_running_loop().call_later(0.05, work.may_end.set)
-        async with rt.client.lock(f"{user}-b"):
+        async with rt.client.lock(f"{user}-b", **WAITER):
             await other
 
     work, held = Work(), asyncio.Event()
@@ -203,9 +204,13 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
 
 async def test_only_one_of_several_works_may_use_the_locks_of_the_caller(rt, user):
     async def use():
-        async with rt.client.lock(f"{user}-lock", reentrant=True):
-            await asyncio.sleep(0.05)
+        try:
+            async with rt.client.lock(f"{user}-lock", reentrant=True):
+                await asyncio.wait_for(one_has_ended.wait(), 5)
+        finally:
+            one_has_ended.set()
 
+    one_has_ended = asyncio.Event()
     async with rt.client.lock(f"{user}-lock", reentrant=True):
         works = [rt.client.once(f"{user}-{each}", ttl=60).run(use) for each in range(2)]
         results = await asyncio.gather(*works, return_exceptions=True)
