@@ -9,6 +9,7 @@ import pytest
 import redis
 import redis.asyncio
 from client_adapters import ADAPTERS
+from lock_types import WAITER, unless_lost
 from programs import run_in_child
 from waiting import at_most, in_background, wait_until
 
@@ -123,7 +124,8 @@ def test_open_connections_authenticate_again(own_server, rotation, user):
                 return set(rotation.users()) == {"user-2"}
 
             wait_until(use)
-        waiting.result(5).release()
+        with unless_lost:
+            waiting.result(5).release()
 
 
 @pytest.mark.ci
@@ -198,9 +200,16 @@ def test_first_call_waits_within_its_timeout(own_server, rotation):
         release.wait(10)
         return rotation.get_credentials()
 
-    with redislock.Client(own_server.url, credentials=credentials, connect_timeout=0.1) as client:
-        with at_most(4), pytest.raises(redislock.TimeoutError, match="credentials= has not returned"):
-            client.balance("nobody", timeout=0.3)
+    with (
+        redislock.Client(own_server.url, credentials=credentials, connect_timeout=0.1) as client,
+        at_most(4),
+        pytest.raises(redislock.TimeoutError, match="credentials= has not returned"),
+    ):
+        client.balance("nobody", timeout=0.3)
+    # A busy server may need more than 0.1 s for the handshake.
+    with redislock.Client(own_server.url, credentials=credentials) as client:
+        with pytest.raises(redislock.TimeoutError):
+            client.balance("nobody", timeout=0.02)
         release.set()
         assert client.balance("nobody") is None
 
@@ -259,8 +268,12 @@ def test_clients_with_the_same_function_share_the_lock_service(own_server, rotat
     def subscribers():
         return sorted(each["user"] for each in rotation.admins[0].client_list(_type="pubsub"))
 
+    def use(client):
+        with client.lock(name, **WAITER):
+            pass
+
     def wait(client):
-        return in_background(lambda: client.lock(name).acquire().release())
+        return in_background(lambda: use(client))
 
     with (
         redislock.Client(own_server.url, credentials=rotation.get_credentials) as first,

@@ -4,6 +4,7 @@ import asyncio
 import sys
 
 import pytest
+from lock_types import WAITER
 
 import redislock.asyncio
 
@@ -39,7 +40,7 @@ def test_lock_belongs_to_the_eager_task(backend_url, user):
     holders = []
 
     async def hold(client):
-        async with client.lock(user) as held:
+        async with client.lock(user, **WAITER) as held:
             holders.append(held.fence)
             assert len(holders) == 1
             await asyncio.sleep(0.001)

@@ -9,6 +9,7 @@ import pytest
 
 import redislock
 import redislock.asyncio
+from redislock._servers.redis import check_port
 
 
 def check_health(url, **options):
@@ -71,9 +72,7 @@ def test_replica_gets_a_warning(server, start_server):
 
 
 def test_unreachable_server_gives_a_report():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = check_port(0)  # no other program gets it
     report = check_health(f"redis://bob:hunter2@127.0.0.1:{port}")
     assert not report
     assert f"127.0.0.1:{port}" in report.error

@@ -5,6 +5,7 @@ import time
 
 import pytest
 import redis
+from lock_types import WAITER
 from waiting import in_background, wait_until
 
 import redislock
@@ -43,13 +44,19 @@ def test_calls_are_counted_by_operation_and_result(client, user, user_has_10):
 
 
 def test_retries_after_conflicts_are_counted(server, user):
+    results = []
+
+    def withdraw():
+        """Continue until there was a conflict, because the other callers may start late."""
+        while len(results) < 200 or all(each.attempts == 1 for each in results):
+            results.append(client.withdraw_watch(user, 1))
+
     with Client(server.url, max_retries=1000) as client:
-        client.init(user, 1000)
-        callers = [
-            in_background(lambda: [client.withdraw_watch(user, 1) for _ in range(50)]) for _ in range(4)
-        ]
-        assert all(all(each.result()) for each in callers)
-        assert client.stats().calls["withdraw"] == {"ok": 200}
+        client.init(user, 10**9)
+        for each in [in_background(withdraw) for _ in range(4)]:
+            each.result(30)
+        assert all(results)
+        assert client.stats().calls["withdraw"] == {"ok": len(results)}
         assert client.stats().retries > 0
 
 
@@ -61,7 +68,7 @@ def test_times_of_locks(client, user):
 
     held = client.lock(user).acquire()
     released = in_background(release_later)
-    with client.lock(user, thread_local=False):
+    with client.lock(user, thread_local=False, **WAITER):
         time.sleep(0.1)
     released.result()
     assert client.try_lock(user).release() is None
