@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, TypeVar
 from redislock import _core
 from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import ConfigurationError
+from redislock._base.limits import MAX_RETRIES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from redislock._base.acks import Acks
     from redislock._base.credentials import Credentials
-
-MAX_RETRIES = 1_000_000
 
 # The environment variables of each option, and its default if none of them is set.
 VARIABLES: Final = {

@@ -17,6 +17,7 @@ from rich.console import Console
 from rich.measure import Measurement
 
 import redislock
+from redislock._base.limits import MAX_RETRIES
 from redislock._base.strategies import UNSAFE, is_sql_url, or_list
 from redislock._base.text import printable
 from redislock.cli._group import OK, REFUSED, print_error, print_text
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from rich.table import Table
 
 _MAX_INTEGER: Final = 2**63 - 1  # for counts and seeds
-MAX_RETRIES: Final = 1_000_000
 DEFAULT_TIMEOUT: Final = 5.0
 TIME_UNITS: Final = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 

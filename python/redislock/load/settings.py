@@ -8,6 +8,7 @@ import random
 import secrets
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
+from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix, environment_retries
 from redislock._base.strategies import STRATEGIES
@@ -15,7 +16,7 @@ from redislock._base.strategies import STRATEGIES
 if TYPE_CHECKING:
     from redislock._base.strategies import AnyStrategy
 
-__all__ = ["AccountChoice", "LoadSettings", "check_integer", "default_balance"]
+__all__ = ["AccountChoice", "LoadSettings", "default_balance"]
 
 AccountChoice: TypeAlias = Literal["hot", "uniform", "zipf"]
 
@@ -84,17 +85,18 @@ class LoadSettings:
             TypeError, ValueError: for a wrong number of accounts or processes, or a wrong seed. The load
                 generator checks the rest.
         """
-        check_integer(self.accounts, "accounts", 1, MAX_ACCOUNTS)
-        check_integer(self.processes, "processes", 1, MAX_PROCESSES)
-        if self.balance is not None:
-            check_integer(self.balance, "balance", 0, MAX_BALANCE)
-        if self.seed is not None:
-            check_integer(self.seed, "seed", -MAX_SEED, MAX_SEED)
+        accounts = check_integer("accounts", self.accounts, 1, MAX_ACCOUNTS)
+        processes = check_integer("processes", self.processes, 1, MAX_PROCESSES)
+        balance = None if self.balance is None else check_integer("balance", self.balance, 0, MAX_BALANCE)
+        seed = random.getrandbits(32) if self.seed is None else self.seed
         base = environment_prefix() if self.prefix is None else self.prefix
         return dataclasses.replace(
             self,
             prefix=f"{base}:load-{secrets.token_hex(6)}",
-            seed=random.getrandbits(32) if self.seed is None else self.seed,
+            accounts=accounts,
+            processes=processes,
+            balance=balance,
+            seed=check_integer("seed", seed, -MAX_SEED, MAX_SEED),
             max_retries=environment_retries() if self.max_retries is None else self.max_retries,
         )
 
@@ -153,11 +155,3 @@ def default_balance(amount: int, jitter: int, *, seconds: float, count: int | No
     operations = max(1.0, seconds) * FASTEST + (count or 0)
     needed = math.ceil(operations) * (amount + jitter)
     return min(MAX_BALANCE, int(10 ** len(str(needed))))
-
-
-def check_integer(value: object, name: str, least: int, most: int) -> None:
-    """Raise TypeError or ValueError unless the argument `name` is an int from `least` to `most`."""
-    if not isinstance(value, int) or isinstance(value, bool):
-        raise TypeError(f"{name} must be an int, not {type(value).__name__}")
-    if not least <= value <= most:
-        raise ValueError(f"{name} must be from {least} to {most}")

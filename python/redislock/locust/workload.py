@@ -12,7 +12,7 @@ import random
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import ConfigurationError
-from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE, MAX_RETRIES
 from redislock._base.options import VARIABLES, read_default
 
 if TYPE_CHECKING:
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 DEFAULT_BALANCE: Final = 1_000_000_000
 _DEFAULT_USER: Final = "load-test"
-_MAX_RETRIES: Final = 1_000_000
 
 
 @dataclasses.dataclass(frozen=True)
@@ -91,10 +90,10 @@ INIT_BALANCE: Final = Argument(
     largest=MAX_BALANCE,
 )
 KEY_PREFIX: Final = Argument("key_prefix", "", "Prefix of all keys", option="prefix")
-MAX_RETRIES: Final = Argument(
-    "max_retries", "", "watch: retries after a conflict", largest=_MAX_RETRIES, option="max_retries"
+RETRIES: Final = Argument(
+    "max_retries", "", "watch: retries after a conflict", largest=MAX_RETRIES, option="max_retries"
 )
-_ARGUMENTS: Final = (USER_ID, WITHDRAW_AMOUNT, AMOUNT_JITTER, INIT_BALANCE, KEY_PREFIX, MAX_RETRIES)
+_ARGUMENTS: Final = (USER_ID, WITHDRAW_AMOUNT, AMOUNT_JITTER, INIT_BALANCE, KEY_PREFIX, RETRIES)
 
 
 def add_arguments(parser: LocustArgumentParser, **_: object) -> None:
@@ -126,7 +125,7 @@ class Workload:
         The account is `default_user` unless ``--user-id`` is set. Raises ConfigurationError, which names an
         invalid argument.
         """
-        MAX_RETRIES.integer(environment, form)
+        RETRIES.integer(environment, form)
         if set("{}") & set(KEY_PREFIX.text(environment, form)):
             raise ConfigurationError(f"{KEY_PREFIX.shown} must not contain braces")
         return cls(
@@ -152,6 +151,6 @@ def client_options(environment: Environment | None) -> dict[str, Any]:
     """Return those arguments that are options of the client, if they were declared."""
     if environment is None:
         return {}
-    prefix, retries = KEY_PREFIX.text(environment), MAX_RETRIES.integer(environment)
+    prefix, retries = KEY_PREFIX.text(environment), RETRIES.integer(environment)
     options = {"prefix": prefix or None, "max_retries": retries}
     return {name: value for name, value in options.items() if value is not None}

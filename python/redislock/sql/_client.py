@@ -8,19 +8,14 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
+from redislock._base.arguments import check_integer, check_seconds
 from redislock._base.errors import ClosedError, ConfigurationError, Error
-from redislock._base.options import MAX_RETRIES, environment_retries
+from redislock._base.limits import MAX_RETRIES
+from redislock._base.options import environment_retries
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.strategies import names_on
 from redislock.sql import _accounts, _health, _history, _idempotency, _migration
-from redislock.sql._arguments import (
-    check_amount,
-    check_balance,
-    check_floor,
-    check_integer,
-    check_name,
-    check_seconds,
-)
+from redislock.sql._arguments import check_amount, check_balance, check_floor, check_name
 from redislock.sql._call import Call
 from redislock.sql._database import open_url, use_engine
 from redislock.sql._errors import RefusedError

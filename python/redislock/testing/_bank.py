@@ -12,7 +12,7 @@ import secrets
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import Client
-from redislock.load.settings import check_integer
+from redislock._base.arguments import check_integer, check_seconds
 from redislock.scenarios.bank.plan import BUILT_IN, Plan
 from redislock.scenarios.bank.run import MAX_RUNS, Functions, PlanRun
 from redislock.testing import _callables
@@ -125,8 +125,8 @@ class _Check:
             raise TypeError(f"transfer must be a callable with two users and an amount, not {transfer!r}")
         if not isinstance(self.plan, Plan):
             raise TypeError(f"plan must be a Plan, as read_plan(path) returns, not {self.plan!r}")
-        check_integer(self.concurrency, "concurrency", 1, MAX_CONCURRENCY)
-        _callables.check_seconds(self.timeout, "timeout")
+        self.concurrency = check_integer("concurrency", self.concurrency, 1, MAX_CONCURRENCY)
+        self.timeout = check_seconds("timeout", self.timeout)
         self.prefix = f"check-{secrets.token_hex(4)}"
         if transfer is None:
             self.plan = self.plan.without_transfers()

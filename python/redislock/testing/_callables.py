@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import math
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redislock import CorruptBalanceError, WrongTypeError
@@ -14,15 +13,9 @@ if TYPE_CHECKING:
 
     from redislock.testing._types import Bank
 
-__all__ = ["check_seconds", "delete_account", "is_async", "name_of", "read_balance", "run_in_new_loop"]
+__all__ = ["delete_account", "is_async", "name_of", "read_balance", "run_in_new_loop"]
 
 _T = TypeVar("_T")
-
-
-def check_seconds(value: object, name: str) -> None:
-    """Raise ValueError unless the argument `name` is a duration."""
-    if not (isinstance(value, (int, float)) and 0 < value < math.inf):
-        raise ValueError(f"{name} must be a positive number of seconds, not {value!r}")
 
 
 def is_async(function: Any) -> bool:

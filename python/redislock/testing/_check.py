@@ -14,11 +14,11 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import Result
+from redislock._base.arguments import check_integer, check_seconds
 from redislock._base.limits import MAX_BALANCE
 from redislock.load.callers import Call, Callers
 from redislock.load.consistency import AccountRecord, check_account, combine
 from redislock.load.report import Latency
-from redislock.load.settings import check_integer
 from redislock.testing import _callables
 from redislock.testing._report import LostMoneyError, StrategyReport
 
@@ -106,9 +106,9 @@ class _Check(Callers):
     def __init__(self, fn: Callable[..., Any], bank: Bank, users: int, duration: float, amount: int) -> None:
         if not callable(fn):
             raise TypeError(f"fn must be a callable with a user and an amount, not {fn!r}")
-        check_integer(users, "users", 1, MAX_USERS)
-        check_integer(amount, "amount", 1, MAX_AMOUNT)
-        _callables.check_seconds(duration, "duration")
+        users = check_integer("users", users, 1, MAX_USERS)
+        amount = check_integer("amount", amount, 1, MAX_AMOUNT)
+        duration = check_seconds("duration", duration)
         super().__init__(users)
         self._fn = fn
         self._bank = bank

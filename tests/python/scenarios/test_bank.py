@@ -492,7 +492,7 @@ def test_concurrency_of_one_proves_nothing():
         ({"plan": {}}, "plan must be a Plan"),
         ({"concurrency": 0}, "concurrency must be from 1"),
         ({"concurrency": 2.0}, "concurrency must be an int"),
-        ({"timeout": 0}, "timeout must be a positive"),
+        ({"timeout": 0}, "timeout must be a number of seconds above 0"),
     ],
 )
 def test_invalid_arguments_of_check_bank(options, expected, own_bank):

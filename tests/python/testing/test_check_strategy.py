@@ -215,7 +215,7 @@ def test_assertion_in_an_async_callable_ends_the_check():
         ({"duration": 0}, ValueError),
         ({"duration": float("inf")}, ValueError),
         ({"duration": float("nan")}, ValueError),
-        ({"duration": "1"}, ValueError),
+        ({"duration": "1"}, TypeError),
         ({"fn": "withdraw"}, TypeError),
     ],
 )

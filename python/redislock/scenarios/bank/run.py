@@ -14,6 +14,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from redislock import ConfigurationError, CorruptBalanceError, Error, Result, WrongTypeError
+from redislock._base.limits import MAX_RETRIES
 from redislock._base.strategies import UNSAFE
 from redislock.asyncio import Client
 from redislock.load.callers import Call, Callers
@@ -38,7 +39,6 @@ _CONCURRENCY: Final = 1000
 _SQL_CONNECTIONS: Final = 32  # few, because PostgreSQL starts a process for each
 _PROGRESS_INTERVAL: Final = 0.2  # seconds
 _STOP_TIMEOUT: Final = 1.0  # seconds to wait for calls in flight after Ctrl-C
-_MAX_RETRIES: Final = 1_000_000
 _CONFLICTS: Final = ("lock_busy", "conflict", "lock_lost")  # nothing was applied because of another caller
 
 
@@ -180,7 +180,7 @@ def run(
 async def _connect(
     url: str | None, strategy: str, prefix: str | None, timeout: float
 ) -> AsyncIterator[_Bank]:
-    options: dict[str, Any] = {"max_retries": _MAX_RETRIES, "lock_wait": timeout, "timeout": timeout}
+    options: dict[str, Any] = {"max_retries": MAX_RETRIES, "lock_wait": timeout, "timeout": timeout}
     if not is_sql(strategy, url):
         async with Client(url, prefix=prefix, **options) as redis:
             yield redis

@@ -7,9 +7,9 @@ import logging
 import string
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
+from redislock._base.arguments import check_integer
 from redislock._base.strategies import UNSAFE
 from redislock.load.consistency import AccountRecord, Consistency, check_account, combine
-from redislock.load.settings import check_integer
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -152,5 +152,5 @@ def describe_lost_update(buyer: str, read: int | None, before: int | None, write
 
 def name_buyers(buyers: int) -> tuple[str, ...]:
     """Return a letter for each buyer."""
-    check_integer(buyers, "buyers", 1, MAX_BUYERS)
+    buyers = check_integer("buyers", buyers, 1, MAX_BUYERS)
     return tuple(string.ascii_uppercase[:buyers])

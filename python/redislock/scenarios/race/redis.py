@@ -15,11 +15,11 @@ import secrets
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from redislock import Client, ConfigurationError, Error, OutcomeUnknownError
+from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.options import environment_prefix, read_default
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock._servers.resp import decode
-from redislock.load.settings import check_integer
 from redislock.probe import delete_keys
 from redislock.scenarios.race.buyer import open_buyers
 from redislock.scenarios.race.model import USER, Race, Step, logger, name_buyers
@@ -79,8 +79,8 @@ def run(
         redislock.ConfigurationError: for TLS, a cluster, Sentinels or ``memory://``.
         redislock.Error: if the server cannot be used.
     """
-    check_integer(balance, "balance", 0, MAX_BALANCE)
-    check_integer(amount, "amount", 1, MAX_AMOUNT)
+    balance = check_integer("balance", balance, 0, MAX_BALANCE)
+    amount = check_integer("amount", amount, 1, MAX_AMOUNT)
     if strategy not in ON_REDIS:
         raise ValueError(f"strategy must be one of {or_list(ON_REDIS)}, not {strategy!r}")
     if lost_reply is not None and strategy != "lua":

@@ -20,8 +20,8 @@ import sqlalchemy as sa
 
 import redislock
 from redislock import Error, sql
+from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
-from redislock.load.settings import check_integer
 from redislock.scenarios.race.model import HISTORY_LIMIT, Race, Step, logger, name_buyers
 from redislock.scenarios.race.runner import Runner
 from redislock.scenarios.race.sql_steps import Statement, Turn
@@ -49,7 +49,7 @@ def run(
     on_interrupted: Callable[[Race], object] | None = None,
 ) -> Race:
     """Do the same as `redislock.scenarios.race.redis.run`, on PostgreSQL."""
-    check_integer(balance, "balance", 0, MAX_BALANCE)
+    balance = check_integer("balance", balance, 0, MAX_BALANCE)
     race = Race(strategy, balance, amount, name_buyers(buyers))
     user = f"race-{secrets.token_hex(6)}"
     with sql.connect(

@@ -10,6 +10,7 @@ import threading
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from redislock import Client, ConfigurationError, Error
+from redislock._base.limits import MAX_RETRIES
 from redislock._base.strategies import UNSAFE
 from redislock.recovery.status import read_status
 from redislock.scenarios.backends import InvalidOptionError, require_sql
@@ -29,7 +30,6 @@ __all__ = ["Backend", "Counts", "RedisBackend", "RelayThread", "SqlBackend", "op
 
 _DATABASE_TIMEOUT: Final = 2.0  # seconds after which the relay reports that the database does not answer
 _LEASE: Final = 2.0  # seconds until the lock of a crashed process expires
-_MAX_RETRIES: Final = 1_000_000
 _SQL_CONNECTIONS: Final = 128  # of the whole sale; PostgreSQL starts a process for each
 
 
@@ -205,7 +205,7 @@ def open_backend(sale: Sale) -> Iterator[Backend]:
     limits: dict[str, Any] = {
         "timeout": sale.timeout,
         "lock_wait": sale.timeout,
-        "max_retries": _MAX_RETRIES,
+        "max_retries": MAX_RETRIES,
     }
     with contextlib.ExitStack() as stack:
         if sale.on_sql:

@@ -9,11 +9,10 @@ import inspect
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock._base.arguments import check_integer, check_seconds
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST, TemporaryServer
 from redislock._servers.resp import connect
-from redislock.load.settings import check_integer
-from redislock.testing._callables import check_seconds
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
 from redislock.testing._race.scheduler import Scheduler
@@ -92,9 +91,9 @@ class Race:
             max_runs: the search fails as incomplete if it needs more runs.
         """
         _check_arguments(callers, faults, setup=setup, check=check)
-        check_integer(depth, "depth", 1, _MAX_COUNT)
-        check_integer(max_runs, "max_runs", 1, _MAX_COUNT)
-        check_seconds(timeout, "timeout")
+        depth = check_integer("depth", depth, 1, _MAX_COUNT)
+        max_runs = check_integer("max_runs", max_runs, 1, _MAX_COUNT)
+        timeout = check_seconds("timeout", timeout)
         functions = {name: _bind(self._loop, each) for name, each in zip(_NAMES, callers, strict=False)}
 
         def execute(names: str, plan: Plan, baseline: Baseline) -> Run:
