@@ -137,24 +137,6 @@ CASES = {
             del client
             gc.collect()
     """,
-    "close while threads wait": """
-        client = redislock.Client(silent, timeout=30)
-        errors = []
-        def work(strategy):
-            try: client.withdraw("nobody", 1, strategy=strategy)
-            except redislock.Error as error: errors.append(type(error).__name__)
-        threads = [threading.Thread(target=work, args=(strategy,)) for strategy in STRATEGIES * 4]
-        for each in threads: each.start()
-        for _ in range(20): time.sleep(0.005)  # in steps, so that a pause of the machine does not count
-        begin = time.monotonic()
-        client.close()
-        for each in threads: each.join()
-        assert time.monotonic() - begin < 5
-        assert sorted(set(errors)) == ["ClosedError", "OutcomeUnknownError"], errors
-        try: client.balance("nobody")
-        except redislock.ClosedError: pass
-        else: sys.exit("usable after close")
-    """,
     "close by several threads at once": """
         for _ in range(20):
             client = redislock.Client(url)
@@ -238,6 +220,39 @@ CASES = {
 def test_process_exits_with_code_0(name, server):
     with FakeServer(after_handshake(b"")) as silent, at_most(15):
         programs.run_python(PREAMBLE + dedent(CASES[name]), server.url, silent.url)
+
+
+CLOSE_WHILE_THREADS_WAIT = """
+    client = redislock.Client(silent, timeout=30)
+    errors = []
+    def work(strategy):
+        try: client.withdraw("nobody", 1, strategy=strategy)
+        except redislock.Error as error: errors.append(type(error).__name__)
+    threads = [threading.Thread(target=work, args=(strategy,)) for strategy in STRATEGIES * 4]
+    for each in threads: each.start()
+    input()
+    begin = time.monotonic()
+    client.close()
+    for each in threads: each.join()
+    assert time.monotonic() - begin < 5
+    assert sorted(set(errors)) == ["ClosedError", "OutcomeUnknownError"], errors
+    try: client.balance("nobody")
+    except redislock.ClosedError: pass
+    else: sys.exit("usable after close")
+"""
+
+
+@pytest.mark.ci
+def test_process_exits_after_close_while_threads_wait(server):
+    def count(command):
+        return sum(each[0] == command for each in silent.commands)
+
+    with FakeServer(after_handshake(b"")) as silent, at_most(15):
+        program = programs.start_python(PREAMBLE + dedent(CLOSE_WHILE_THREADS_WAIT), server.url, silent.url)
+        # Only a change that was sent has an unknown outcome.
+        wait_until(lambda: count(b"EVALSHA") == count(b"SET") == count(b"WATCH") == 4)
+        print(file=program.stdin, flush=True)
+        programs.finish(program)
 
 
 @pytest.mark.parametrize("method", ["close", "exit"])
