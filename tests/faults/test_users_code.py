@@ -326,7 +326,7 @@ def test_closed_event_loop_frees_its_running_calls(module, run_with_client):
 def test_gevent_hubs_of_ended_threads_close_their_connections(hub_end, run_with_client):
     output = run_with_client(
         """
-        import gevent, os, threading
+        import gevent, os, threading, waiting
         own = redislock.Client(url)
         def work():
             gevent.sleep(0)
@@ -335,6 +335,8 @@ def test_gevent_hubs_of_ended_threads_close_their_connections(hub_end, run_with_
         for _ in range(10):
             thread = threading.Thread(target=work)
             thread.start(); thread.join()
+            # `join` returns before the thread has told greenlet that it ends.
+            waiting.wait_until(lambda: not os.path.exists(f"/proc/self/task/{thread.native_id}"))
         print(len(own._waiter._hubs))
         pid = os.fork()
         if pid == 0:
