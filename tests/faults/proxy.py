@@ -140,6 +140,10 @@ class Proxy:
 
         self._run_in_thread(change)
 
+    def hold_new_connections(self) -> None:
+        """Hold back the bytes of new connections until `release`. The open ones continue to work."""
+        self._run_in_thread(lambda: self._hold_new.update(BOTH_DIRECTIONS))
+
     def drop(self, *directions: Direction, new_connections: bool = True) -> None:
         """Discard bytes silently until `release`, as if the cable were cut."""
 

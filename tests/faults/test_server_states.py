@@ -18,6 +18,7 @@ from changes import (
     check_all_raise,
     count_bytes,
     expected_balance,
+    warm_up,
 )
 from client_adapters import ADAPTERS
 from fake_server import FakeServer, after_handshake
@@ -105,11 +106,32 @@ def test_change_on_a_replica_waits_for_its_promotion(keyed, account, replica, co
     assert len(client.history(user)) == 4
 
 
-def test_timeout_on_a_replica_names_the_reason(replica, connect, user, tolerance):
+@pytest.fixture
+def check_readonly_timeouts(make_proxy, connect):
+    """Check that calls time out and name READONLY. Each call gets a client and one of the values."""
+
+    def check(server, call, values, seconds):
+        proxy = make_proxy(server)
+        clients = [connect(proxy.url, timeout=20) for _ in values]
+        for client, operation in itertools.product(clients, ["lua", "watch"]):
+            warm_up(client, operation)
+        # No repetition is sent. If one were in flight at the timeout, the outcome would be unknown.
+        proxy.hold_new_connections()
+        cases = zip(clients, values, strict=True)
+        with at_most(seconds):
+            check_all_raise(lambda case: call(*case), cases, TimeoutError, "READONLY")
+        proxy.release()
+
+    return check
+
+
+def test_timeout_on_a_replica_names_the_reason(replica, check_readonly_timeouts, connect, user, tolerance):
+    def call(client, operation):
+        change(client, operation, user, timeout=SHORT_TIMEOUT)
+
     replica_server, raw = replica
-    client = connect(replica_server.url, timeout=SHORT_TIMEOUT)
-    with at_most(SHORT_TIMEOUT + tolerance):
-        check_all_raise(lambda each: change(client, each, user), CHANGES, TimeoutError, "READONLY")
+    check_readonly_timeouts(replica_server, call, CHANGES, SHORT_TIMEOUT + tolerance)
+    client = connect(replica_server.url)
     assert raw.get(client.keys(user)["balance"]) == "100"
     assert "is a slave" in " ".join(client.health(timeout=5).warnings)
 
@@ -154,7 +176,10 @@ def test_master_becomes_a_replica_before_exec(account, make_proxy, connect):
     assert raw.get(client.keys(user)["balance"]) == str(before - 1)
 
 
-def test_demoted_master_serves_calls_that_write_nothing(account, connect):
+def test_demoted_master_serves_calls_that_write_nothing(account, check_readonly_timeouts, connect):
+    def withdraw(client, options):
+        client.withdraw(user, 101, timeout=SHORT_TIMEOUT, **options)
+
     server, _, raw, user = account
     client = connect(server.url, timeout=20)
     client.health()
@@ -166,8 +191,7 @@ def test_demoted_master_serves_calls_that_write_nothing(account, connect):
         assert client.withdraw("stranger", 1, strategy=strategy, idempotency_key=strategy).status == "missing"
     # These calls have to write, so they wait for a master.
     writes = [{"strategy": "lock"}, *({"strategy": each, "idempotency_key": each} for each in WITHDRAWALS)]
-    withdraw = functools.partial(client.withdraw, user, 101, timeout=SHORT_TIMEOUT)
-    check_all_raise(lambda options: withdraw(**options), writes, TimeoutError, "READONLY")
+    check_readonly_timeouts(server, withdraw, writes, 10)
     assert raw.get(client.keys(user)["balance"]) == "100"
     raw.replicaof("NO", "ONE")
 
