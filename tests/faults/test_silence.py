@@ -172,7 +172,7 @@ async def test_late_replies_of_cancelled_calls_are_discarded(proxy, user):
         assert succeeded <= withdrawn <= succeeded + 20
 
 
-def test_short_timeout_does_not_affect_other_callers(proxy, connect, user):
+def test_short_timeout_does_not_affect_other_callers(proxy, connect, raw, user):
     client = connect(proxy.url, timeout=0.3)
     client.init(user, 100)
     client.withdraw_lua(user, 1)
@@ -183,7 +183,7 @@ def test_short_timeout_does_not_affect_other_callers(proxy, connect, user):
         in_background(lambda: client.deposit(user, 1, timeout=10)),
         in_background(lambda: client.balance("nobody", timeout=10)),
     ]
-    proxy.wait_for(lambda: proxy.received["request"] > 0)
+    wait_until(lambda: raw.llen(client.keys(user)["history"]) == 3)  # both changes use the old connection
     with pytest.raises(OutcomeUnknownError):
         client.withdraw_lua(user, 1, timeout=0.15)
     assert client.withdraw_lua(user, 1, timeout=0.15).status == "ok"  # on a new connection
