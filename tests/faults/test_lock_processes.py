@@ -249,18 +249,20 @@ def test_forked_child_starts_its_own_lock_thread(server, raw, name):
         """
         import os, sys, threading
         from locking import Locker
+        from waiting import wait_until
         locker, name = Locker(sys.argv[1]), sys.argv[2]
         def lock_threads():
             threads = os.listdir("/proc/self/task")
             return sum(open(f"/proc/self/task/{each}/comm").read() == "redislock\\n" for each in threads)
         held = locker.acquire(name, renew=True)
+        wait_until(lock_threads)  # the thread sets its name when it runs for the first time
         pid = os.fork()
         if pid == 0:
             before = lock_threads()
             # The child waits for the lock that its parent holds.
             waited = locker.acquire(name, wait=0.05)
             own = locker.acquire(name + "-child", renew=True)
-            print("child", before, waited, lock_threads(), own.lost, locker.release(own))
+            print("child", before, waited, wait_until(lock_threads), own.lost, locker.release(own))
             sys.stdout.flush()
             os._exit(0)
         code = os.waitpid(pid, 0)[1]
