@@ -138,7 +138,7 @@ def test_child_forked_while_threads_use_the_client_does_not_hang(server, connect
         stop = False
         done = [0] * 4
         def work(number):
-            while not stop:
+            while not stop or not done[number]:  # until `stop`, "watch" may have only conflicts
                 strategy = "lua" if number % 2 else "watch"
                 done[number] += client.withdraw(user, 1, strategy=strategy).status == "ok"
         threads = [threading.Thread(target=work, args=(each,)) for each in range(4)]

@@ -11,8 +11,8 @@ import sys
 import redislock
 client, user = redislock.Client(sys.argv[1]), sys.argv[2]
 budgets = {user: 9, client.quota(user, 10**9): 9, (user + "-free", user + "-paid"): 9}
-print("started", flush=True)
 for number in range(10**9):
+    if number == 2: print("started", flush=True)  # a request was confirmed
     with client.reserve(budgets, f"{sys.argv[3]}-{number}", hold=0.5) as reservation:
         if number % 3:
             reservation.confirm(number % 12)
