@@ -41,6 +41,8 @@ def test_waiter_gets_the_lock_alone_when_the_servers_clock_changes(
         assert raw.get(name) == new_lock.token.decode()
         assert another.acquire(name) is None
         assert client.release(new_lock)
+    else:
+        client.release(new_lock)  # if the reply to the claim was late, the server has granted the full lease
     assert another.acquire(name, wait=10).fence > new_lock.fence
 
 

@@ -155,10 +155,10 @@ def test_locks_in_several_hash_slots_are_renewed_and_handed_over(start_server):
         held = [client.lock(each, lease=RENEWED).acquire() for each in names]
         waiters = [in_background(client.lock(each, wait=20).acquire) for each in names]
         wait_until(renewal_of(*held))
+        assert {lock["name"] for lock in client._run(client._locks.list(None))} >= {b"a", b"b", b"c"}
         for each in held:
             each.release()
         assert all(each.result(3) for each in waiters)
-        assert {lock["name"] for lock in client._run(client._locks.list(None))} >= {b"a", b"b", b"c"}
 
 
 # --- keys
