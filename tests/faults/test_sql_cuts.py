@@ -386,13 +386,9 @@ def test_a_private_postgres_stops_when_the_process_that_started_it_dies(tmp_path
         os.kill(os.getpid(), signal.SIGKILL)
     """
     pid, folder = programs.run(programs.python(program), code=None).stdout.split()
-    wait_until(
-        lambda: (
-            not sys.platform.startswith("linux")
-            or not psutil.pid_exists(int(pid))
-            or psutil.Process(int(pid)).status() == psutil.STATUS_ZOMBIE
-        )
-    )
+    if sys.platform.startswith("linux"):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            wait_until(lambda: psutil.Process(int(pid)).status() == psutil.STATUS_ZOMBIE)
     with TemporaryPostgres() as server:  # starting a server deletes the folders of dead ones
         assert server.running
         assert not Path(folder).exists()
