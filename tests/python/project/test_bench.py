@@ -43,8 +43,9 @@ CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-16", "rec
 def test_benchmarks_run(bench, name):
     row = bench("rows").ROWS[name]
     row = dataclasses.replace(row, accounts=min(row.accounts, 8), users=min(row.users, 8))
-    duration = 0.01 if name in CLOSED_LOOPS else 0.2
-    options = argparse.Namespace(rounds=1, warmup=0.01, duration=duration, idle_timeout=0)
+    # Calls that begin in the warm-up are not measured. If the server pauses, there may be no others.
+    warmup, duration = (0.01, 0.01) if name in CLOSED_LOOPS else (0, 0.2)
+    options = argparse.Namespace(rounds=1, warmup=warmup, duration=duration, idle_timeout=0)
     _, samples = bench("runner").run_row(row, options)
     title, _, figures = bench("report").describe(row.title, samples).partition("\n")
     assert title == row.title
