@@ -247,11 +247,13 @@ def test_calls_wait_until_recovery_is_switched_on(connect, make_relay, raw):
     finish(make_relay())
 
     def names_the_command():
-        with pytest.raises(redislock.TimeoutError) as caught:
+        with pytest.raises((redislock.TimeoutError, redislock.OutcomeUnknownError)) as caught:
             client.withdraw("ann", 1, timeout=0.1)
-        return "redislock reconcile --trust redis" in str(caught.value)
+        is_timeout = caught.errisinstance(redislock.TimeoutError)
+        return is_timeout and "redislock reconcile --trust redis" in str(caught.value)
 
-    assert any(names_the_command() for _ in range(10))  # on a slow machine, the time ends while it connects
+    # On a slow machine, the time ends while the client connects, or before the refusal arrives.
+    assert any(names_the_command() for _ in range(10))
     call = in_background(lambda: client.init("ann", 100))
     assert raw.dbsize() == 0
     make_relay(switch_on=True)

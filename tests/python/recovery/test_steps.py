@@ -15,8 +15,8 @@ from relay_steps import (
     step_until,
 )
 from sql_query import query
+from waiting import in_background, wait_until
 
-import redislock
 from redislock.recovery import tables
 
 
@@ -43,9 +43,14 @@ def test_closed_guard_stops_connections_that_have_survived(bank, relay, raw, ann
     change_server_id(raw)
     relay.step()
     assert raw.hget(HASH, "guard").startswith("closed:")
-    with pytest.raises(redislock.TimeoutError):
-        bank.withdraw("ann", 60, timeout=0.05)
+    raw.config_resetstat()
+    call = in_background(lambda: bank.withdraw("ann", 60))
+    # A call that was refused checks the guard again and again.
+    wait_until(lambda: call.done() or raw.info("commandstats").get("cmdstat_eval", {}).get("calls", 0) > 5)
+    assert not call.done()
     assert raw.get(bank.keys("ann")["balance"]) == "100"
+    finish(relay)
+    assert call.result(30).balance == 40
 
 
 def test_changes_that_only_redis_knows_are_kept(bank, relay, raw, own_server, database, copied_ann):
