@@ -1,5 +1,6 @@
 """The SQL strategies behave like those of Redis: statuses, history, idempotency keys, correct balances."""
 
+import contextlib
 import functools
 import threading
 import time
@@ -8,6 +9,7 @@ from datetime import timedelta
 
 import psycopg
 import pytest
+import sqlalchemy as sa
 from account_model import MAX_AMOUNT, MAX_BALANCE
 from client_adapters import call
 from sql_client_adapters import (
@@ -18,7 +20,7 @@ from sql_client_adapters import (
     on_sqlite,
 )
 from sql_query import query
-from waiting import in_background
+from waiting import in_background, wait_until
 
 import redislock
 from redislock import sql
@@ -227,10 +229,17 @@ def test_waiting_callers_take_turns(connect, user):
     """Otherwise, a caller that has just finished would often be served again before the others."""
     client = connect(max_connections=1, lock_wait=0, timeout=30)
     client.init(user, 0)
+    if isinstance(client.client, sql.Client):  # the first call waits until the other threads are in the queue
+        queue = client.client._runner._queue
+
+        def wait_for_the_others(*_):
+            wait_until(lambda: len(queue._calls) == 4)
+
+        sa.event.listen(client.client.engine, "checkout", wait_for_the_others, once=True)
     results = client.run_concurrently([[call("deposit", user, 1)] * 10] * 4)
     assert [each.status for each in results] == ["ok"] * 40
     callers = [{each.balance for each in results[first : first + 10]} for first in range(0, 40, 10)]
-    # Two callers may have ended before the machine has started the threads of the others.
+    # A caller is alone while the machine pauses the others between two calls.
     assert sum(max(balances) - min(balances) == 9 for balances in callers) <= 2
 
 
@@ -369,6 +378,11 @@ def test_first_calls_wait_for_a_free_connection(api_and_database, limited_url, m
 
 @pytest.mark.ci
 def test_first_call_waits_while_the_server_has_no_free_connection():
+    def try_to_connect():
+        """The server may still count connections that were closed."""
+        with contextlib.suppress(psycopg.OperationalError):
+            return psycopg.connect(server.url)
+
     with TemporaryPostgres(config={"max_connections": 5, "superuser_reserved_connections": 2}) as server:
         with sql.connect(server.url) as client:
             client.migrate()
@@ -377,7 +391,7 @@ def test_first_call_waits_while_the_server_has_no_free_connection():
             admin.execute("CREATE ROLE ann LOGIN")
             admin.execute("GRANT ALL ON ALL TABLES IN SCHEMA public TO ann")
         for role, used in [("ann", 3), ("postgres", 5)]:  # two connections are reserved for superusers
-            others = [psycopg.connect(server.url) for _ in range(used)]
+            others = [wait_until(try_to_connect) for _ in range(used)]
             with sql.connect(server.url.replace("//postgres@", f"//{role}@"), timeout=20) as client:
                 result = in_background(functools.partial(client.balance, "u"))
                 time.sleep(0.3)

@@ -250,7 +250,8 @@ def test_the_query_of_the_guide_shows_who_blocks_a_withdrawal(client, engine, ur
         client.withdraw(user, 1, connection=holder)
         process = holder.exec_driver_sql("SELECT pg_backend_pid()").scalar()
         waiting = in_background(lambda: client.withdraw_for_update(user, 1))
-        [(_, statement, _, blocked_by, state, _)] = wait_until(lambda: query(url, text))
+        wait_until(lambda: query(url, text))  # it may have read the statement before the wait began
+        [(_, statement, _, blocked_by, state, _)] = query(url, text)
     assert (blocked_by, state) == (process, "idle in transaction")
     assert statement.endswith("FOR UPDATE")
     assert waiting.result(30).balance == 98
