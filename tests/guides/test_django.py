@@ -75,7 +75,8 @@ assert place_order("alice", 4500).status == "refused"
 @pytest.mark.timing
 def test_charge_without_a_reply_is_repeated(project, manage, start_command, bank, own_server):
     program = f"""
-import os, signal, threading
+import os, signal
+from django.db import connection
 from shop.orders import place_order
 
 assert place_order("alice", 10).status == "paid"
@@ -84,9 +85,14 @@ assert place_order("alice", 100).status == "new"
 os.kill({own_server.pid}, signal.SIGCONT)
 
 assert place_order("alice", 200).status == "paid"
-os.kill({own_server.pid}, signal.SIGSTOP)
-threading.Timer(0.3, os.kill, [os.getpid(), signal.SIGKILL]).start()
-place_order("alice", 990)
+
+def die_before_the_status_is_saved(execute, sql, *arguments):
+    if sql.startswith("UPDATE"):
+        os.kill(os.getpid(), signal.SIGKILL)
+    return execute(sql, *arguments)
+
+with connection.execute_wrapper(die_before_the_status_is_saved):
+    place_order("alice", 990)
 """
     try:
         assert start_command("shell", "-c", program).wait(30) == -signal.SIGKILL

@@ -13,6 +13,7 @@ import redis
 from waiting import at_most, in_background, wait_until
 
 from redislock import Client
+from redislock._servers.redis import check_port
 
 httpx = pytest.importorskip("httpx")
 pytest.importorskip("flask")
@@ -250,7 +251,9 @@ def cells(page):
 def kernel(own_server, monkeypatch, tmp_path):
     monkeypatch.setenv("REDISLOCK_URL", own_server.url)
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
-    return jupyter_client.KernelManager()
+    # Jupyter does not reserve the ports that it chooses, so another program could take one.
+    ports = {f"{each}_port": check_port(0) for each in ("shell", "iopub", "stdin", "hb", "control")}
+    return jupyter_client.KernelManager(cache_ports=False, **ports)
 
 
 @pytest.fixture
@@ -290,11 +293,13 @@ def test_lock_is_held_between_cells(cells, run, bank):
     assert bank.try_lock("results.csv")
 
 
-def signal_later(run, *signals):
-    """Send a signal to the kernel in each of the next seconds."""
-    pid = int(run("import os, time; print(os.getpid())"))
-    for seconds, number in enumerate(signals, 1):
-        threading.Timer(seconds, os.kill, (pid, number)).start()
+def pid_of_kernel(run):
+    return int(run("import os, signal, time; print(os.getpid())"))
+
+
+def signal_later(run, number):
+    """Send a signal to the kernel in a second."""
+    threading.Timer(1, os.kill, (pid_of_kernel(run), number)).start()
 
 
 @pytest.mark.timing
@@ -318,8 +323,18 @@ def test_restart_of_the_kernel_releases_its_locks(cells, run, kernel, bank):
 
 
 @pytest.mark.timing
-def test_block_reports_that_the_computer_slept(cells, run, bank):
+def test_block_reports_that_the_computer_slept(cells, run, raw):
     block = cells[0].replace('"results.csv"', '"results.csv", lease=1')
-    signal_later(run, signal.SIGSTOP, signal.SIGCONT)
+    pid = pid_of_kernel(run)
+
+    def wake_up_after_the_lease():
+        os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        try:
+            wait_until(lambda: not raw.exists("results.csv"))
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+    woken = in_background(wake_up_after_the_lease)
     with pytest.raises(nbclient.exceptions.CellExecutionError, match="LockLostError"):
-        run(block + "    time.sleep(1.5)")
+        run(block + "    os.kill(os.getpid(), signal.SIGSTOP); time.sleep(0.1)")
+    woken.result(30)

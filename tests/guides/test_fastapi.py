@@ -3,10 +3,10 @@
 import os
 import re
 import signal
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from proxy import Proxy
 from waiting import wait_until
 
 httpx = pytest.importorskip("httpx")
@@ -18,9 +18,9 @@ pytest.importorskip("uvicorn")
 def serve(start_in_project, project, own_server):
     """Start the application in a web server, and return the process and its URL."""
 
-    def serve(timeout=30):
+    def serve(timeout=30, server=own_server):
         (project / "output.txt").unlink(missing_ok=True)
-        url = f"{own_server.url}?timeout={timeout}"
+        url = f"{server.url}?timeout={timeout}"
         program = start_in_project("uvicorn", "shop:app", "--port", "0", REDISLOCK_URL=url)
         found = wait_until(lambda: re.search(r"running on (\S+)", (project / "output.txt").read_text()), 20)
         return program, found[1]
@@ -76,19 +76,15 @@ def test_request_without_a_reply_of_redis_is_repeated(serve, bank, own_server, p
 
 @pytest.mark.timing
 def test_request_is_repeated_after_the_web_server_was_killed(serve, bank, own_server):
-    program, url = serve()
-    assert pay(url, 10, "order-16").status_code == 200
-    os.kill(own_server.pid, signal.SIGSTOP)
-    try:
-        with ThreadPoolExecutor(1) as thread:
-            response = thread.submit(pay, url)
-            with pytest.raises(subprocess.TimeoutExpired):
-                program.wait(0.5)  # the request is now on its way to Redis
-            program.kill()
-            with pytest.raises(httpx.TransportError):
-                response.result(10)
-    finally:
-        os.kill(own_server.pid, signal.SIGCONT)
-    wait_until(lambda: bank.balance("alice") == 4000)  # Redis has received it
+    with Proxy(own_server.port) as proxy, ThreadPoolExecutor(1) as thread:
+        program, url = serve(server=proxy)
+        assert pay(url, 10, "order-16").status_code == 200
+        proxy.hold("reply")
+        response = thread.submit(pay, url)
+        wait_until(lambda: bank.balance("alice") == 4000)  # Redis has received it
+        assert program.poll() is None
+        program.kill()
+        with pytest.raises(httpx.TransportError):
+            response.result(10)
     assert pay(serve()[1]).json() == {"balance": 4000}
     assert bank.balance("alice") == 4000
