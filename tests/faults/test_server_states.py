@@ -129,9 +129,16 @@ def test_timeout_on_a_replica_names_the_reason(replica, check_readonly_timeouts,
     def call(client, operation):
         change(client, operation, user, timeout=SHORT_TIMEOUT)
 
+    def times_out_between_repetitions(operation):
+        with pytest.raises((TimeoutError, OutcomeUnknownError)) as caught:
+            change(client, operation, user, timeout=0.2)
+        return caught.errisinstance(TimeoutError) and "READONLY" in str(caught.value)
+
     replica_server, raw = replica
     check_readonly_timeouts(replica_server, call, CHANGES, SHORT_TIMEOUT + tolerance)
     client = connect(replica_server.url)
+    for operation in CHANGES:  # without the proxy, a timeout can also end a repetition that is in flight
+        assert any(times_out_between_repetitions(operation) for _ in range(20))
     assert raw.get(client.keys(user)["balance"]) == "100"
     assert "is a slave" in " ".join(client.health(timeout=5).warnings)
 

@@ -82,8 +82,8 @@ class LoadSettings:
         """Return the settings with values instead of None, and with a unique key prefix.
 
         Raises:
-            TypeError, ValueError: for a wrong number of accounts or processes, or a wrong seed. The load
-                generator checks the rest.
+            TypeError, ValueError, OverflowError: for a wrong `accounts`, `processes`, `balance` or `seed`.
+                The load generator checks the rest.
         """
         accounts = check_integer("accounts", self.accounts, 1, MAX_ACCOUNTS)
         processes = check_integer("processes", self.processes, 1, MAX_PROCESSES)

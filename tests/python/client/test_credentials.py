@@ -1,6 +1,7 @@
 """The option `credentials`: passwords that change while clients work, on real servers with ACLs."""
 
 import asyncio
+import contextlib
 import gc
 import threading
 import weakref
@@ -200,18 +201,21 @@ def test_first_call_waits_within_its_timeout(own_server, rotation):
         release.wait(10)
         return rotation.get_credentials()
 
+    def has_recovered(client):
+        with contextlib.suppress(redislock.TimeoutError, redislock.ConnectionError):
+            return client.balance("nobody") is None
+
     with (
-        redislock.Client(own_server.url, credentials=credentials, connect_timeout=0.1) as client,
-        at_most(4),
-        pytest.raises(redislock.TimeoutError, match="credentials= has not returned"),
+        redislock.Client(own_server.url, credentials=credentials, connect_timeout=0.1) as impatient,
+        redislock.Client(own_server.url, credentials=credentials) as client,
     ):
-        client.balance("nobody", timeout=0.3)
-    # A busy server may need more than 0.1 s for the handshake.
-    with redislock.Client(own_server.url, credentials=credentials) as client:
+        with at_most(4), pytest.raises(redislock.TimeoutError, match="credentials= has not returned"):
+            impatient.balance("nobody", timeout=0.3)
         with pytest.raises(redislock.TimeoutError):
             client.balance("nobody", timeout=0.02)
         release.set()
         assert client.balance("nobody") is None
+        wait_until(lambda: has_recovered(impatient))  # a busy server may need more than 0.1 s for a handshake
 
 
 def test_failures(own_server, rotation, user, caplog):
@@ -222,7 +226,7 @@ def test_failures(own_server, rotation, user, caplog):
         rotation.error = None
         client.init(user, 5)
         rotation.error = ValueError("wrong: first secret")
-        wait_until(lambda: "remain in use" in caplog.text)
+        wait_until(lambda: caplog.text.count("remain in use") == 2)  # once for each series of failures
         rotation.disconnect()
         assert client.balance(user) == 5
         rotation.set_password("user-1", "unknown to the client")
