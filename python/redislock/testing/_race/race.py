@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import inspect
+import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,7 +30,6 @@ __tracebackhide__ = True  # pytest shows the report without these frames
 
 _NAMES: Final = "ABC"
 _SERVER_TIMEOUT: Final = 30.0
-_MAX_COUNT: Final = 1_000_000
 
 
 class Race:
@@ -91,8 +91,8 @@ class Race:
             max_runs: the search fails as incomplete if it needs more runs.
         """
         _check_arguments(callers, faults, setup=setup, check=check)
-        depth = check_integer("depth", depth, 1, _MAX_COUNT)
-        max_runs = check_integer("max_runs", max_runs, 1, _MAX_COUNT)
+        depth = check_integer("depth", depth, 1, sys.maxsize)
+        max_runs = check_integer("max_runs", max_runs, 1, sys.maxsize)
         timeout = check_seconds("timeout", timeout)
         functions = {name: _bind(self._loop, each) for name, each in zip(_NAMES, callers, strict=False)}
 
