@@ -340,7 +340,7 @@ def test_keys_are_deleted_after_ctrl_c(server, raw, user):
         ({"amount": 10**15 - 1, "jitter": 1}, ValueError, "jitter"),
         ({"jitter": -1}, ValueError, "jitter"),
         ({"balance": -1}, ValueError, "balance"),
-        ({"balance": 2**53}, ValueError, "balance"),
+        ({"balance": 2**53}, OverflowError, "balance"),
         ({"balance": 1.0}, TypeError, "balance"),
         ({"duration": 0}, ValueError, "duration"),
         ({"duration": "5"}, TypeError, "duration"),
