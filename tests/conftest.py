@@ -280,3 +280,21 @@ def raw(server):
         server.url, protocol=2, decode_responses=True, encoding_errors="backslashreplace"
     ) as client:
         yield client
+
+
+@pytest.fixture
+def close_redis_py(monkeypatch):
+    """Close the connections of redis-py's blocking clients that a test has created, but not closed.
+
+    Otherwise the garbage collector can find an open socket during a later test, which then fails.
+    """
+    connections, create = [], redis.connection.AbstractConnection.__init__
+
+    def remember(self, *arguments, **options):
+        create(self, *arguments, **options)
+        connections.append(self)
+
+    monkeypatch.setattr(redis.connection.AbstractConnection, "__init__", remember)
+    yield
+    for each in connections:
+        each.disconnect()

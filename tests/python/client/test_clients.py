@@ -251,6 +251,7 @@ def test_from_redis_encodes_the_password_as_redis_py_does(own_server, user, own_
     assert "hunter" not in str(caught.value)
 
 
+@pytest.mark.usefixtures("close_redis_py")
 def test_from_redis_encodes_the_password_as_redis_py_does_with_hiredis(start_server, user, packer_of_hiredis):
     server = start_server(port=0, config={"user": "bob on >été ~* +@all"})
     pool = redis.ConnectionPool(

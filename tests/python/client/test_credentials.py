@@ -18,6 +18,8 @@ import redislock
 import redislock.asyncio
 from redislock.testing import TemporaryCluster
 
+pytestmark = pytest.mark.usefixtures("close_redis_py")
+
 
 class Rotation(redis.CredentialProvider):
     """Users of a server, of whom one is current. Notes in which threads it is called."""

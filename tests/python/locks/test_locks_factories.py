@@ -77,6 +77,7 @@ def test_names_are_encoded_as_the_redis_py_client_encodes_them(server, name):
         assert caught.value.lock_name == name
 
 
+@pytest.mark.usefixtures("close_redis_py")
 def test_names_are_encoded_as_redis_py_encodes_them_with_hiredis(server, name, packer_of_hiredis):
     name += "-straße"
     for settings in ({"encoding": "latin-1"}, {"encoding": "ascii", "encoding_errors": "replace"}):

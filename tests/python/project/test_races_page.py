@@ -13,7 +13,7 @@ CORRECT = [name for name in re.findall(r"^def (test_\w+)", CODE, re.MULTILINE) i
 
 
 @pytest.fixture
-def names(race, monkeypatch):
+def names(race, monkeypatch, close_redis_py):
     monkeypatch.setitem(type(race).__call__.__kwdefaults__, "timeout", 60)  # for slow machines
     names = {}
     exec(CODE, names)

@@ -136,6 +136,7 @@ def test_cluster_ends_with_its_process():
 # --- Sentinels -------------------------------------------------------------------------------
 
 
+@pytest.mark.usefixtures("close_redis_py")
 def test_sentinels_know_the_master_and_its_replicas():
     with TemporarySentinel() as deployment:
         hosts = ",".join(f"127.0.0.1:{each.port}" for each in deployment.sentinels)
@@ -148,6 +149,7 @@ def test_sentinels_know_the_master_and_its_replicas():
 
 
 @pytest.mark.timing
+@pytest.mark.usefixtures("close_redis_py")
 def test_killed_master_is_replaced_by_the_sentinels():
     with TemporarySentinel(replicas=1, down_after=0.3, service="shop") as deployment:
         until_replaced = Retry(ConstantBackoff(0.1), 300)
