@@ -160,6 +160,8 @@ void shared_channel::on_ready(connection& /*connection*/) {
 }
 
 void shared_channel::on_replies(connection& connection, request_ptr request) {
+    // `flush` may be waiting for this reply, whatever happens to its request.
+    if (!has_nothing_to_send()) loop_.mark_dirty(*this);
     if (request->routing.asking) {
         request->replies.erase(request->replies.begin());
         request->batch.remove_asking();
@@ -192,7 +194,6 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         endpoint_.outage->end(loop_, endpoint_.settings, request->batch.policy, false);
     losses_ = 0;
     if (request->batch.policy != resend::read) failovers_ = 0;  // a replica answers reads, too
-    if (!has_nothing_to_send()) loop_.mark_dirty(*this);
     request->finish();
 }
 

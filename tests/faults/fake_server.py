@@ -34,7 +34,8 @@ class FakeServer:
         self._handshake_reply = handshake_reply
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._connections: list[socket.socket] = []
-        self.url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
+        self.port: int = self._listener.getsockname()[1]
+        self.url = f"redis://127.0.0.1:{self.port}"
         self.commands: list[list[bytes]] = []
         """All commands received, in order."""
         self.accepted = 0
