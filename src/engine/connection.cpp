@@ -346,10 +346,14 @@ void connection::distrust() {
     loop_.timers().arm(*this, loop_.now() + max_refusal_delay);
 }
 
-// Callers that wait keep a retired connection open. All have a timeout, so it is closed eventually.
+// Callers that wait keep a retired connection open. All have a timeout, so it is closed eventually. The
+// client's own requests, such as WAIT, have none. If they were repeated, `silent_at` ignores them, too. So
+// they do not count here, and are sent again on the next connection.
 bool connection::has_waiters() const noexcept {
-    return std::any_of(in_flight_.begin(), in_flight_.end(),
-                       [](const request_ptr& each) { return each->listener != nullptr; });
+    return std::any_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& each) {
+        const bool could_wait_forever = each->delivery.in_doubt && each->options.deadline == never;
+        return each->listener != nullptr && !could_wait_forever;
+    });
 }
 
 void connection::fail(const error& reason) {

@@ -12,6 +12,8 @@ constexpr nanos least_time_for_others = 50 * millisecond;
 constexpr nanos shortest_pause = 100 * millisecond;
 constexpr nanos longest_pause = 1 * second;
 constexpr nanos role_pause = 200 * millisecond;  // between questions to the replicas of a failed master
+// After this time, ask for the topology again: a node that was not its replica may have got the slots.
+constexpr nanos max_time_for_roles = 5 * second;
 
 }  // namespace
 
@@ -41,7 +43,8 @@ void discovery::on_timer() {
 }
 
 void discovery::begin_round() {
-    server_backend* successor = unchanged_ > 0 ? listener_.possible_successor() : nullptr;
+    const bool knows_topology = unchanged_ > 0 && loop_.now() - last_start_ < max_time_for_roles;
+    server_backend* successor = knows_topology ? listener_.possible_successor() : nullptr;
     if (successor != nullptr) {
         wire::commands role;
         role.add("ROLE");

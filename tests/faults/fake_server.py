@@ -43,11 +43,9 @@ class FakeServer:
 
     def close(self) -> None:
         """Close everything."""
-        with contextlib.suppress(OSError):
-            self._listener.shutdown(socket.SHUT_RDWR)
         for connection in [self._listener, *self._connections]:
-            with contextlib.suppress(OSError):
-                connection.close()
+            with contextlib.suppress(OSError), connection:
+                connection.shutdown(socket.SHUT_RDWR)
 
     def __enter__(self) -> Self:
         return self

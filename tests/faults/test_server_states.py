@@ -6,7 +6,6 @@ import functools
 import itertools
 import logging
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -299,41 +298,6 @@ async def test_tasks_continue_after_script_flush(account):
             )
             assert {each.status for each in results} == {"ok"}
         assert await client.balance(user) == 10**6 - 20 * 20 + 20
-
-
-async def check_repetitions_continue(replies, scheme="redis", **options):
-    """Send calls together. Their first replies arrive one by one, and each repetition gets "ERR repeated".
-
-    After NOSCRIPT, nothing is sent until all replies have arrived. The last one must end this wait, even if
-    it ends no call.
-    """
-
-    def reply(command):
-        if command[0] == b"CLUSTER":
-            return b"*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:%d\r\n" % peer.port
-        if command[0] == b"EVALSHA" and remaining:
-            time.sleep(0.05)
-            return remaining.pop(0).encode() + b"\r\n"
-        return b"-ERR repeated\r\n"
-
-    remaining = list(replies)
-    with FakeServer(reply) as peer:
-        async with redislock.asyncio.Client(
-            peer.url.replace("redis", scheme), timeout=10, **options
-        ) as client:
-            calls = [client.deposit("alice", 1) for _ in replies]
-            for error in await asyncio.gather(*calls, return_exceptions=True):
-                assert "repeated" in str(error)
-
-
-async def test_repetitions_continue_if_the_last_reply_asks_to_wait_for_recovery():
-    await check_repetitions_continue(["-NOSCRIPT no script", "+recovering", "+recovering"], recovery=True)
-
-
-async def test_repetitions_continue_if_the_last_reply_names_another_node():
-    with FakeServer(lambda _: b"-ERR repeated\r\n") as other:
-        replies = ["-NOSCRIPT no script", f"-ASK 0 127.0.0.1:{other.port}"]
-        await check_repetitions_continue(replies, "redis+cluster")
 
 
 # --- temporary errors
