@@ -208,6 +208,7 @@ def test_recovery_of_a_tag_leaves_other_accounts_alone(connect, make_relay):
         assert client.withdraw(user, 1).balance == 99
 
 
+@pytest.mark.ci  # runs with a newer server
 @pytest.mark.parametrize("tag", ["", "{eu}"])
 def test_increx_is_refused_one_call_late(connect, make_relay, own_server, raw, tag):
     require_increx(own_server.url)
