@@ -35,7 +35,8 @@ def has_gap(view: View) -> bool:
     if not view.token:
         return False  # everything is restored anyway
     phase, _, handled = view.cursor.partition(" ")
-    before = to_position(handled) if phase == "entries" else view.copied
+    # A slow relay can delete copied entries even during a restore, so `copied` can be after the cursor.
+    before = max(view.copied, to_position(handled) if phase == "entries" else "")
     if not view.entries:
         return not view.last if phase == "keys" else view.last != before
     first, last = view.entries[0].position, view.entries[-1].position

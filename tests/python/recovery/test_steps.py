@@ -214,3 +214,25 @@ def test_relay_that_has_read_an_old_state_neither_refuses_nor_closes(
     before_next(monkeypatch, relay.stream, "read", lambda: finish(make_relay()))
     finish(relay)
     assert raw.hget(HASH, "guard") == guard
+
+
+@pytest.mark.parametrize("later_entries", [0, 1])
+def test_slow_relay_may_delete_copied_entries_during_a_restore(
+    bank, relay, make_relay, raw, monkeypatch, copied_ann, later_entries
+):
+    """The stream then begins after the cursor. That is no gap."""
+    for _ in range(2):
+        assert bank.withdraw("ann", 10)
+    slow = make_relay()
+    state = relay.tables.copy(relay.read_state(), relay.stream.read("", 2).entries)
+    for _ in range(later_entries):
+        assert bank.withdraw("ann", 5)
+    snapshot = contents(raw)
+    raw.flushall()
+    finish(relay)
+    go_back(raw, snapshot)
+    relay.batch = 1
+    step_until(relay, lambda: cursor(raw))
+    slow.copy(state, slow.stream.read(state.position, 1))
+    finish(relay)
+    assert bank.balance("ann") == 80
