@@ -87,3 +87,16 @@ def before_next(monkeypatch, owner, method, action):
         return original(*arguments, **options)
 
     monkeypatch.setattr(owner, method, delayed)
+
+
+def before_script(monkeypatch, relay, operation, action):
+    """Call `action` before a relay next calls this operation of its script."""
+    original = relay.stream.call
+
+    def delayed(name, *arguments, **options):
+        if name == operation:
+            monkeypatch.setattr(relay.stream, "call", original)
+            action()
+        return original(name, *arguments, **options)
+
+    monkeypatch.setattr(relay.stream, "call", delayed)

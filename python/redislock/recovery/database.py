@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _ROWS_FOR_COPY: Final = 50  # for fewer rows, INSERT is faster
+_ROWS_PER_COPY: Final = 500  # each statement shows other relays that this one is not frozen
 _COPY_TYPES: Final = {str: "text", int: "int8", bytes: "bytea"}
 _SETTINGS: Final = """
 SET application_name = 'redislock relay';
@@ -129,10 +130,11 @@ def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[An
     )
     driver: Any = connection.connection.driver_connection
     statement = f"COPY pg_temp.{name} ({', '.join(table.c.keys())}) FROM STDIN (FORMAT binary)"
-    with driver.cursor() as cursor, cursor.copy(statement) as copy:
-        copy.set_types([_COPY_TYPES[column.type.python_type] for column in table.c])
-        for row in rows:
-            copy.write_row(row)
+    for first in range(0, len(rows), _ROWS_PER_COPY):
+        with driver.cursor() as cursor, cursor.copy(statement) as copy:
+            copy.set_types([_COPY_TYPES[column.type.python_type] for column in table.c])
+            for row in rows[first : first + _ROWS_PER_COPY]:
+                copy.write_row(row)
     return sa.select(sa.table(name, *map(sa.column, table.c.keys()), schema="pg_temp"))
 
 

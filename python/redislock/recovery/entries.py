@@ -136,6 +136,7 @@ def images_of(entries: Iterable[Entry]) -> dict[str, Image]:
         except (ValueError, TypeError):  # skipping it would acknowledge a change that cannot be restored
             raise RefusedError(
                 f"the writes of the entry {to_id(entry.position)} cannot be read; use the clients' version "
-                "of redislock, or if another program has added it, run: redislock reconcile --trust redis"
+                "of redislock, or if another program has added it, run `redislock reconcile --trust redis`; "
+                "after a loss of data, use `--trust database`"
             ) from None
     return images

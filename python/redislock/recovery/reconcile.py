@@ -51,8 +51,8 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object]) -> bool:
     _check_other_streams(stream, view)
     if warning := _dangers_of_trusting_redis(relay, state, view):
         confirm(warning)
-    view = _take_over(stream, view)
-    start = _retry(_reset, relay, view)
+    view = _take_over(relay, state, view)
+    start = _retry(_reset, relay, state, view)
     # Only now: as long as the old copy can be trusted, it needs the writes of these entries.
     while _retry(lambda: relay.append(stream.read(ZERO, relay.batch, expected=view))):
         pass
@@ -98,12 +98,15 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) ->
         found.append("--balance-key or --stock-key is not the same as last time.")
     if view.restoring:
         found.append("Redis is only half restored, so its accounts do not fit together.")
+    if relay.tables.count_late():
+        found.append("Redis may contain changes that redislock_late_changes lists; do not apply them twice.")
     return " ".join(found)
 
 
-def _reset(relay: Relay, view: View) -> str:
+def _reset(relay: Relay, confirmed: State | None, view: View) -> str:
     """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
     stream, old = relay.stream, relay.tables.state()
+    _check_epoch(old, confirmed)
     start = next_epoch(max(stream.read_again(view).copied, old.position if old else ZERO))
     new = State(stream.key, stream.prefix, stream.address, stream.layout, view.guard.token, start, "", "")
     relay.tables.reset(old, new)
@@ -116,10 +119,10 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
     state, view = _retry(_read_complete, relay)
     lacks = "" if refusals.follows(state, view) else " Redis may contain changes that this database lacks."
     confirm("All accounts on Redis will be deleted, and restored from the database." + lacks)
-    view = _take_over(stream, view)
+    view = _take_over(relay, state, view)
     while _retry(_save_entries, relay, view):
         pass
-    _retry(_refuse_older_snapshots, relay)
+    _retry(_refuse_older_snapshots, relay, state, view)
     for keys in stream.scan(view, state.layout):
         stream.call("erase", view, keys, restoring=view.guard.token)
     stream.call("forget", view)
@@ -127,10 +130,11 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
         _retry(relay.step)
 
 
-def _refuse_older_snapshots(relay: Relay) -> None:
-    """They would bring back the keys that the operator replaces now."""
+def _refuse_older_snapshots(relay: Relay, confirmed: State, view: View) -> None:
+    """Begin an epoch. Older snapshots would bring back the keys that the operator replaces now."""
     state, _ = _read_complete(relay)
-    relay.tables.update(state, complete=next_epoch(state.position))
+    _check_epoch(state, confirmed)
+    relay.tables.begin_epoch(state, view.guard.token, complete=next_epoch(state.position))
 
 
 def _save_entries(relay: Relay, expected: View) -> bool:
@@ -138,7 +142,8 @@ def _save_entries(relay: Relay, expected: View) -> bool:
     state, _ = _read_complete(relay)
     view = relay.stream.read(state.position, relay.batch, expected=expected)
     if refusals.follows(state, view) and not refusals.has_gap(view):
-        return relay.copy(state, view)
+        with contextlib.suppress(RefusedError):  # an entry cannot be read
+            return relay.copy(state, view)
     if view.entries:
         relay.tables.report_late(state, view.entries)
         relay.stream.trim(view, view.entries[-1])
@@ -208,8 +213,19 @@ def _read_complete(relay: Relay) -> tuple[State, View]:
     return state, view
 
 
-def _take_over(stream: Stream, view: View) -> View:
+def _check_epoch(state: State | None, confirmed: State | None) -> None:
+    """Raise `ConflictError` if an epoch has begun since the operator was asked.
+
+    Each command begins an epoch before it deletes anything. So two commands cannot delete one side each.
+    """
+    if (state and state.token) != (confirmed and confirmed.token):
+        raise ConflictError
+
+
+def _take_over(relay: Relay, confirmed: State | None, view: View) -> View:
     """Make clients and relays wait. Return the view that later calls expect."""
+    stream = relay.stream
+    _check_epoch(relay.tables.state(), confirmed)  # otherwise, this could stop a command that will succeed
     stream.check_master(view)
     return view._replace(guard=stream.close(view, "manual", secrets.token_hex(16)), cursor="")
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 TRUST_REDIS: Final = "redislock reconcile --trust redis"
 TRUST_DATABASE: Final = "redislock reconcile --trust database"
 _CHOOSE: Final = f"if Redis is right, run `{TRUST_REDIS}`; if the database is right, `{TRUST_DATABASE}`"
+_AFTER_A_LOSS: Final = f"{_CHOOSE}. After a loss, the database is right"
 
 
 def follows(state: State, view: View) -> bool:
@@ -60,8 +61,13 @@ def check_owner(stream: Stream, tables: Tables, states: Mapping[str, State], *, 
 
 def check(stream: Stream, tables: Tables, state: State | None, view: View) -> None:
     """Raise `RefusedError` if the relay must neither copy nor restore."""
+    # Then `--trust redis` could undo changes that only the database has.
+    may_be_old = state is not None and state.complete and not follows(state, view)
     if view.guard.mode == "manual":
-        raise RefusedError("`redislock reconcile --trust` is running; if it was interrupted, run it again")
+        otherwise = f"; but if Redis has lost data, run `{TRUST_DATABASE}`" if may_be_old else ""
+        raise RefusedError(
+            f"`redislock reconcile --trust` is running; if it was interrupted, run it again{otherwise}"
+        )
     if state is None:
         if view.has_hash:
             raise RefusedError(
@@ -72,9 +78,8 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
     if not is_in_use(state, view):
         _check_restore(stream, tables, state, view)
     if has_gap(view):
-        raise RefusedError(
-            f"entries of {stream.key} were deleted before a relay had copied them; run `{TRUST_REDIS}`"
-        )
+        advice = _AFTER_A_LOSS if may_be_old else f"run `{TRUST_REDIS}`"
+        raise RefusedError(f"entries of {stream.key} were deleted before a relay had copied them; {advice}")
 
 
 def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> None:
@@ -89,10 +94,11 @@ def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> 
             f"{tables.url} lacks changes that a relay has copied from this Redis; all relays must use the "
             f"same database: check --database, or restore a newer backup; otherwise, {_CHOOSE}"
         )
-    if not view.copied and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
+    # Also after the guard was closed: until then, clients without recovery could still create accounts.
+    must_be_empty = not view.token and not view.restoring
+    if must_be_empty and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
         raise RefusedError(
-            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}. After a "
-            "loss, the database is right"
+            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_AFTER_A_LOSS}"
         )
     if view.token and view.copied < state.complete and not follows(state, view):
         raise RefusedError(

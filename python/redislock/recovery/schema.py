@@ -87,7 +87,7 @@ redis_members = Table(
 """The members of sorted sets. `id` is the SHA-256 of the member."""
 
 
-def _table_of_changes(name: str) -> Table:
+def _table_of_changes(name: str, *more: Column[str]) -> Table:
     return Table(
         name,
         metadata,
@@ -104,6 +104,7 @@ def _table_of_changes(name: str) -> Table:
         Column("action", Text),
         Column("request", Text),
         Column("memo", Text),
+        *more,
         PrimaryKeyConstraint("stream", "entry_id", "digest", "n"),
     )
 
@@ -111,8 +112,11 @@ def _table_of_changes(name: str) -> Table:
 account_changes = _table_of_changes("redislock_account_changes")
 """For people: one row for the `n`th account of each entry. Nothing is restored from this table."""
 
-late_changes = _table_of_changes("redislock_late_changes")
-"""The same for entries that do not count, because their server had been replaced."""
+late_changes = _table_of_changes("redislock_late_changes", Column("handled", Text))
+"""The same for entries that do not count, because their server had been replaced.
+
+The operator sets `handled`. A deleted row would appear again if Redis loads the same snapshot again.
+"""
 
 # An id can be used again when its record has expired. So the orders with one id are numbered, and a refund
 # gets the number of the latest one. Naive orders have no record, so no refund belongs to them.

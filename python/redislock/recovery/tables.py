@@ -94,9 +94,9 @@ class Tables:
         with self._change(state, state._replace(**fields)):
             pass
 
-    def begin_epoch(self, state: State, token: str) -> None:
+    def begin_epoch(self, state: State, token: str, **fields: str) -> None:
         """End the current epoch. From now on, its remaining entries do not count."""
-        new = state._replace(token=token, position=next_epoch(state.position), digest="")
+        new = state._replace(token=token, position=next_epoch(state.position), digest="", **fields)
         with self._change(state, new) as db:
             db.execute(
                 relay_epochs.insert().values(stream=state.stream, token=state.token, position=state.position)
@@ -228,11 +228,12 @@ class Tables:
             and (each.position in used or each.position > ends.get(epoch_of(each.position), ZERO))
         ]
         with self._change(state, state) as db:
-            self.database.upsert(db, late_changes, self._change_rows(late))
+            self.database.upsert(db, late_changes, [(*row, None) for row in self._change_rows(late)])
 
     def count_late(self) -> int:
-        """Return the number of late changes."""
-        query = sa.select(sa.func.count()).where(late_changes.c.stream == self._stream)
+        """Return the number of late changes that nobody has handled."""
+        columns = late_changes.c
+        query = sa.select(sa.func.count()).where(columns.stream == self._stream, columns.handled.is_(None))
         [(count,)] = self.database.read(query)
         return int(count)
 

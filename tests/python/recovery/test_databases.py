@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import time
 
 import psycopg
 import pytest
@@ -58,6 +59,24 @@ def test_second_relay_takes_over_from_a_frozen_one(bank, relay, own_server, data
     frozen.send_signal(signal.SIGCONT)
     finish_program(frozen)
     assert query(database, "SELECT count(*) FROM redislock_account_changes") == [(100,)]
+
+
+@on_postgres
+def test_relay_with_a_slow_connection_is_not_taken_for_a_frozen_one(
+    relay, make_relay, running, raw, monkeypatch
+):
+    """The rows of the batch take 4 s, but never stop."""
+
+    def write_slowly(copy, row):
+        time.sleep(0.001)
+        write_row(copy, row)
+
+    for _ in range(4000):
+        raw.xadd(STREAM, {"user": "ann", "memo": "m" * 200})
+    write_row = psycopg.Copy.write_row
+    monkeypatch.setattr(psycopg.Copy, "write_row", write_slowly)
+    with running(relay), running(make_relay()):
+        wait_until(lambda: raw.xlen(STREAM) == 0)
 
 
 @on_postgres

@@ -3,11 +3,15 @@
 import sys
 from pathlib import Path
 
+import greenlet
 import pytest
-from relay_steps import HASH, STREAM, before_next, crash, execute, finish, refusal
+from relay_steps import HASH, STREAM, before_next, before_script, crash, execute, finish, refusal
 from waiting import in_background, wait_until
 
 import redislock
+from redislock._servers.redis import TemporaryServer
+from redislock.recovery import reconcile
+from redislock.recovery.errors import ConflictError
 from redislock.recovery.reconcile import trust_database, trust_redis
 
 
@@ -120,6 +124,151 @@ def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch
         trust_redis(relay, sys.exit)
     trust_database(relay, print)
     assert bank.balance("ann") == 40
+
+
+def test_redis_that_was_erased_during_the_question_is_not_trusted(
+    bank, relay, make_relay, monkeypatch, copied_ann
+):
+    """One operator reads the question, while the `--trust database` of another one erases the accounts."""
+    first = greenlet.greenlet(lambda: trust_database(relay, print))
+    second = greenlet.greenlet(lambda: trust_redis(make_relay(), pause))
+    pause = greenlet.getcurrent().switch
+    before_next(monkeypatch, reconcile, "_save_entries", pause)
+    first.switch()
+    assert second.switch() == "The complete copy in the database will be deleted."
+    before_script(monkeypatch, relay, "forget", pause)
+    first.switch()
+    with pytest.raises(ConflictError):
+        second.switch()
+    first.switch()
+    assert bank.balance("ann") == 100
+
+
+def test_trusting_redis_warns_if_another_command_is_about_to_erase_it(
+    relay, make_relay, monkeypatch, copied_ann
+):
+    before_script(monkeypatch, relay, "scan", lambda: trust_redis(make_relay(), sys.exit))
+    with pytest.raises(SystemExit, match="may have lost changes"):
+        trust_database(relay, print)
+
+
+def test_two_commands_do_not_erase_one_side_each(bank, relay, make_relay, monkeypatch, copied_ann):
+    """`--trust database` has failed once and runs again, while `--trust redis` is slow."""
+
+    def fail_before(operation):
+        other = make_relay()
+        before_script(monkeypatch, other, operation, interrupt)
+        with pytest.raises(InterruptedError):
+            trust_database(other, print)
+
+    fail_before("scan")
+    before_next(monkeypatch, relay.tables, "reset", lambda: fail_before("forget"))
+    with pytest.raises(ConflictError):
+        switch_on(relay)
+    trust_database(relay, print)
+    assert bank.balance("ann") == 100
+
+
+def test_command_on_a_former_master_does_not_replace_the_copy_of_the_new_one(
+    relay, make_relay, monkeypatch, running, copied_ann
+):
+    def fail_over():
+        with running(successor):
+            assert client.withdraw("ann", 60, acks="database")
+
+    with TemporaryServer() as new, redislock.Client(new.url, recovery=True, timeout=30) as client:
+        successor = make_relay(new.url)
+        successor.stream.address = relay.stream.address  # as with one DNS name
+        before_next(monkeypatch, relay.tables, "reset", fail_over)
+        with pytest.raises(ConflictError):
+            switch_on(relay)
+        crash(new)
+        finish(successor)
+        assert client.balance("ann") == 40
+
+
+@pytest.mark.parametrize("overtaken_by", [trust_database, trust_redis, "a crash"])
+def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
+    bank, relay, make_relay, raw, own_server, monkeypatch, copied_ann, overtaken_by
+):
+    def overtake():
+        if overtaken_by == "a crash":
+            crash(own_server)
+            finish(relay)
+        else:
+            overtaken_by(relay, print)
+
+    before_next(monkeypatch, reconcile, "_refuse_older_snapshots", overtake)
+    with pytest.raises(ConflictError):
+        trust_database(make_relay(), print)
+    assert bank.withdraw("ann", 60)
+    finish(relay)
+    raw.save()
+    crash(own_server)
+    finish(relay)
+    assert bank.balance("ann") == 40
+
+
+@pytest.mark.parametrize("cause", ["manual guard", "gap"])
+def test_advice_after_a_loss_is_to_trust_the_database(
+    bank, relay, raw, own_server, monkeypatch, copied_ann, cause
+):
+    if cause == "gap":
+        raw.save()
+    else:
+        before_next(monkeypatch, relay.tables, "reset", raw.save)
+        switch_on(relay)
+    assert bank.withdraw("ann", 60)
+    finish(relay)
+    crash(own_server)
+    if cause == "gap":
+        raw.delete(STREAM)
+    assert "--trust database" in refusal(relay)
+    trust_database(relay, print)
+    assert bank.balance("ann") == 40
+
+
+def test_late_change_that_was_handled_is_not_reported_again(
+    bank, relay, raw, own_server, database, copied_ann
+):
+    assert bank.deposit("ann", 50)
+    raw.save()
+    file = own_server.socket.parent / "dump.rdb"
+    snapshot = file.read_bytes()
+    raw.flushall()
+    finish(relay)
+    for expected in (1, 0):
+        own_server.kill()
+        file.write_bytes(snapshot)
+        own_server.start()
+        finish(relay)
+        assert relay.tables.count_late() == expected
+        execute(database, "UPDATE redislock_late_changes SET handled = 'applied again'")
+
+
+def test_trusting_redis_warns_that_late_changes_may_count(bank, relay, raw, monkeypatch, copied_ann):
+    for amount in (1, 50):
+        assert bank.deposit("ann", amount)
+    raw.xtrim(STREAM, 1, approximate=False)
+    before_next(monkeypatch, reconcile, "_refuse_older_snapshots", interrupt)
+    with pytest.raises(InterruptedError):
+        trust_database(relay, print)
+    assert "redislock_late_changes" in switch_on(relay)
+    assert bank.balance("ann") == 151
+
+
+def test_account_that_appears_just_before_the_guard_is_closed(relay, raw, own_server, monkeypatch):
+    raw.flushall()
+    with redislock.Client(own_server.url) as other:
+        before_script(monkeypatch, relay, "close", lambda: other.init("bob", 5))
+        assert "contains accounts" in refusal(relay)
+
+
+def test_database_can_be_trusted_although_an_entry_cannot_be_read(bank, relay, raw, copied_ann):
+    raw.xadd(STREAM, {"writes": "junk"})
+    assert bank.withdraw("ann", 60)
+    trust_database(relay, print)
+    assert (bank.balance("ann"), relay.tables.count_late()) == (100, 1)
 
 
 def test_nothing_is_copied_to_a_deleted_file(bank, relay, raw, database):
