@@ -206,6 +206,13 @@ def test_history_limit_of_the_client(connect, client, strategy, limit, user):
     assert [e.amount for e in client.history(user)] == [3, 2, -1][:limit]
 
 
+def test_lower_history_limit_shortens_the_history_at_the_next_move(connect, client, user, user_has_100):
+    for _ in range(5):
+        assert client.withdraw(user, 1)
+    assert connect(history_limit=2).move({user: -1})
+    assert [e.balance for e in client.history(user)] == [94, 95]
+
+
 # ---- Users and keys
 
 

@@ -207,6 +207,14 @@ def test_documented_permissions_are_enough(make_relay, own_server, raw):
         assert client.balance("ann") == 40
 
 
+def test_batch_is_limited_in_entries(relay, raw):
+    for _ in range(250):
+        append_writes(raw, 1, ["set", "key", "", "x"])
+    relay.batch = 150
+    relay.step()
+    assert raw.xlen(STREAM) == 100
+
+
 def test_batch_is_limited_in_bytes(relay, raw):
     for number in range(5):
         append_writes(raw, 1, ["set", f"key-{number}", "", "x" * 900_000])

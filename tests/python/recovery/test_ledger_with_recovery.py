@@ -3,7 +3,7 @@
 import itertools
 import json
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from all_keys import read_all
@@ -43,6 +43,13 @@ def test_history_has_a_limit_and_the_stream_shows_quotas(bank, raw, ann_has_100)
 
 
 # ---- What is restored
+
+
+def test_new_history_of_a_restored_account_expires_with_it(bank, raw, crash_and_restore):
+    bank.init("ann", 100, expires_at=datetime.now(UTC) + timedelta(hours=1))
+    crash_and_restore()
+    assert bank.withdraw("ann", 1)
+    assert 3000 < raw.ttl(bank.keys("ann")["history"]) <= 3601
 
 
 def test_short_extension_does_not_shorten_a_restored_reservation(bank, crash_and_restore):
