@@ -135,8 +135,8 @@ def images_of(entries: Iterable[Entry]) -> dict[str, Image]:
             apply_writes(images, json.loads(entry.fields.get("writes", "[]")))
         except (ValueError, TypeError):  # skipping it would acknowledge a change that cannot be restored
             raise RefusedError(
-                f"the writes of the entry {to_id(entry.position)} cannot be read; use the clients' version "
-                "of redislock, or if another program has added it, run `redislock reconcile --trust redis`; "
-                "after a loss of data, use `--trust database`"
+                f"the writes of the entry {to_id(entry.position)} cannot be read. Use the clients' version "
+                "of redislock. If another program has added the entry, run `redislock reconcile --trust "
+                "redis`. If Redis has also lost data, use `--trust database` instead"
             ) from None
     return images

@@ -13,7 +13,9 @@ class ConflictError(redislock.Error):
     """Redis or the database has changed since it was read, so nothing was written. Begin again."""
 
     def __init__(self) -> None:
-        super().__init__("Redis was restarted, restored or replaced in the meantime; run the command again")
+        super().__init__(
+            "Redis was restarted or restored meanwhile, or another `reconcile` has run; run the command again"
+        )
 
 
 class BusyError(redislock.Error):

@@ -51,8 +51,9 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object]) -> bool:
     _check_other_streams(stream, view)
     if warning := _dangers_of_trusting_redis(relay, state, view):
         confirm(warning)
+    had_followed = state is not None and refusals.follows(state, view)
     view = _take_over(relay, state, view)
-    start = _retry(_reset, relay, state, view)
+    start = _retry(lambda: _reset(relay, state, view, must_follow=had_followed))
     # Only now: as long as the old copy can be trusted, it needs the writes of these entries.
     while _retry(lambda: relay.append(stream.read(ZERO, relay.batch, expected=view))):
         pass
@@ -99,15 +100,22 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) ->
     if view.restoring:
         found.append("Redis is only half restored, so its accounts do not fit together.")
     if relay.tables.count_late():
-        found.append("Redis may contain changes that redislock_late_changes lists; do not apply them twice.")
+        found.append(
+            "The balances on Redis may contain changes from redislock_late_changes; look at an account's "
+            "history before you apply one again."
+        )
     return " ".join(found)
 
 
-def _reset(relay: Relay, confirmed: State | None, view: View) -> str:
+def _reset(relay: Relay, confirmed: State | None, view: View, *, must_follow: bool) -> str:
     """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
     stream, old = relay.stream, relay.tables.state()
     _check_epoch(old, confirmed)
-    start = next_epoch(max(stream.read_again(view).copied, old.position if old else ZERO))
+    position = old.position if old else ZERO
+    view = stream.read(position, 0, expected=view)
+    if old and must_follow and not refusals.follows(old, view):
+        raise ConflictError  # Redis lacks changes, and the question did not say so
+    start = next_epoch(max(view.copied, position))
     new = State(stream.key, stream.prefix, stream.address, stream.layout, view.guard.token, start, "", "")
     relay.tables.reset(old, new)
     return start
@@ -117,12 +125,14 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
     """Delete the keys on Redis, and restore all of them. Clients wait meanwhile. See `trust_redis`."""
     stream = relay.stream
     state, view = _retry(_read_complete, relay)
-    lacks = "" if refusals.follows(state, view) else " Redis may contain changes that this database lacks."
+    lacks = "" if _can_copy(state, view) else " Redis may contain changes that this database lacks."
     confirm("All accounts on Redis will be deleted, and restored from the database." + lacks)
     view = _take_over(relay, state, view)
-    while _retry(_save_entries, relay, view):
+    while _retry(_copy_entries, relay, view):
         pass
     _retry(_refuse_older_snapshots, relay, state, view)
+    while _retry(_report_entries, relay, view):  # only now, when no slow relay can still copy them
+        pass
     for keys in stream.scan(view, state.layout):
         stream.call("erase", view, keys, restoring=view.guard.token)
     stream.call("forget", view)
@@ -132,18 +142,27 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
 
 def _refuse_older_snapshots(relay: Relay, confirmed: State, view: View) -> None:
     """Begin an epoch. Older snapshots would bring back the keys that the operator replaces now."""
-    state, _ = _read_complete(relay)
+    state, _ = _read_complete(relay, view)
     _check_epoch(state, confirmed)
     relay.tables.begin_epoch(state, view.guard.token, complete=next_epoch(state.position))
 
 
-def _save_entries(relay: Relay, expected: View) -> bool:
-    """Copy a batch of waiting entries, or report it as late if it cannot count. Return False at the end."""
-    state, _ = _read_complete(relay)
-    view = relay.stream.read(state.position, relay.batch, expected=expected)
-    if refusals.follows(state, view) and not refusals.has_gap(view):
-        with contextlib.suppress(RefusedError):  # an entry cannot be read
-            return relay.copy(state, view)
+def _can_copy(state: State, view: View) -> bool:
+    return refusals.follows(state, view) and not refusals.has_gap(view)
+
+
+def _copy_entries(relay: Relay, expected: View) -> bool:
+    """Copy a batch of waiting entries. Return False if there are none, or if they cannot count."""
+    state, view = _read_complete(relay, expected)
+    try:
+        return _can_copy(state, view) and relay.copy(state, view)
+    except RefusedError:  # an entry cannot be read
+        return False
+
+
+def _report_entries(relay: Relay, expected: View) -> bool:
+    """Report a batch of the remaining entries as late, and delete it. Return False at the end."""
+    state, view = _read_complete(relay, expected)
     if view.entries:
         relay.tables.report_late(state, view.entries)
         relay.stream.trim(view, view.entries[-1])
@@ -194,17 +213,17 @@ def _are_equal(one: Image | None, other: Image | None) -> bool:
     return one.value == other.value and one.members == other.members and same_expiry
 
 
-def _read(relay: Relay) -> tuple[State | None, View]:
+def _read(relay: Relay, expected: View | None = None) -> tuple[State | None, View]:
     """Read the database and Redis. Raise `ConflictError` if they differ only because a relay was faster."""
     state = relay.read_state()
-    view = relay.stream.read(state.position if state else ZERO, 1)
+    view = relay.stream.read(state.position if state else ZERO, relay.batch, expected)
     if state is None or not refusals.follows(state, view):
         relay.tables.check(state)
     return state, view
 
 
-def _read_complete(relay: Relay) -> tuple[State, View]:
-    state, view = _read(relay)
+def _read_complete(relay: Relay, expected: View | None = None) -> tuple[State, View]:
+    state, view = _read(relay, expected)
     if state is None or not state.complete:
         raise RefusedError(
             f"{relay.tables.url} has no complete copy of {relay.stream.key}; check --database, --prefix and "
@@ -216,7 +235,8 @@ def _read_complete(relay: Relay) -> tuple[State, View]:
 def _check_epoch(state: State | None, confirmed: State | None) -> None:
     """Raise `ConflictError` if an epoch has begun since the operator was asked.
 
-    Each command begins an epoch before it deletes anything. So two commands cannot delete one side each.
+    Each command begins an epoch before it deletes anything. Without this check, one command could delete the
+    database's copy while another one deletes the keys on Redis.
     """
     if (state and state.token) != (confirmed and confirmed.token):
         raise ConflictError
@@ -225,7 +245,7 @@ def _check_epoch(state: State | None, confirmed: State | None) -> None:
 def _take_over(relay: Relay, confirmed: State | None, view: View) -> View:
     """Make clients and relays wait. Return the view that later calls expect."""
     stream = relay.stream
-    _check_epoch(relay.tables.state(), confirmed)  # otherwise, this could stop a command that will succeed
+    _check_epoch(relay.tables.state(), confirmed)  # before the guard stops a faster command
     stream.check_master(view)
     return view._replace(guard=stream.close(view, "manual", secrets.token_hex(16)), cursor="")
 

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 TRUST_REDIS: Final = "redislock reconcile --trust redis"
 TRUST_DATABASE: Final = "redislock reconcile --trust database"
-_CHOOSE: Final = f"if Redis is right, run `{TRUST_REDIS}`; if the database is right, `{TRUST_DATABASE}`"
-_AFTER_A_LOSS: Final = f"{_CHOOSE}. After a loss, the database is right"
+_AFTER_A_LOSS: Final = f"if Redis has lost data or has loaded an old snapshot, run `{TRUST_DATABASE}`"
+_CHOOSE: Final = f"{_AFTER_A_LOSS}; if its balances are right, run `{TRUST_REDIS}`"
 
 
 def follows(state: State, view: View) -> bool:
@@ -61,10 +61,10 @@ def check_owner(stream: Stream, tables: Tables, states: Mapping[str, State], *, 
 
 def check(stream: Stream, tables: Tables, state: State | None, view: View) -> None:
     """Raise `RefusedError` if the relay must neither copy nor restore."""
-    # Then `--trust redis` could undo changes that only the database has.
+    # If Redis is old, `--trust redis` would undo changes that only the database has.
     may_be_old = state is not None and state.complete and not follows(state, view)
     if view.guard.mode == "manual":
-        otherwise = f"; but if Redis has lost data, run `{TRUST_DATABASE}`" if may_be_old else ""
+        otherwise = f"; but {_AFTER_A_LOSS}" if may_be_old else ""
         raise RefusedError(
             f"`redislock reconcile --trust` is running; if it was interrupted, run it again{otherwise}"
         )
@@ -78,7 +78,7 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
     if not is_in_use(state, view):
         _check_restore(stream, tables, state, view)
     if has_gap(view):
-        advice = _AFTER_A_LOSS if may_be_old else f"run `{TRUST_REDIS}`"
+        advice = _CHOOSE if may_be_old else f"run `{TRUST_REDIS}`"
         raise RefusedError(f"entries of {stream.key} were deleted before a relay had copied them; {advice}")
 
 
@@ -91,14 +91,15 @@ def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> 
     ends = tables.epoch_ends(state)
     if (view.token and view.copied > ends.get(view.token, ZERO)) or view.restoring not in ("", *ends):
         raise RefusedError(
-            f"{tables.url} lacks changes that a relay has copied from this Redis; all relays must use the "
-            f"same database: check --database, or restore a newer backup; otherwise, {_CHOOSE}"
+            f"{tables.url} lacks changes that a relay has copied from this Redis, or Redis has a snapshot "
+            "from before the last `--trust redis`. All relays must use the same database: check --database, "
+            f"and restore a newer backup if it has lost commits. Otherwise, {_CHOOSE}"
         )
-    # Also after the guard was closed: until then, clients without recovery could still create accounts.
+    # This is checked until the restore begins: a client can create an account just before the guard closes.
     must_be_empty = not view.token and not view.restoring
     if must_be_empty and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
         raise RefusedError(
-            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_AFTER_A_LOSS}"
+            f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}"
         )
     if view.token and view.copied < state.complete and not follows(state, view):
         raise RefusedError(

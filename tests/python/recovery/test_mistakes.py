@@ -1,11 +1,23 @@
 """An operator interrupts a command, forgets an option, or switches recovery off and on again."""
 
+import contextlib
 import sys
 from pathlib import Path
 
 import greenlet
 import pytest
-from relay_steps import HASH, STREAM, before_next, before_script, crash, execute, finish, refusal
+from relay_steps import (
+    HASH,
+    STREAM,
+    before_next,
+    before_script,
+    contents,
+    crash,
+    execute,
+    finish,
+    go_back,
+    refusal,
+)
 from waiting import in_background, wait_until
 
 import redislock
@@ -20,6 +32,13 @@ def switch_on(relay):
     questions = []
     trust_redis(relay, questions.append)
     return " ".join(questions)
+
+
+def decline(command, relay):
+    """Return the question of a command, and answer no."""
+    with pytest.raises(SystemExit) as caught:
+        command(relay, sys.exit)
+    return caught.value.code
 
 
 def interrupt():
@@ -133,7 +152,7 @@ def test_redis_that_was_erased_during_the_question_is_not_trusted(
     first = greenlet.greenlet(lambda: trust_database(relay, print))
     second = greenlet.greenlet(lambda: trust_redis(make_relay(), pause))
     pause = greenlet.getcurrent().switch
-    before_next(monkeypatch, reconcile, "_save_entries", pause)
+    before_next(monkeypatch, reconcile, "_copy_entries", pause)
     first.switch()
     assert second.switch() == "The complete copy in the database will be deleted."
     before_script(monkeypatch, relay, "forget", pause)
@@ -187,6 +206,55 @@ def test_command_on_a_former_master_does_not_replace_the_copy_of_the_new_one(
         assert client.balance("ann") == 40
 
 
+@pytest.mark.parametrize("moment", ["between the two reads", "during the question"])
+def test_redis_is_not_trusted_if_it_has_lost_changes_since_it_was_compared(
+    bank, relay, make_relay, raw, monkeypatch, copied_ann, moment
+):
+    def lose_a_withdrawal(*_):
+        earlier = contents(raw)
+        assert bank.withdraw("ann", 60)
+        finish(relay)
+        go_back(raw, earlier)
+
+    command = make_relay()
+    if moment == "between the two reads":
+        before_script(monkeypatch, command, "read", lose_a_withdrawal)
+    with pytest.raises(ConflictError):
+        trust_redis(command, lose_a_withdrawal if moment == "during the question" else print)
+    assert "may have lost changes" in decline(trust_redis, command)
+    trust_database(relay, print)
+    assert bank.balance("ann") == 40
+
+
+def test_change_that_a_slow_relay_copies_is_not_also_late(
+    bank, relay, make_relay, raw, monkeypatch, copied_ann
+):
+    for amount in (50, 7):
+        assert bank.deposit("ann", amount)
+    slow = make_relay()
+    state = slow.read_state()
+    view = slow.stream.read(state.position, slow.batch)
+    raw.xtrim(STREAM, 1, approximate=False)
+
+    def continue_copying():
+        with contextlib.suppress(ConflictError):
+            slow.copy(state, view)
+
+    before_next(monkeypatch, reconcile, "_refuse_older_snapshots", continue_copying)
+    trust_database(relay, print)
+    assert (bank.balance("ann"), relay.tables.count_late()) == (157, 0)
+
+
+@pytest.mark.parametrize("deleted", ["none", "first", "middle", "all"])
+def test_trusting_the_database_warns_of_a_gap(bank, relay, raw, copied_ann, deleted):
+    for _ in range(3):
+        assert bank.withdraw("ann", 10)
+    first, middle, last = (each for each, _ in raw.xrange(STREAM))
+    for each in {"none": [], "first": [first], "middle": [middle], "all": [first, middle, last]}[deleted]:
+        raw.xdel(STREAM, each)
+    assert ("database lacks" in decline(trust_database, relay)) == (deleted != "none")
+
+
 @pytest.mark.parametrize("overtaken_by", [trust_database, trust_redis, "a crash"])
 def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
     bank, relay, make_relay, raw, own_server, monkeypatch, copied_ann, overtaken_by
@@ -209,21 +277,21 @@ def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
     assert bank.balance("ann") == 40
 
 
-@pytest.mark.parametrize("cause", ["manual guard", "gap"])
+@pytest.mark.parametrize("cause", ["manual guard", "gap", "earlier first copy"])
 def test_advice_after_a_loss_is_to_trust_the_database(
     bank, relay, raw, own_server, monkeypatch, copied_ann, cause
 ):
-    if cause == "gap":
-        raw.save()
-    else:
+    raw.save()
+    if cause == "manual guard":
         before_next(monkeypatch, relay.tables, "reset", raw.save)
+    if cause != "gap":
         switch_on(relay)
     assert bank.withdraw("ann", 60)
     finish(relay)
     crash(own_server)
     if cause == "gap":
         raw.delete(STREAM)
-    assert "--trust database" in refusal(relay)
+    assert "an old snapshot, run `redislock reconcile --trust database`" in refusal(relay)
     trust_database(relay, print)
     assert bank.balance("ann") == 40
 
@@ -250,7 +318,7 @@ def test_trusting_redis_warns_that_late_changes_may_count(bank, relay, raw, monk
     for amount in (1, 50):
         assert bank.deposit("ann", amount)
     raw.xtrim(STREAM, 1, approximate=False)
-    before_next(monkeypatch, reconcile, "_refuse_older_snapshots", interrupt)
+    before_script(monkeypatch, relay, "scan", interrupt)
     with pytest.raises(InterruptedError):
         trust_database(relay, print)
     assert "redislock_late_changes" in switch_on(relay)
