@@ -221,9 +221,9 @@ def reconcile(
 
     def confirm(warning: str) -> None:
         if not yes and not sys.stdin.isatty():
-            fail(f"nothing was changed. {warning} To continue, add --yes")
+            fail(f"nothing was replaced. {warning} To continue, add --yes")
         if not yes and not typer.confirm(f"{warning} Continue?", err=True):
-            fail("nothing was changed")
+            fail("nothing was replaced")
 
     if trust is None and (yes or moved):
         invalid("--yes" if yes else "--moved", "needs --trust")

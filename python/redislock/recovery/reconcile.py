@@ -30,6 +30,8 @@ _ATTEMPTS: Final = 30
 # In milliseconds:
 _EXPIRY_TOLERANCE: Final = 1000  # before Redis 7, an expiry cannot be read exactly
 _CLOCK_TOLERANCE: Final = 10_000  # between this machine and Redis
+_ERASES: Final = "All accounts on Redis will be deleted, and restored from the database."
+_LOSES: Final = "Redis may contain changes that this database lacks."
 
 
 class Difference(NamedTuple):
@@ -102,7 +104,7 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) ->
     if relay.tables.count_late():
         found.append(
             "The balances on Redis may contain changes from redislock_late_changes; look at an account's "
-            "history before you apply one again."
+            "history before you apply its late change again."
         )
     return " ".join(found)
 
@@ -125,13 +127,16 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
     """Delete the keys on Redis, and restore all of them. Clients wait meanwhile. See `trust_redis`."""
     stream = relay.stream
     state, view = _retry(_read_complete, relay)
-    lacks = "" if _can_copy(state, view) else " Redis may contain changes that this database lacks."
-    confirm("All accounts on Redis will be deleted, and restored from the database." + lacks)
+    may_lose = not (_can_copy(state, view) or _is_all_copied(relay, state, view))
+    confirm(f"{_ERASES} {_LOSES}" if may_lose else _ERASES)
     view = _take_over(relay, state, view)
     while _retry(_copy_entries, relay, view):
         pass
-    _retry(_refuse_older_snapshots, relay, state, view)
-    while _retry(_report_entries, relay, view):  # only now, when no slow relay can still copy them
+    if not may_lose and not _is_all_copied(relay, *_retry(_read_complete, relay, view)):
+        confirm(f"Not all waiting entries could be copied. {_LOSES} Calls wait until you trust one side.")
+    _retry(_begin_epoch, relay, state, view)
+    # Until the epoch has begun, a slow relay could still copy an entry that this reports as late.
+    while _retry(_report_entries, relay, view):
         pass
     for keys in stream.scan(view, state.layout):
         stream.call("erase", view, keys, restoring=view.guard.token)
@@ -140,8 +145,8 @@ def trust_database(relay: Relay, confirm: Callable[[str], object]) -> None:
         _retry(relay.step)
 
 
-def _refuse_older_snapshots(relay: Relay, confirmed: State, view: View) -> None:
-    """Begin an epoch. Older snapshots would bring back the keys that the operator replaces now."""
+def _begin_epoch(relay: Relay, confirmed: State, view: View) -> None:
+    """Also make relays refuse older snapshots, which contain the keys that the operator replaces now."""
     state, _ = _read_complete(relay, view)
     _check_epoch(state, confirmed)
     relay.tables.begin_epoch(state, view.guard.token, complete=next_epoch(state.position))
@@ -149,6 +154,12 @@ def _refuse_older_snapshots(relay: Relay, confirmed: State, view: View) -> None:
 
 def _can_copy(state: State, view: View) -> bool:
     return refusals.follows(state, view) and not refusals.has_gap(view)
+
+
+def _is_all_copied(relay: Relay, state: State, view: View) -> bool:
+    """Return whether the database contains all entries that this Redis has had."""
+    end = relay.tables.epoch_ends(state).get(view.token)
+    return end is not None and view.last == view.copied <= end
 
 
 def _copy_entries(relay: Relay, expected: View) -> bool:
@@ -245,7 +256,7 @@ def _check_epoch(state: State | None, confirmed: State | None) -> None:
 def _take_over(relay: Relay, confirmed: State | None, view: View) -> View:
     """Make clients and relays wait. Return the view that later calls expect."""
     stream = relay.stream
-    _check_epoch(relay.tables.state(), confirmed)  # before the guard stops a faster command
+    _check_epoch(relay.tables.state(), confirmed)  # first, because a new guard stops other commands
     stream.check_master(view)
     return view._replace(guard=stream.close(view, "manual", secrets.token_hex(16)), cursor="")
 

@@ -240,7 +240,7 @@ def test_change_that_a_slow_relay_copies_is_not_also_late(
         with contextlib.suppress(ConflictError):
             slow.copy(state, view)
 
-    before_next(monkeypatch, reconcile, "_refuse_older_snapshots", continue_copying)
+    before_next(monkeypatch, reconcile, "_begin_epoch", continue_copying)
     trust_database(relay, print)
     assert (bank.balance("ann"), relay.tables.count_late()) == (157, 0)
 
@@ -255,6 +255,34 @@ def test_trusting_the_database_warns_of_a_gap(bank, relay, raw, copied_ann, dele
     assert ("database lacks" in decline(trust_database, relay)) == (deleted != "none")
 
 
+@pytest.mark.parametrize("cause", ["trimmed during the question", "gap after the first batch", "junk"])
+def test_trusting_the_database_asks_again_if_it_cannot_copy_all_entries(bank, relay, raw, copied_ann, cause):
+    def confirm(question):
+        if "database lacks" in question:
+            sys.exit()
+        if cause.startswith("trimmed"):
+            raw.xtrim(STREAM, 0, approximate=False)
+
+    for _ in range(3):
+        assert bank.withdraw("ann", 10)
+    if cause == "junk":
+        raw.xadd(STREAM, {"writes": "junk"})
+    elif cause.startswith("gap"):
+        relay.batch = 2
+        raw.xdel(STREAM, raw.xrange(STREAM)[-1][0])
+    with pytest.raises(SystemExit):
+        trust_database(relay, confirm)
+    switch_on(relay)
+    assert bank.balance("ann") == 70
+
+
+def test_repeated_command_does_not_warn_if_the_database_lacks_nothing(relay, monkeypatch, ann_has_100):
+    before_script(monkeypatch, relay, "forget", interrupt)
+    with pytest.raises(InterruptedError):
+        trust_database(relay, print)
+    assert "lacks" not in decline(trust_database, relay)
+
+
 @pytest.mark.parametrize("overtaken_by", [trust_database, trust_redis, "a crash"])
 def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
     bank, relay, make_relay, raw, own_server, monkeypatch, copied_ann, overtaken_by
@@ -266,7 +294,7 @@ def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
         else:
             overtaken_by(relay, print)
 
-    before_next(monkeypatch, reconcile, "_refuse_older_snapshots", overtake)
+    before_next(monkeypatch, reconcile, "_begin_epoch", overtake)
     with pytest.raises(ConflictError):
         trust_database(make_relay(), print)
     assert bank.withdraw("ann", 60)
