@@ -26,12 +26,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_ERASES: Final = "All accounts on Redis will be deleted, and restored from the database."
+_LOSES: Final = "Redis may contain changes that this database lacks."
 _ATTEMPTS: Final = 30
 # In milliseconds:
 _EXPIRY_TOLERANCE: Final = 1000  # before Redis 7, an expiry cannot be read exactly
 _CLOCK_TOLERANCE: Final = 10_000  # between this machine and Redis
-_ERASES: Final = "All accounts on Redis will be deleted, and restored from the database."
-_LOSES: Final = "Redis may contain changes that this database lacks."
 
 
 class Difference(NamedTuple):
