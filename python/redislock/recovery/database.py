@@ -15,7 +15,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 import redislock
 from redislock.recovery import schema
 from redislock.recovery.errors import BusyError
-from redislock.sql._urls import postgres_parameters, sqlite_path
+from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -177,6 +177,4 @@ def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
         connection.adapters.register_dumper(None, connection.adapters.get_dumper(bytes, PyFormat.BINARY))
         return connection
 
-    host = ":".join(given[each] for each in ("host", "port") if each in given)
-    shown = f"postgresql://{host}/{given.get('dbname', '')}"
-    return sa.create_engine("postgresql+psycopg://", creator=connect), shown
+    return sa.create_engine("postgresql+psycopg://", creator=connect), show_postgres(given)
