@@ -31,6 +31,7 @@ original = getattr(owner, name)
 
 def freeze(*arguments, **options):
     setattr(owner, name, original)
+    print("in the transaction", flush=True)
     os.kill(os.getpid(), signal.SIGSTOP)
     return original(*arguments, **options)
 
@@ -46,6 +47,7 @@ def test_second_relay_takes_over_from_a_frozen_one(bank, relay, own_server, data
     for number in range(100):
         bank.init(f"user-{number}", 1)
     frozen = start_python(FREEZING_RELAY, own_server.url, database, place)
+    assert frozen.stdout.readline() == "in the transaction\n"  # an earlier stop has another cause
     os.waitid(os.P_PID, frozen.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     attempts = 0  # each waits one second for the lock
     while True:
