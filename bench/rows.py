@@ -177,9 +177,10 @@ def _server_cost() -> Row:
     return Row("a withdrawal", tuple(clients), users=1)
 
 
-def _orders(title: str, *, sold_out: bool = False, limit: bool = False) -> Row:
-    client = Client("redislock", "server_cost", "orders", {"sold_out": sold_out, "limit": limit})
-    return Row(title, (client,), users=1, check_balance=False)
+def _batches(title: str, kind: str, **options: Any) -> Row:
+    """Return a benchmark of the server's CPU time. It has only one client, so `--old-build` compares it."""
+    client = Client("redislock", "server_cost", kind, options)
+    return Row(title, (client,), users=1, check_balance=kind == "client")
 
 
 def _budgets(*, move: bool = False, **accounts: int) -> Row:
@@ -242,9 +243,13 @@ ROWS: Final = {
         users=1,
     ),
     "server-cost": _server_cost(),
-    "order": _orders("an order of one item"),
-    "order-refused": _orders("a refused order", sold_out=True),
-    "order-limit": _orders("an order with `limit=`", limit=True),
+    "server-key": _batches("... with an idempotency key", "client", strategy="lua", client={}, keyed=True),
+    "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
+    "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
+    "server-reserve": _batches("`reserve` and `confirm`", "budgets", accounts=1),
+    "order": _batches("an order of one item", "orders", sold_out=False, limit=False),
+    "order-refused": _batches("a refused order", "orders", sold_out=True, limit=False),
+    "order-limit": _batches("an order with `limit=`", "orders", sold_out=False, limit=True),
     "budgets": _budgets(one_account=1, four_accounts=4),
     "quota": _budgets(one_quota=0),
     "move": _budgets(move=True, two_accounts=2),

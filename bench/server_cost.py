@@ -1,4 +1,4 @@
-"""What a withdrawal or an order costs the server: redislock, beside minimal scripts and the command INCREX.
+"""What a request costs the server: redislock, beside minimal scripts and the command INCREX.
 
 All of them send 64 requests together and wait for all replies, so the server needs equally many system calls.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import itertools
 from typing import TYPE_CHECKING, Any, Final
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import redis
 
 import redislock.asyncio
-from bench import loops
+from bench import budgets, loops
 from bench.work import AMOUNT, BALANCE, HISTORY, PREFIX, ConsistencyError, keys_of, user_name
 
 if TYPE_CHECKING:
@@ -97,6 +98,22 @@ def run_orders(job: Job) -> Sample:
                 if any(bool(each) == sold_out for each in await asyncio.gather(*calls)):
                     raise ConsistencyError("an order has not ended as the benchmark expects")
                 return True
+
+            yield lambda _: send_batch
+
+    return _per_request(loops.run_asyncio(connect, bool, job))
+
+
+def run_budgets(job: Job) -> Sample:
+    """Make the calls of `budgets.py` in batches. Each call of a batch has its own budgets."""
+
+    @contextlib.asynccontextmanager
+    async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
+        async with budgets.cooperative(dataclasses.replace(job, users=BATCH)) as make_call:
+            calls = [make_call(index) for index in range(BATCH)]
+
+            async def send_batch() -> bool:
+                return all(await asyncio.gather(*(call() for call in calls)))
 
             yield lambda _: send_batch
 
