@@ -25,17 +25,18 @@ local function change_quickly()
     return 'status=insufficient balances=' .. stored .. (is_order and ' order=yes' or '')
   end
 
-  local limit, text = tonumber(history_limit), string.format(balance < 2e9 and balance >= 0 and '%d' or '%.0f', balance)
-  local time = limit > 0 and redis.call('TIME')
+  local time = history_limit ~= '0' and redis.call('TIME')
   if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
-  local length, result = 0, ' balances=' .. text .. ' amounts=' .. amount
+  local text, length = redis.call('GET', balance_key), 0  -- the new balance; formatting a large number is slower
   if time then
     local entry = amount .. ' ' .. text .. ' ' .. time[1] .. string.sub('00000' .. time[2], -6, -4) .. ' ' .. action
     length = redis.pcall('LPUSH', history_key, entry .. (has_memo and ':' .. memo or '') .. (has_id and ' ' .. id or ''))
   end
-  local is_refused = type(length) == 'table' or length > 1.1 * limit and redis.pcall('LTRIM', history_key, 0, limit - 1).err
+  local is_refused = type(length) == 'table' or
+      length > 1.1 * history_limit and redis.pcall('LTRIM', history_key, 0, history_limit - 1).err
   if has_id and not is_refused then
-    local record = 'status=ok operation=change budgets=' .. name .. ' requested=' .. amount .. result
+    local record = 'status=ok operation=change budgets=' .. name .. ' requested=' .. amount .. ' balances=' .. text ..
+        ' amounts=' .. amount
     is_refused = redis.pcall('SET', record_key, has_memo and record .. ' memo=' .. memo or record, 'PX', ttl).err
   end
   if is_refused then  -- undo the writes; the general code reports the error
@@ -45,7 +46,7 @@ local function change_quickly()
     return nil
   end
   if lock_key then redis.pcall('DEL', lock_key) end
-  return 'status=ok' .. result
+  return 'status=ok balances=' .. text .. ' amounts=' .. amount
 end
 
 local quick_reply = change_quickly()
