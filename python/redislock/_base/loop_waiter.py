@@ -64,7 +64,7 @@ class AsyncWaiter:
         self._latest: LoopWaiter | None = None
         self._tasks: dict[asyncio.Task[Any], bool] = {}  # and whether `cancel_tasks` cancels them
         self._closed = False
-        self.credentials: Any = None  # as in `PerHub`
+        self.credentials: Any = None  # as in `BlockingWaiter`
 
     def run(self, operation: Operation, acks: Acks | None = None) -> Awaitable[Any]:
         if acks is not None:

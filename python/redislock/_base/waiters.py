@@ -211,19 +211,24 @@ def _close_in_hub(hub: Any, io: Any, driver: _core.LoopDriver) -> None:
         hub.loop.run_callback(_deliver, hub, finished)
 
 
-class PerHub:
-    """The base of objects that wait for the calls of a client: keeps a waiter for each gevent hub."""
+class BlockingWaiter:
+    """Runs the operations of one client. All threads of a process share a driver; each hub has its own."""
 
-    def __init__(self, kind: WaiterKind | None) -> None:
+    lifetime = None  # only event loops have one
+
+    def __init__(self, options: _core.Options, kind: WaiterKind | None) -> None:
         if kind not in ("thread", "gevent", None):
             raise ValueError("waiter (how calls wait) must be 'thread', 'gevent' or None")
+        self._options = options
         self._kind = kind
-        self._hubs: dict[int, Any] = {}
+        self._main = threading.main_thread().ident
+        self._threads: _core.ThreadDriver | None = None
+        self._hubs: dict[int, GeventWaiter] = {}
         self._lock = threading.RLock()  # reentrant: a finalizer may run while it is held
         self._closed = False
         self.credentials: Any = None  # a CredentialsThread, started before the first connection
 
-    def _waiter_of_hub(self) -> Any:
+    def _waiter_of_hub(self) -> GeventWaiter | None:
         """Return the waiter of this thread's gevent hub, or None if the call has to block the thread."""
         hub = None if self._kind == "thread" else hub_of_this_thread()
         if hub is None:
@@ -242,23 +247,8 @@ class PerHub:
                 self._hubs.pop(key).close()  # the thread of this hub has ended
             if self.credentials is not None:
                 self.credentials.start()
-            waiter = self._hubs[id(hub)] = self._make_waiter(hub)
+            waiter = self._hubs[id(hub)] = GeventWaiter(self._options, hub)
             return waiter
-
-    def _make_waiter(self, hub: Any) -> Any:
-        raise NotImplementedError
-
-
-class BlockingWaiter(PerHub):
-    """Runs the operations of one client. All threads of a process share a driver; each hub has its own."""
-
-    lifetime = None  # only event loops have one
-
-    def __init__(self, options: _core.Options, kind: WaiterKind | None) -> None:
-        super().__init__(kind)
-        self._options = options
-        self._main = threading.main_thread().ident
-        self._threads: _core.ThreadDriver | None = None
 
     def run(self, operation: _core.Operation, acks: Acks | None = None) -> Any:
         if acks is not None:
@@ -281,9 +271,6 @@ class BlockingWaiter(PerHub):
         if threads is None:
             threads = self._make_threads()
         return threads.run(operation, _get_ident() == self._main)  # signal handlers run only there
-
-    def _make_waiter(self, hub: Any) -> GeventWaiter:
-        return GeventWaiter(self._options, hub)
 
     def _make_threads(self) -> _core.ThreadDriver:
         with self._lock:
