@@ -123,12 +123,8 @@ class AsyncWaiter:
                 here.append(task)
                 if cancelled:
                     task.cancel()
-        try:
-            if here:
-                await asyncio.wait(here, timeout=1)
-        except asyncio.CancelledError:
-            self.close()
-            raise
+        if here:
+            await asyncio.wait(here, timeout=1)
 
     def close(self) -> None:
         """End all operations in progress. Later calls raise `ClosedError`."""
