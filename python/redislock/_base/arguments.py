@@ -6,16 +6,15 @@ import operator
 from typing import Final
 
 from redislock._base.durations import Seconds, to_seconds
-from redislock._base.limits import MAX_AMOUNT
+from redislock._base.limits import MAX_AMOUNT, is_integer
 
 _MAX_SECONDS: Final = 100_000_000
 
 
 def check_integer(name: str, value: int, least: int, most: int) -> int:
     """Return the argument as an int, if it is an integer from `least` to `most`."""
-    kind = type(value).__name__
-    if kind in ("bool", "bool_") or not hasattr(value, "__index__"):  # Python's and NumPy's booleans
-        raise TypeError(f"{name} must be an int, not {kind}")
+    if not is_integer(value):
+        raise TypeError(f"{name} must be an int, not {type(value).__name__}")
     number = operator.index(value)
     if not least <= number <= most:
         error = OverflowError if number > most >= MAX_AMOUNT else ValueError

@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import Final, TypeAlias, overload
 
+from redislock._base.limits import is_integer
+
 Seconds: TypeAlias = float | timedelta
 """A duration: a number of seconds or a `datetime.timedelta`."""
 
@@ -32,10 +34,8 @@ def to_seconds(name: str, value: object) -> float | None:
         return value.total_seconds()
     if value is None or isinstance(value, float):
         return value
-    kind = type(value).__name__
-    # NumPy's integers are accepted, too, but neither its booleans (`bool`, in NumPy 1 `bool_`) nor Python's.
-    if kind in ("bool", "bool_") or not hasattr(value, "__index__"):
-        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {kind}")
+    if not is_integer(value):
+        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {type(value).__name__}")
     return float(value)
 
 

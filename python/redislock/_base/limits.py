@@ -1,6 +1,6 @@
 """The limits of amounts and balances, on Redis and in SQL databases. The core has the same limits."""
 
-from typing import Final
+from typing import Final, SupportsIndex, TypeGuard
 
 MAX_AMOUNT: Final = 10**15 - 1
 """The largest amount of a request, and the largest limit of a quota. The lowest floor is its negative."""
@@ -13,3 +13,8 @@ MAX_RETRIES: Final = 1_000_000
 
 MAX_NAME_LENGTH: Final = 1024
 """Of a stock, a quota or a buyer, in bytes."""
+
+
+def is_integer(value: object) -> TypeGuard[SupportsIndex]:
+    """Return whether an argument counts as an integer. NumPy's integers do; booleans do not."""
+    return hasattr(value, "__index__") and type(value).__name__ not in ("bool", "bool_")  # `bool_`: NumPy 1

@@ -6,7 +6,7 @@ import functools
 import operator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, TypeVar, dataclass_transform, final
 
-from redislock._base.limits import MAX_AMOUNT
+from redislock._base.limits import MAX_AMOUNT, is_integer
 from redislock._base.status import Status
 
 if TYPE_CHECKING:
@@ -196,8 +196,8 @@ def _without_client(budget: Any) -> Any:
 
 def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[str | int, int]:
     """Return the changes of a transfer. Raise an error if they are invalid."""
-    kind = type(amount).__name__
-    if kind in ("bool", "bool_") or not hasattr(amount, "__index__"):  # Python's and NumPy's booleans
+    if not is_integer(amount):
+        kind = type(amount).__name__
         raise TypeError(f"amount must be an int in the smallest unit, like cents, not {kind}")
     number = operator.index(amount)
     if number < 1:

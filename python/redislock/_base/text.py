@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 from typing import TYPE_CHECKING
 
-from redislock._base.limits import MAX_NAME_LENGTH
+from redislock._base.limits import MAX_NAME_LENGTH, is_integer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -51,9 +51,8 @@ def show_duration(seconds: float) -> str:
 
 def to_name(argument: str, value: str | int) -> str:
     """Return a name that was given as a str or an int. As for accounts, 7 and "7" are the same."""
-    kind = type(value).__name__
-    if not isinstance(value, str) and (kind in ("bool", "bool_") or not hasattr(value, "__index__")):
-        raise TypeError(f"{argument} must be a str or an int, not {kind}")
+    if not isinstance(value, str) and not is_integer(value):
+        raise TypeError(f"{argument} must be a str or an int, not {type(value).__name__}")
     name = value if isinstance(value, str) else str(operator.index(value))
     if not 0 < len(name.encode(errors="replace")) <= MAX_NAME_LENGTH:
         raise ValueError(f"{argument} must not be empty, and at most {MAX_NAME_LENGTH} bytes long")
