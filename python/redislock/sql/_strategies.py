@@ -64,12 +64,7 @@ def atomic(transaction: Transaction, request: Request) -> Outcome:
 
 def for_update(transaction: Transaction, request: Request) -> Outcome:
     """Lock the rows, check the balances in Python, and write the new ones."""
-    balances = {}
-    for user in request.users:
-        balance = transaction.write(_READ_FOR_UPDATE, {"user": user}).scalar_one_or_none()
-        if balance is not None:
-            balances[user] = balance
-    return _check_and_write(transaction, request, balances)
+    return _check_and_write(transaction, request, _read_balances(transaction, request, lock=True))
 
 
 def version(transaction: Transaction, request: Request) -> Outcome:
@@ -99,8 +94,10 @@ def read_then_write(transaction: Transaction, request: Request) -> Outcome:
     return _check_and_write(transaction, request, _read_balances(transaction, request))
 
 
-def _read_balances(transaction: Transaction, request: Request) -> dict[str, int]:
-    found = {user: transaction.read(READ, {"user": user}).scalar_one_or_none() for user in request.users}
+def _read_balances(transaction: Transaction, request: Request, *, lock: bool = False) -> dict[str, int]:
+    """Return the balances of the request's accounts that exist. With `lock`, also lock their rows."""
+    run, query = (transaction.write, _READ_FOR_UPDATE) if lock else (transaction.read, READ)
+    found = {user: run(query, {"user": user}).scalar_one_or_none() for user in request.users}
     return {user: balance for user, balance in found.items() if balance is not None}
 
 
