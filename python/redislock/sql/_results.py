@@ -6,7 +6,6 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.result import Result
-from redislock._base.status import Status
 from redislock._base.text import to_name
 
 if TYPE_CHECKING:
@@ -37,7 +36,7 @@ def to_result(
     refusing = _find_refusing(outcome, involved)
     only, *others = users
     return Result(
-        Status(outcome.status),
+        outcome.status,
         None if others else balances.get(only),
         amount=None if others else amounts.get(only),
         refused_by=None if refusing is None else named.get(refusing, refusing),
