@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 import redislock
-from redislock._base.text import printable, show_duration
+from redislock._base.text import show_duration
 from redislock.cli._common import (
     Json,
     Output,
@@ -16,6 +16,7 @@ from redislock.cli._common import (
     flag,
     integer,
     invalid,
+    make_console,
     number,
     option,
     print_json,
@@ -201,10 +202,8 @@ def _describe_feature(name: str, problem: str | None) -> str:
 
 
 def _print_health(lines: list[str], warnings: list[str]) -> None:
-    from rich.console import Console
-
-    console = Console(markup=False, highlight=False, soft_wrap=True)
+    console = make_console()
     for line in lines:
-        console.print(printable(line))
+        console.print(line, soft_wrap=True)
     for warning in warnings:
-        console.print(printable(f"warning: {warning}"), style="yellow")
+        console.print(f"warning: {warning}", style="yellow", soft_wrap=True)
