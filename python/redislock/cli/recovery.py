@@ -110,7 +110,6 @@ def relay(
             workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
         first = workers[0].relay
         print_text(f"moving changes from {first.stream.client.url} to {first.tables.url}")
-        sys.stdout.flush()
         with print_warnings(logging.getLogger("redislock.relay")):
             _work(workers, timeout, once=once)
     typer.echo(f"total: {sum(each.relay.moved for each in workers):,} moved")
@@ -178,7 +177,6 @@ class _Printer:
         has_recovered = self._errors and not errors
         if has_recovered or (moved != self._moved and time.monotonic() >= self._due):
             typer.echo(f"{moved:,} moved")
-            sys.stdout.flush()
             self._moved, self._due = moved, time.monotonic() + _INTERVAL
         self._errors = errors
 
