@@ -204,6 +204,7 @@ def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[
         raise ValueError("amount must be at least 1")
     if number > MAX_AMOUNT:
         raise OverflowError("amount must be at most 10^15-1")
-    if str(source) == str(target):
+    # Equal names would be one key of the dict, and only the deposit would remain. 7 and "7" are one account.
+    if source == target or str(source) == str(target):
         raise ValueError("source and target must be two accounts")
     return {source: -number, target: number}

@@ -1,5 +1,6 @@
 """Moves between accounts: names with hash tags, idempotency keys, and accounts that are named twice."""
 
+import enum
 import itertools
 
 import pytest
@@ -70,6 +71,16 @@ def test_account_that_is_named_twice_is_an_error(client):
     for source, target in [("a", "a"), (1, "1"), ("1", 1)]:
         with pytest.raises(ValueError, match=r"account|user|twice"):
             client.transfer(source, target, 1)
+
+
+def test_transfer_between_equal_names_creates_no_money(client, user):
+    """These names print differently, but are one key of a dict, in which only the deposit would remain."""
+    member = enum.Enum("Accounts", {"own": user}, type=str).own
+    client.init(user, 100)
+    for source, target in [(user, member), (member, user), (1, True), (1, 1.0)]:
+        with pytest.raises(ValueError, match="two accounts"):
+            client.transfer(source, target, 30)
+    assert client.balance(user) == 100
 
 
 def test_changes_must_be_a_dict(client):
