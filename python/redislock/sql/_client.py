@@ -13,6 +13,7 @@ from redislock._base.errors import ClosedError, ConfigurationError, Error
 from redislock._base.limits import MAX_RETRIES
 from redislock._base.options import environment_retries
 from redislock._base.pickling import OnlyCopyable
+from redislock._base.result import Result, transfer_changes
 from redislock._base.strategies import names_on
 from redislock.sql import _accounts, _health, _history, _idempotency, _migration
 from redislock.sql._arguments import check_amount, check_balance, check_floor, check_name
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from typing import Self, TypeAlias, Unpack
 
     from redislock._base.durations import Seconds
-    from redislock._base.result import Result
     from redislock._base.strategies import SqlStrategy
     from redislock._core import Health, HistoryEntry
     from redislock.sql._idempotency import Strategy
@@ -325,10 +325,7 @@ class Client(OnlyCopyable):
         Raises:
             OutcomeUnknownError: the commit got no reply. With a key, the client first repeats the request.
         """
-        if check_name("source", source) == check_name("target", target):
-            raise ValueError("source and target must be two accounts")
-        number = check_amount(amount)
-        changes = {source: -number, target: number}
+        changes = transfer_changes(check_name("source", source), check_name("target", target), amount)
         request = self._make_request(changes, "transfer", idempotency_key, idempotency_ttl)
         call = self._make_change(for_update, request, timeout)
         return self._get_result(call, connection, [source, target], request.changes)
