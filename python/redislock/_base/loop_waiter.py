@@ -64,7 +64,7 @@ class AsyncWaiter:
         self._latest: LoopWaiter | None = None
         self._tasks: dict[asyncio.Task[Any], bool] = {}  # and whether `cancel_tasks` cancels them
         self._closed = False
-        self.credentials: Any = None  # as in `PerHub`
+        self.credentials: Any = None  # as in `BlockingWaiter`
 
     def run(self, operation: Operation, acks: Acks | None = None) -> Awaitable[Any]:
         if acks is not None:
@@ -123,12 +123,8 @@ class AsyncWaiter:
                 here.append(task)
                 if cancelled:
                     task.cancel()
-        try:
-            if here:
-                await asyncio.wait(here, timeout=1)
-        except asyncio.CancelledError:
-            self.close()
-            raise
+        if here:
+            await asyncio.wait(here, timeout=1)
 
     def close(self) -> None:
         """End all operations in progress. Later calls raise `ClosedError`."""
