@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 KEYS_PER_PAGE: Final = 1000  # also keeps statements below their limit of parameters
 MEMBERS_PER_PAGE: Final = 5000
 _KEPT_LONGER: Final = 3_600_000  # milliseconds for which a row remains after its `keep`
+_CLEANING_ROUND: Final = 5000  # milliseconds after which the search for old rows begins at the start again
 _MAX_TEXT: Final = 2000  # bytes
 _ALL_STATES: Final = sa.select(relay_state)
 
@@ -52,6 +53,7 @@ class Tables:
         self.database = Database(url, timeout)
         self.url = self.database.url
         self._stream = stream
+        self._round = self._cleaned = 0  # the round of `_clean`, and the `keep` that it has reached
 
     # ---- The state
 
@@ -163,10 +165,20 @@ class Tables:
         self.database.upsert(db, redis_members, added, "score")
 
     def _clean(self, db: sa.Connection, *, now: int, limit: int) -> None:
-        """Delete at most `limit` keys that no snapshot of Redis can bring back."""
+        """Delete at most `limit` keys that no snapshot of Redis can bring back.
+
+        PostgreSQL keeps deleted rows in the index until a vacuum, so the search continues after them.
+        The next round finds rows that were written behind this place, or whose deletion was rolled back.
+        """
+        if self._round != now // _CLEANING_ROUND:
+            self._round, self._cleaned = now // _CLEANING_ROUND, 0
         keys = redis_keys.c
-        query = sa.select(keys.id).where(keys.stream == self._stream, keys.keep < max(0, now - _KEPT_LONGER))
-        ids = db.scalars(query.order_by(keys.keep).limit(limit)).all()
+        is_old = keys.keep >= self._cleaned, keys.keep < max(0, now - _KEPT_LONGER)
+        query = sa.select(keys.id, keys.keep).where(keys.stream == self._stream, *is_old)
+        rows = db.execute(query.order_by(keys.keep).limit(limit)).all()
+        if rows:
+            self._cleaned = rows[-1].keep
+        ids = [each.id for each in rows]
         _delete(db, redis_members.c.key_id, ids)
         _delete(db, keys.id, ids)
 

@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 import pytest
+import sqlalchemy as sa
 from relay_steps import (
     HASH,
     STREAM,
@@ -17,6 +18,7 @@ from relay_steps import (
     finish,
     go_back,
     on_both_databases,
+    on_postgres,
     refusal,
 )
 from sql_query import query
@@ -262,6 +264,38 @@ def test_expired_rows_are_deleted_in_small_steps(relay, raw, database):
     append_writes(raw, 2 * HOUR, ["set", "new", "", ""])
     finish(relay)
     assert len(stored_names(database)) == 500 - (2 + 100) + 1
+
+
+@on_postgres
+def test_search_for_expired_rows_skips_the_deleted_ones(relay, raw, database):
+    """They remain in the index until a vacuum, so each step would be slower than the one before."""
+    append_writes(raw, 1, *(["set", f"key-{number}", str(1 + number), ""] for number in range(20_000)))
+    finish(relay)
+    execute(database, "ALTER TABLE redislock_redis_keys SET (autovacuum_enabled = off)")
+    append_writes(raw, 2 * HOUR, *(["set", f"new-{number}", "", ""] for number in range(9000)))
+    finish(relay)
+    pages = []
+
+    @sa.event.listens_for(relay.tables.database._engine, "before_cursor_execute")
+    def explain(_connection, cursor, statement, parameters, _context, _many):
+        if statement.startswith("SELECT") and "keep <" in statement:
+            cursor.execute(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement}", parameters)
+            plan = cursor.fetchone()[0][0]["Plan"]
+            pages.append(plan["Shared Hit Blocks"] + plan["Shared Read Blocks"])
+
+    append_writes(raw, 2 * HOUR + 1)
+    finish(relay)
+    assert max(pages) < 120  # at most one for each of 100 rows, and a few of the index
+
+
+def test_row_that_expires_before_the_deleted_ones_is_deleted_too(relay, raw, database):
+    append_writes(raw, 2 * HOUR, ["set", "first", "2000", ""])
+    finish(relay)
+    append_writes(raw, 2 * HOUR, ["set", "second", "1000", ""])
+    finish(relay)
+    append_writes(raw, 2 * HOUR + 5000)
+    finish(relay)
+    assert stored_names(database) == set()
 
 
 @on_both_databases
