@@ -53,9 +53,8 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object]) -> bool:
     _check_other_streams(stream, view)
     if warning := _dangers_of_trusting_redis(relay, state, view):
         confirm(warning)
-    had_followed = state is not None and refusals.follows(state, view)
     view = _take_over(relay, state, view)
-    start = _retry(lambda: _reset(relay, state, view, must_follow=had_followed))
+    start = _retry(_reset, relay, state, view)
     # Only now: as long as the old copy can be trusted, it needs the writes of these entries.
     while _retry(lambda: relay.append(stream.read(ZERO, relay.batch, expected=view))):
         pass
@@ -109,16 +108,16 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) ->
     return " ".join(found)
 
 
-def _reset(relay: Relay, confirmed: State | None, view: View, *, must_follow: bool) -> str:
+def _reset(relay: Relay, confirmed: State | None, view: View) -> str:
     """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
     stream, old = relay.stream, relay.tables.state()
     _check_epoch(old, confirmed)
     position = old.position if old else ZERO
-    view = stream.read(position, 0, expected=view)
-    if old and must_follow and not refusals.follows(old, view):
+    now = stream.read(position, 0, expected=view)
+    if old and confirmed and refusals.follows(confirmed, view) and not refusals.follows(old, now):
         raise ConflictError  # Redis lacks changes, and the question did not say so
-    start = next_epoch(max(view.copied, position))
-    new = State(stream.key, stream.prefix, stream.address, stream.layout, view.guard.token, start, "", "")
+    start = next_epoch(max(now.copied, position))
+    new = State(stream.key, stream.prefix, stream.address, stream.layout, now.guard.token, start, "", "")
     relay.tables.reset(old, new)
     return start
 
