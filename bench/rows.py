@@ -243,7 +243,16 @@ ROWS: Final = {
         users=1,
     ),
     "server-cost": _server_cost(),
-    "server-key": _batches("... with an idempotency key", "client", strategy="lua", client={}, keyed=True),
+    "server-key": _batches(
+        "a withdrawal with an idempotency key", "client", strategy="lua", client={}, keyed=True
+    ),
+    "server-stream": _batches(
+        "a withdrawal with a change stream",
+        "client",
+        strategy="lua",
+        client={"change_stream": True},
+        keyed=False,
+    ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
     "server-reserve": _batches("`reserve` and `confirm`", "budgets", accounts=1),

@@ -31,6 +31,7 @@ CLOSED_LOOPS = [
     "keys",
     "http",
     "gevent",
+    "server-reserve",
     "order-refused",
     "order-limit",
     "locust",
