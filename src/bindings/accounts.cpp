@@ -543,7 +543,6 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
 }  // namespace
 
 void register_accounts(py::module_& m) {
-    m.attr("Operation") = operation_type();
     define_reply(m);
     const auto none = py::none();
     const accounts::settings settings;

@@ -92,7 +92,6 @@ public:
     using py::object::object;
     explicit operation_object(py::object from) noexcept : py::object(std::move(from)) {}
 };
-py::handle operation_type();
 py::object wrap_operation(operation_ptr operation);
 /// Sets what an operation is counted as, and what it is about, for example an account.
 void describe_operation(py::handle operation, std::shared_ptr<statistics> statistics, std::size_t counted_as,
@@ -199,6 +198,7 @@ py::class_<T> define_class(py::module_& m, const char* name, const char* doc) {
 
 void register_options(py::module_& m);
 void register_results(py::module_& m);
+void register_operation(py::module_& m);
 void register_accounts(py::module_& m);
 void register_coordination(py::module_& m);
 void register_thread_driver(py::module_& m);

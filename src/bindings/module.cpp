@@ -35,6 +35,7 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
           "Return the default of each setting by name; durations are in seconds.");
     register_options(m);
     register_results(m);
+    register_operation(m);
     register_accounts(m);
     register_coordination(m);
     register_thread_driver(m);

@@ -174,15 +174,17 @@ py::handle make_type() {
     return type;
 }
 
+py::handle operation_type;  // set during the import, and never destroyed
+
 }  // namespace
 
-py::handle operation_type() {
-    static const py::handle type = make_type();
-    return type;  // never destroyed
+void register_operation(py::module_& m) {
+    operation_type = make_type();
+    m.attr("Operation") = operation_type;
 }
 
 py::object wrap_operation(operation_ptr operation) {
-    auto* object = PyObject_New(operation_fields, reinterpret_cast<PyTypeObject*>(operation_type().ptr()));
+    auto* object = PyObject_New(operation_fields, reinterpret_cast<PyTypeObject*>(operation_type.ptr()));
     if (object == nullptr) throw py::error_already_set();
     new (&object->operation) operation_ptr(std::move(operation));
     new (&object->wait) task_wait;
@@ -201,7 +203,7 @@ void describe_operation(py::handle operation, std::shared_ptr<statistics> statis
 }
 
 const operation_ptr* unwrap_operation(py::handle object) {
-    if (reinterpret_cast<PyObject*>(Py_TYPE(object.ptr())) != operation_type().ptr()) return nullptr;
+    if (reinterpret_cast<PyObject*>(Py_TYPE(object.ptr())) != operation_type.ptr()) return nullptr;
     return &fields_of(object.ptr()).operation;
 }
 

@@ -1,5 +1,4 @@
 // The results of operations on accounts: Result, HistoryEntry, Health. Small, immutable, compared by value.
-#include <pybind11/gil_safe_call_once.h>
 #include <pybind11/stl.h>
 
 #include <algorithm>
@@ -45,7 +44,7 @@ private:
     py::handle descriptor_;
 };
 
-// The class in _base/result.py. Its constructor would make a withdrawal a fifth slower. Never destroyed.
+// The class in _base/result.py. Its constructor would make a withdrawal a fifth slower.
 struct result_class {
     py::handle type = py::object(py::module_::import("redislock._base.result").attr("Result")).release();
     result_field status{type, "status"}, balance{type, "balance"}, amount{type, "amount"},
@@ -54,6 +53,10 @@ struct result_class {
         refunded{type, "refunded"}, expires_in{type, "expires_in"}, created{type, "created"},
         attempts{type, "attempts"}, elapsed{type, "elapsed"}, replayed{type, "replayed"};
 };
+
+// Set during the import, and never destroyed.
+const result_class* result_fields = nullptr;
+std::array<py::handle, status_count> status_members;
 
 // {budget: number}; empty if one of them is not known.
 py::dict dict_of(py::handle budget, const py::object& number) {
@@ -146,22 +149,10 @@ void register_health(py::module_& m) {
 
 }  // namespace
 
-py::handle status_member(status value) {
-    // Enum members are never destroyed, so references to them can be cached.
-    static const auto members = [] {
-        std::array<py::handle, status_count> all;
-        const py::object type = py::module_::import("redislock._base.status").attr("Status");
-        for (std::size_t i = 0; i < status_count; ++i)
-            all[i] = type(std::string(to_string(static_cast<status>(i)))).release();
-        return all;
-    }();
-    return members[static_cast<std::size_t>(value)].inc_ref();
-}
+py::handle status_member(status value) { return status_members[static_cast<std::size_t>(value)].inc_ref(); }
 
 py::object result_as_object(const receipt& receipt, py::handle budget) {
-    PYBIND11_CONSTINIT static py::gil_safe_call_once_and_store<result_class> stored;
-    const result_class& fields =
-        stored.call_once_and_store_result([] { return result_class{}; }).get_stored();
+    const result_class& fields = *result_fields;
     auto result = py::reinterpret_steal<py::object>(
         PyType_GenericAlloc(reinterpret_cast<PyTypeObject*>(fields.type.ptr()), 0));
     if (!result) throw py::error_already_set();
@@ -199,6 +190,10 @@ std::string repr_of(const char* name, const py::dict& fields) {
 }
 
 void register_results(py::module_& m) {
+    result_fields = new result_class;
+    const py::object status_type = py::module_::import("redislock._base.status").attr("Status");
+    for (std::size_t i = 0; i < status_count; ++i)
+        status_members[i] = status_type(std::string(to_string(static_cast<status>(i)))).release();
     register_entry(m);
     register_health(m);
 }

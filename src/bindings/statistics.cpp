@@ -10,21 +10,17 @@
 namespace redislock::bindings {
 namespace {
 
-std::vector<std::string>& operation_names() {
-    static auto& names = *new std::vector<std::string>;
-    return names;
-}
+auto& operation_names = *new std::vector<std::string>;  // filled during the import, and never destroyed
 
 }  // namespace
 
 std::size_t statistics::number_of(std::string operation) {
-    auto& names = operation_names();
-    if (names.size() == max_operations) throw std::length_error("max_operations is too small");
-    names.push_back(std::move(operation));
-    return names.size() - 1;
+    if (operation_names.size() == max_operations) throw std::length_error("max_operations is too small");
+    operation_names.push_back(std::move(operation));
+    return operation_names.size() - 1;
 }
 
-const std::string& statistics::name_of(std::size_t operation) { return operation_names().at(operation); }
+const std::string& statistics::name_of(std::size_t operation) { return operation_names.at(operation); }
 
 std::string statistics::outcome_name(std::size_t outcome) {
     switch (outcome) {

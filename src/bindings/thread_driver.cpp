@@ -13,6 +13,8 @@ namespace {
 constexpr nanos signal_check_interval = 50 * millisecond;
 constexpr nanos log_interval = 1 * second;  // of calls that wait for long
 
+auto& leaked_drivers = *new std::vector<std::shared_ptr<engine::thread_driver>>;  // see `abandon_after_fork`
+
 // Thread-safe.
 class thread_driver {
 public:
@@ -69,7 +71,6 @@ public:
     void abandon_after_fork() {
         if (!driver_) return;
         driver_->abandon_after_fork();
-        static auto& leaked_drivers = *new std::vector<std::shared_ptr<engine::thread_driver>>;
         leaked_drivers.push_back(std::exchange(driver_, nullptr));
     }
 

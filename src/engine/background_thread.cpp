@@ -92,12 +92,13 @@ void after_fork_in_child() {
     start_mutex.unlock();
 }
 
+const int atfork_error = pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
+
 result<background_thread*> get_or_start_thread() {
     const std::scoped_lock lock(start_mutex);
     if (stopped) return {errc::closed, "the process is exiting"};
     if (auto* found = current.load()) return found;
-    static const int registered = pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
-    if (registered != 0) return {errc::configuration, "out of memory in pthread_atfork"};
+    if (atfork_error != 0) return {errc::configuration, "out of memory in pthread_atfork"};
     try {
         current = new background_thread;  // NOLINT(cppcoreguidelines-owning-memory)
     } catch (const std::system_error& failure) {

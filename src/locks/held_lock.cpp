@@ -99,15 +99,12 @@ struct loss_queue {
     bool stopped = false;
 };
 
-loss_queue& losses() {
-    static auto& queues = *new per_process<loss_queue>;  // NOLINT(cppcoreguidelines-owning-memory)
-    return queues.get();
-}
+auto& losses = *new per_process<loss_queue>;  // never destroyed, because threads may still use it at exit
 
 }  // namespace
 
 void push_loss(std::shared_ptr<held_lock> lock) {
-    auto& queue = losses();
+    auto& queue = losses.get();
     {
         const std::scoped_lock guard(queue.mutex);
         queue.waiting.push_back(std::move(lock));
@@ -116,7 +113,7 @@ void push_loss(std::shared_ptr<held_lock> lock) {
 }
 
 std::shared_ptr<held_lock> next_loss(nanos timeout) {
-    auto& queue = losses();
+    auto& queue = losses.get();
     std::unique_lock lock(queue.mutex);
     // `never` would overflow.
     queue.changed.wait_for(lock, std::chrono::nanoseconds(std::min(timeout, 86400 * second)),
@@ -128,7 +125,7 @@ std::shared_ptr<held_lock> next_loss(nanos timeout) {
 }
 
 void stop_losses() {
-    auto& queue = losses();
+    auto& queue = losses.get();
     {
         const std::scoped_lock lock(queue.mutex);
         queue.stopped = true;

@@ -35,19 +35,12 @@ identity make_identity() {
 }
 
 std::atomic<std::uint32_t> forks = 0;
-void reset_in_child();
-
-// Notices forks by C code, too, for which Python runs no hooks.
-void watch_forks() {
-    [[maybe_unused]] static const int registered = pthread_atfork(nullptr, nullptr, reset_in_child);
-}
 
 // Replaced only in a forked child, which has one thread. The old object is leaked, because another thread of
 // the parent may have been reading it.
 std::atomic<const identity*> current_identity = nullptr;
 
 const identity& get_identity() {
-    watch_forks();
     const identity* found = current_identity.load(std::memory_order_acquire);
     if (found != nullptr) return *found;
     auto made = std::make_unique<const identity>(make_identity());
@@ -60,6 +53,9 @@ void reset_in_child() {
     forks.fetch_add(1, std::memory_order_relaxed);
     current_identity.store(nullptr, std::memory_order_release);
 }
+
+// Notices forks by C code, too, for which Python runs no hooks.
+[[maybe_unused]] const int atfork_error = pthread_atfork(nullptr, nullptr, reset_in_child);
 
 }  // namespace
 
@@ -94,9 +90,6 @@ std::string owner_of(std::string_view token) {
     return text;
 }
 
-std::uint32_t generation() noexcept {
-    watch_forks();
-    return forks.load(std::memory_order_relaxed);
-}
+std::uint32_t generation() noexcept { return forks.load(std::memory_order_relaxed); }
 
 }  // namespace redislock::locks

@@ -23,7 +23,7 @@ std::string make_token(std::string_view task, std::string_view client_name);
 std::string owner_of(std::string_view token);
 
 /// The number of forks between the first process and this one. Objects that were created in another
-/// generation belong to a parent process. Counting starts at the first use of this file's functions.
+/// generation belong to a parent process.
 std::uint32_t generation() noexcept;
 
 /// An object of which each forked child gets a new one. It leaks that of its parent, whose mutexes may be

@@ -19,14 +19,11 @@ struct service_list {
     }
 };
 
-service_list& all_services() {
-    static auto& lists = *new per_process<service_list>;  // NOLINT(cppcoreguidelines-owning-memory)
-    return lists.get();
-}
+auto& all_services = *new per_process<service_list>;  // never destroyed, like the threads that use it
 
 result<std::shared_ptr<lock_service>> service_for(const server_key& server,
                                                   const engine::backend_factory& factory) {
-    auto& list = all_services();
+    auto& list = all_services.get();
     {
         const std::scoped_lock lock(list.mutex);
         if (auto found = list.find(server)) return found;
@@ -74,7 +71,7 @@ queue_entry::~queue_entry() {
 void end_all() {
     std::vector<std::shared_ptr<lock_service>> services;
     {
-        auto& list = all_services();
+        auto& list = all_services.get();
         const std::scoped_lock lock(list.mutex);
         for (const auto& [server, each] : list.services) {
             if (auto service = each.lock()) services.push_back(std::move(service));

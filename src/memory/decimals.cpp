@@ -16,10 +16,7 @@
 namespace redislock::memory {
 namespace {
 
-locale_t c_locale() noexcept {
-    static const locale_t locale = newlocale(LC_ALL_MASK, "C", nullptr);
-    return locale;
-}
+const locale_t c_locale = newlocale(LC_ALL_MASK, "C", nullptr);
 
 // digits * 10^exponent
 struct decimal {
@@ -67,7 +64,7 @@ std::string format(const decimal& number) {
 
 }  // namespace
 
-c_locale_scope::c_locale_scope() noexcept : previous_(uselocale(c_locale())) {}
+c_locale_scope::c_locale_scope() noexcept : previous_(uselocale(c_locale)) {}
 
 c_locale_scope::~c_locale_scope() { uselocale(static_cast<locale_t>(previous_)); }
 

@@ -15,12 +15,6 @@ namespace redislock::memory {
 // server.
 class server_registry {
 public:
-    // Never destroyed, because servers may outlive static objects.
-    static server_registry& instance() {
-        static auto* registry = new server_registry;
-        return *registry;
-    }
-
     void add(server& server) {
         const std::scoped_lock lock(mutex_);
         servers_.push_back(&server);
@@ -40,45 +34,45 @@ public:
         return names_.try_emplace(std::string(name), std::move(created)).first->second;
     }
 
-private:
-    server_registry() {
-        pthread_atfork([] { instance().lock_all(); }, [] { instance().unlock_all(); },
-                       [] {
-                           instance().clear_subscribers();
-                           instance().unlock_all();
-                       });
-    }
     void lock_all() {
         names_mutex_.lock();
         mutex_.lock();
         for (server* each : servers_) each->mutex_.lock();
-    }
-    // Called in the child: the subscribers belong to the parent, whose loops must not be woken.
-    void clear_subscribers() {
-        for (server* each : servers_) each->state_.subscribers.clear();
     }
     void unlock_all() {
         for (server* each : servers_) each->mutex_.unlock();
         mutex_.unlock();
         names_mutex_.unlock();
     }
+    void unlock_all_in_child() {
+        // The subscribers belong to the parent, whose loops must not be woken.
+        for (server* each : servers_) each->state_.subscribers.clear();
+        unlock_all();
+    }
 
+private:
     std::mutex names_mutex_;
     std::map<std::string, std::shared_ptr<server>, std::less<>> names_;
     std::mutex mutex_;
     std::vector<server*> servers_;
 };
 
+namespace {
+
+auto& registry = *new server_registry;  // never destroyed, because servers may outlive static objects
+[[maybe_unused]] const int atfork_error = pthread_atfork(
+    [] { registry.lock_all(); }, [] { registry.unlock_all(); }, [] { registry.unlock_all_in_child(); });
+
+}  // namespace
+
 std::shared_ptr<server> server::named(std::string_view name) {
     if (name.empty()) return std::make_shared<server>();
-    return server_registry::instance().named(name);
+    return registry.named(name);
 }
 
-server::server(clock_sources clocks, script_limits limits) : state_(clocks, limits) {
-    server_registry::instance().add(*this);
-}
+server::server(clock_sources clocks, script_limits limits) : state_(clocks, limits) { registry.add(*this); }
 
-server::~server() { server_registry::instance().remove(*this); }
+server::~server() { registry.remove(*this); }
 
 session::session(std::shared_ptr<memory::server> server) : server_(std::move(server)) {
     const std::scoped_lock lock(server_->mutex_);

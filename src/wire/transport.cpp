@@ -31,15 +31,6 @@ ssize_t write_without_signal(redisContext* context) {
     return -1;
 }
 
-void disable_sigpipe(redisContext& context) {
-    static const redisContextFuncs without_sigpipe = [&context] {
-        redisContextFuncs table = *context.funcs;
-        table.write = write_without_signal;
-        return table;
-    }();
-    context.funcs = &without_sigpipe;
-}
-
 void prepare_socket(int fd) {
     // hiredis does not set this flag, so child processes would keep the socket open.
     fcntl(fd, F_SETFD, FD_CLOEXEC);
@@ -68,9 +59,13 @@ error connection_error(std::string reason) {
     return {errc::connection_failed, std::move(reason)};
 }
 
-transport::transport(redisContext* context) : context_(context), builder_(std::make_unique<reply_builder>()) {
+transport::transport(redisContext* context)
+    : context_(context),
+      functions_(std::make_unique<redisContextFuncs>(*context->funcs)),
+      builder_(std::make_unique<reply_builder>()) {
     builder_->attach(*context_->reader);
-    disable_sigpipe(*context_);
+    functions_->write = write_without_signal;
+    context_->funcs = functions_.get();
 }
 
 transport::~transport() {

@@ -14,6 +14,7 @@
 #include "wire/tls.hpp"
 
 struct redisContext;
+struct redisContextFuncs;
 
 namespace redislock::wire {
 
@@ -59,6 +60,7 @@ private:
     error failure(std::string_view action) const;
 
     redisContext* context_;
+    std::unique_ptr<redisContextFuncs> functions_;  // those of hiredis, but `write` raises no SIGPIPE
     std::unique_ptr<reply_builder> builder_;
     bool tls_ = false;
 };

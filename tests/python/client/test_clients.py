@@ -310,6 +310,22 @@ def test_from_redis_rejects_other_objects():
 
 # ---- Threads and loops
 
+# Making a member of an enum is slow here, so Python switches to another thread meanwhile.
+FIRST_RESULTS = """
+    import enum, threading, time, redislock
+    make = enum.EnumType.__call__
+    enum.EnumType.__call__ = lambda *arguments, **options: time.sleep(0.01) or make(*arguments, **options)
+    client, results = redislock.Client("memory://", timeout=60), []
+    threads = [threading.Thread(target=lambda: results.append(client.withdraw("ann", 1))) for _ in range(4)]
+    for each in threads: each.start()
+    for each in threads: each.join()
+    print(*(each.status for each in results))
+"""
+
+
+def test_threads_can_get_the_first_results_of_a_process_at_the_same_time():
+    assert run_python(FIRST_RESULTS).split() == ["missing"] * 4
+
 
 @pytest.mark.threads
 def test_threads_share_one_client(backend_url, user):

@@ -177,3 +177,16 @@ def test_library_does_not_import_what_is_built_on_it():
                 assert not (parts[0] == "redislock" and set(parts[1:2]) & upper_modules), (
                     f"{each.name}: {name}"
                 )
+
+
+def test_no_static_variable_is_initialized_at_its_first_use():
+    """C++ locks such a variable meanwhile. If another thread forks then, the child waits for ever."""
+    variable = re.compile(r"^ +(?:\S+ )?static (?!constexpr)[^(=\n]*[=;].*", re.MULTILINE)
+    for text in (
+        "static auto& list = *new list;",
+        "[[maybe_unused]] static const int n = f();",
+        "static list all;",
+    ):
+        assert variable.search(f"    {text}")
+    found = [line for each in sources() for line in variable.findall(each.read_text(encoding="utf-8"))]
+    assert [line for line in found if "[] = {" not in line] == []  # arrays of constants need no lock
