@@ -94,7 +94,7 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) ->
         found.append("Redis was copied to another database so far. Its relays will stop working.")
     if state is not None and state.complete:
         found.append("The complete copy in the database will be deleted.")
-    if state is not None and (state.complete or state.digest) and not refusals.follows(state, view):
+    if _may_lack_changes(state, view):
         found.append("Redis may have lost changes that only this copy contains.")
     if state is not None and state.layout != relay.stream.layout:
         found.append("--balance-key or --stock-key is not the same as last time.")
@@ -108,14 +108,19 @@ def _dangers_of_trusting_redis(relay: Relay, state: State | None, view: View) ->
     return " ".join(found)
 
 
+def _may_lack_changes(state: State | None, view: View) -> bool:
+    """Return whether the database may contain changes that Redis has lost."""
+    return state is not None and bool(state.complete or state.digest) and not refusals.follows(state, view)
+
+
 def _reset(relay: Relay, confirmed: State | None, view: View) -> str:
     """Empty the database's copy, and begin an epoch that neither side has used. Return its start."""
     stream, old = relay.stream, relay.tables.state()
     _check_epoch(old, confirmed)
     position = old.position if old else ZERO
     now = stream.read(position, 0, expected=view)
-    if old and confirmed and refusals.follows(confirmed, view) and not refusals.follows(old, now):
-        raise ConflictError  # Redis lacks changes, and the question did not say so
+    if _may_lack_changes(old, now) and not _may_lack_changes(confirmed, view):
+        raise ConflictError  # the question did not say so
     start = next_epoch(max(now.copied, position))
     new = State(stream.key, stream.prefix, stream.address, stream.layout, now.guard.token, start, "", "")
     relay.tables.reset(old, new)

@@ -397,3 +397,25 @@ def test_wrong_stream_needs_confirmation_after_a_loss(make_relay, raw, right, wr
 def test_balance_key_that_matches_foreign_keys_is_refused(balance_key):
     with pytest.raises(redislock.ConfigurationError, match="balance_key"):
         redislock.Client("redis://127.0.0.1:1", recovery=True, balance_key=balance_key)
+
+
+def test_copy_that_became_complete_meanwhile_is_not_deleted_after_a_loss(
+    bank, relay, make_relay, raw, monkeypatch, copied_ann
+):
+    """The second command has seen an empty copy, so it had no reason to ask."""
+
+    def complete_the_copy_and_lose_a_withdrawal():
+        earlier = contents(raw)
+        first.switch()
+        assert bank.withdraw("ann", 60)
+        finish(relay)
+        go_back(raw, earlier)
+
+    first, second = greenlet.greenlet(lambda: switch_on(relay)), make_relay()
+    before_script(monkeypatch, relay, "open", greenlet.getcurrent().switch)
+    first.switch()
+    before_script(monkeypatch, second, "close", complete_the_copy_and_lose_a_withdrawal)
+    with contextlib.suppress(ConflictError):
+        assert switch_on(second) == ""
+    trust_database(relay, print)
+    assert bank.balance("ann") == 40
