@@ -7,6 +7,7 @@
 -- The fast path, for the usual withdrawal, deposit or order: one account or stock, no reservations, no change stream, and a
 -- new idempotency key, if any. It returns the reply, or nil if the general code must decide.
 -- Only the action `move` can have several budgets, tuples or quotas. A floor is never positive.
+-- It reads the new balance, which is faster than formatting a large number. Only on Kvrocks can the key have expired by then.
 -- The function stands first, because Lua needs time to create each function that it passes.
 local function change_quickly()
   local action, name, amount, floor, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)
@@ -27,7 +28,7 @@ local function change_quickly()
 
   local time = history_limit ~= '0' and redis.call('TIME')
   if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
-  local text, length = redis.call('GET', balance_key), 0  -- the new balance; formatting a large number is slower
+  local text, length = redis.call('GET', balance_key) or string.format('%.0f', balance), 0
   if time then
     local entry = amount .. ' ' .. text .. ' ' .. time[1] .. string.sub('00000' .. time[2], -6, -4) .. ' ' .. action
     length = redis.pcall('LPUSH', history_key, entry .. (has_memo and ':' .. memo or '') .. (has_id and ' ' .. id or ''))

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import socket
+from datetime import UTC, datetime, timedelta
 
 import programs
 import pytest
@@ -289,3 +290,14 @@ def test_proxy_without_a_server_is_named_as_a_cause(start_listener, connect, tmp
     client = connect(f"{scheme}://127.0.0.1:{port}")
     with pytest.raises(redislock.ConnectionError, match=r"TLS.*proxy"):
         client.balance("ann")
+
+
+@pytest.mark.ci
+def test_account_that_expires_during_a_withdrawal_causes_no_error(strict, connect):
+    """On Kvrocks, keys also expire while a script runs."""
+    client = connect(strict)
+    for user in range(300):
+        client.init(user, 10**6)
+        client.expire(user, datetime.now(UTC) + timedelta(milliseconds=4))
+        while client.withdraw(user, 1):
+            pass
