@@ -53,7 +53,8 @@ def to_name(argument: str, value: str | int) -> str:
     """Return a name that was given as a str or an int. As for accounts, 7 and "7" are the same."""
     if not isinstance(value, str) and not is_integer(value):
         raise TypeError(f"{argument} must be a str or an int, not {type(value).__name__}")
-    name = value if isinstance(value, str) else str(operator.index(value))
+    # A plain str, because a subclass, such as an enum, can have another text in an f-string.
+    name = str.__str__(value) if isinstance(value, str) else str(operator.index(value))
     if not 0 < len(name.encode(errors="replace")) <= MAX_NAME_LENGTH:
         raise ValueError(f"{argument} must not be empty, and at most {MAX_NAME_LENGTH} bytes long")
     return name

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from redislock._base.result import BudgetName, Result
@@ -79,7 +80,7 @@ def _find_stored(stored: list[list[tuple[str, str]]], passed: Sequence[Any]) -> 
     """Return budgets and sources of a stored request, as the caller has named them if possible."""
 
     def name_of(source: Any) -> Any:
-        return source if isinstance(source, BudgetName) else str(source)
+        return source if isinstance(source, BudgetName | str) else str(operator.index(source))
 
     names = [[BudgetName(name, kind) if kind else name for name, kind in budget] for budget in stored]
     sources = {name_of(each): each for each in sources_of(passed)}

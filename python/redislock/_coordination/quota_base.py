@@ -128,7 +128,8 @@ class BaseQuota(OnlyCopyable, BudgetName):
             raise ValueError("limit must be from 0 to 10^15-1")
         self._accounts: Accounts = client._accounts
         self._run = client._run
-        kind = f"quota:{per}" if buyer is None else f"limit:{per or 'ever'}:{buyer}"
+        unit = to_name("per", per or "ever")
+        kind = f"quota:{unit}" if buyer is None else f"limit:{unit}:{buyer}"
         self._source = Source(to_name("the name of a quota", name), kind, limit=limit)
         self._per = per
         self._start = start

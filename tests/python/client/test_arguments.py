@@ -241,3 +241,19 @@ def test_invalid_waiters():
     for value in ["", "asyncio", "threads", 5]:
         with pytest.raises(ValueError, match="waiter"):
             redislock.Client("memory://", waiter=value)
+
+
+class Unhashable(str):  # noqa: PLW1641 - like an array of NumPy without dimensions
+    """A name that cannot be a key in the dicts of a result."""
+
+    __slots__ = ()
+
+    def __eq__(self, other):
+        return self.lower() == other.lower()
+
+
+@pytest.mark.parametrize("method", ["withdraw", "deposit"])
+def test_unhashable_name_is_refused_before_anything_is_changed(shop, method):
+    with pytest.raises(TypeError, match=r"user .* str or int"):
+        getattr(shop, method)(Unhashable("ann"), 10)
+    assert shop.balance("ann") == 100

@@ -1,5 +1,6 @@
 """Requests over several budgets, in every API and on every backend."""
 
+import enum
 import time
 from datetime import UTC, datetime, timedelta
 
@@ -190,3 +191,11 @@ def test_tuples_that_share_a_member_can_use_the_same_id(client, user):
     assert client.reserve((free, bob), 5, "r", hold=600)
     assert client.cancel((free, ann), "r")
     assert (client.balance(free), client.reservations(free).total) == (5, 5)
+
+
+def test_result_of_a_stored_request_finds_an_account_that_is_an_int_enum(shop):
+    fees = enum.Enum("Accounts", {"fees": 7}, type=int).fees
+    shop.init(fees, 100)
+    assert shop.reserve({fees: 10, "ann": 5}, "job")
+    result = shop.confirm(fees, "job")
+    assert (result.balance, result.amount, result.balances) == (90, 10, {fees: 90, "ann": 95})

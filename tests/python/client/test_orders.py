@@ -1,5 +1,6 @@
 """Orders: requests that take from a stock. All their budgets pay completely, or none pays anything."""
 
+import enum
 import time
 
 import pytest
@@ -136,3 +137,9 @@ def test_nothing_is_taken_twice_if_a_reservation_outlives_its_record(shop, order
     assert tuple(again.result.balances[each] for each in order) == left() == (8, 2, 60)
     assert again.cancel()
     assert left() == (10, 4, 100)
+
+
+def test_buyer_has_one_limit_even_if_the_name_is_an_enum(mugs):
+    ann = enum.Enum("Buyers", {"first": "ann"}, type=str).first
+    assert mugs.order(2, "o1", user="ann", limit=2)
+    assert mugs.order(2, "o2", user=ann, limit=2).status == "insufficient"

@@ -1,5 +1,6 @@
 """Quotas in every API and on every backend: limits per period, clocks and errors."""
 
+import enum
 import time
 import types
 from datetime import UTC, date, datetime, timedelta
@@ -292,3 +293,9 @@ def test_accounts_do_not_include_quotas():
         client.init("ann", 7)
         client.quota("calls", 100).acquire()
         assert list(client.accounts()) == ["ann"]
+
+
+def test_period_that_is_an_enum_names_the_same_quota(make_quota):
+    year = enum.Enum("Per", {"YEAR": "year"}, type=str).YEAR
+    assert make_quota(2, per="year").acquire(2)
+    assert not make_quota(2, per=year).acquire(2)
