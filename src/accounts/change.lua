@@ -1,14 +1,14 @@
 -- Changes one or more budgets: all or none. This script withdraws, deposits, moves and orders. Amounts are negative for payments.
 --
--- With the token of a lock, it is the commit of the lock strategy: it checks that the token still holds the lock, and
--- releases the lock. With the option `expected`, it is the commit of a custom rule: the balance must still be this one, and
--- the lock stays held.
+-- `withdraw_lock` takes a lock, reads the balance, and then calls this script with the token of the lock. The script checks that
+-- the token still holds the lock, and releases it. `client.change` lets a function of the user, the rule, compute the amount
+-- from the balance. It sends the option `expected`: the balance must still be this one, and the lock stays held.
 
 -- The fast path, for the usual withdrawal, deposit or order: one account or stock, no reservations, no change stream, and a
 -- new idempotency key, if any. It returns the reply, or nil if the general code must decide.
 -- Only the action `move` can have several budgets, tuples or quotas. A floor is never positive.
--- It reads the new balance, which is faster than formatting a large number. Only on Kvrocks can the key have expired by then.
--- The function stands first, because Lua needs time to create each function that it passes.
+-- The second GET is faster than formatting a large number. It needs a fallback, because some servers expire keys during a script.
+-- The function stands first, because Lua creates each function anew in each call, when it reaches the definition.
 local function change_quickly()
   local action, name, amount, floor, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)
   local balance_key, history_key, _, record_key = unpack(KEYS)
@@ -59,13 +59,12 @@ local function operation_of(request)
   return request.options.expected and 'rule' or request.action == 'move' and 'move' or 'change'
 end
 
--- A rule can return another amount each time.
 local function answer_repetition(request)
   local record, operation = request.record, operation_of(request)
   if not record and request.lock_key and not request.holds_lock then return {status = 'lock_lost'} end
   if not record then return nil end
   local is_same = record.operation == operation and has_same_budgets(request) and not has_other_buyer(request) and
-      (operation == 'rule' or record.requested == request.amounts)
+      (operation == 'rule' or record.requested == request.amounts)  -- a rule can return another amount each time
   request.is_replayed = is_same
   return is_same and record or {status = 'mismatch'}
 end

@@ -1,9 +1,10 @@
--- Charges each budget of a reservation, and returns what is left of the reserved amounts. If these do not suffice, or have
--- expired, the balances pay the rest. An order, which takes from a stock, is paid completely or cancelled for good.
+-- Charges each budget of a reservation. What is left of the reserved amounts goes back to the balances. If these amounts do not
+-- suffice, or have expired, the balances pay the rest. An order, which takes from a stock, is paid completely or cancelled
+-- for good.
 --
--- The amount of a budget is its charge, or '-' for what `reserve` has asked for. With the option `same`, the caller has
--- given a number instead of a dict, as in `confirm(900)`. If the budgets have reserved different amounts, they probably count
--- different things, such as tokens and cents, so this is refused.
+-- The amount of a budget is its charge, or '-' for what `reserve` has asked for. The option `same` means that the caller has
+-- given one charge for all budgets. The script refuses such a charge if the budgets have reserved different amounts, because
+-- they probably count different things, such as tokens and cents.
 -- The floors of the request are ignored: those in the record apply.
 -- include ledger/run
 -- include ledger/reservations
@@ -59,6 +60,7 @@ local function cancel_order(request, refused_by)
   return store_settlement(request, result)
 end
 
+-- Whether anything can pay: an account, a quota, or the open reservation of an account that has expired.
 local function has_account(request)
   for _, account in ipairs(request.accounts) do
     if account.balance or account.is_quota or (account.reserved_until or 0) > request.now then return true end

@@ -1,6 +1,6 @@
 -- The rules of budgets, for the second phase. These functions change only Lua tables.
 
-local MAX_SUM = 9e15  -- a tuple with more reports this, because larger sums are not exact
+local MAX_SUM = 9e15  -- the largest sum that is reported for a tuple; larger sums would not be exact
 
 local function available(account)
   return account.balance and math.max(0, account.balance - account.floor) or 0

@@ -11,7 +11,7 @@ local function load_reservation(request)
   local record, index = request.record, 0
   request.reserved_until = 0
   if not record or record.budgets ~= request.names then return end
-  -- The members of an expired reservation can still be in the sets, and `end_reservation` removes them.
+  -- Only in these two states can members be in the sets.
   if record.state ~= 'reserved' and record.state ~= 'expired' then return end
   local amounts = split(record.reserved)
   for _, budget in ipairs(request.budgets) do
@@ -75,9 +75,10 @@ local function prolong(request, time)
   request.new_record = request.record
 end
 
--- Removes the reservation from all accounts, gives them the floors of `reserve`, and returns its money. This does not count as
--- `added`. `account.reserved` still says how much it was.
--- Returns whether anything was reserved. ZREM is sent even if the member is gone, so that the script works on a full server.
+-- Ends the reservation in all accounts: they get the floors of `reserve`, and their money back, which does not count as `added`.
+-- `account.reserved` still says how much it was. Returns whether anything was reserved.
+-- The member is listed in `removed` even if it is gone or listed already. So the first write is a ZREM, after which a full
+-- server allows all writes.
 local function end_reservation(request)
   local floors, was_reserved = split(request.record.floors), false
   for index, account in ipairs(request.accounts) do
