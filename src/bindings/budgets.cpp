@@ -40,10 +40,8 @@ accounts::source to_source(const client_state& client, const py::object& object,
                       ? accounts::source{unwrap(client.scheme.keys_of(to_user(object, label))), {}, floor}
                       : to_named_source(client, fields);
     check_stream(client, source.keys);
-    if (PyObject_Hash(object.ptr()) == -1) {  // it becomes a key in the dicts of the result
-        PyErr_Clear();
+    if (Py_TYPE(object.ptr())->tp_hash == PyObject_HashNotImplemented)  // results use it as a key of dicts
         throw py::type_error(std::string(label) + " is not hashable; pass a plain str or int");
-    }
     return source;
 }
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
+
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.text import to_name
@@ -25,6 +27,8 @@ def check_floor(floor: int) -> int:
 def check_name(name: str, value: str | int) -> str:
     """Return the name of an account, or an idempotency key, as text that a database can store."""
     text = to_name(name, value)
+    if not isinstance(value, Hashable):  # it becomes a key in the dicts of the result
+        raise TypeError(f"{name} is not hashable; pass a plain str or int")
     if "\0" in text:
         raise ValueError(f"{name} must not contain a NUL character, which databases cannot store in text")
     try:

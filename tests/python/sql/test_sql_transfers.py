@@ -190,3 +190,11 @@ def test_a_transfer_from_or_to_a_locked_account_gives_lock_busy(connect, postgre
             result = client.transfer(source, target, 1)
             assert (result.status, result.balances, result.refused_by) == ("lock_busy", {}, None)
     assert client.transfer(a, b, 1).balances == {a: 99, b: 101}
+
+
+def test_unhashable_name_is_refused_before_anything_is_changed(client, accounts):
+    a, b, _ = accounts
+    unhashable = type("Unhashable", (str,), {"__hash__": None})
+    with pytest.raises(TypeError, match=r"source .* str or int"):
+        client.transfer(unhashable(a), b, 30)
+    assert client.balance(a) == 100
