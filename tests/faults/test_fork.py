@@ -176,3 +176,30 @@ def test_sockets_are_not_inherited_by_started_programs(server, connect, raw, use
     )
     assert "socket:" not in output
     assert "anon_inode" not in output
+
+
+# Each import in the thread is slow here, and the process forks during the first one.
+FIRST_USE = """
+    import os, signal, sys, threading, time, redislock
+    client, forking = redislock.Client("memory://", timeout=60), threading.Event()
+    def use(name):
+        if sys.argv[1] == "once": client.once(name, ttl=60).run(lambda: 1)
+        else: client.quota(name, 5, tz="Europe/Berlin").acquire()
+    def delay(event, arguments):
+        if event == "exec" and threading.current_thread() is thread and not forking.is_set():
+            forking.set(); time.sleep(0.5)
+    thread = threading.Thread(target=lambda: (use("parent"), forking.set()))
+    sys.addaudithook(delay)
+    thread.start(); forking.wait()
+    if os.fork() == 0:
+        signal.alarm(30)
+        use("child")
+        os._exit(0)
+    print(os.wait()[1])
+"""
+
+
+@pytest.mark.parametrize("feature", ["once", "quota"])
+def test_child_can_use_what_another_thread_was_using_for_the_first_time(feature):
+    """Python locks a module while it imports it. A child inherits this lock."""
+    assert programs.run_python(FIRST_USE, feature) == "0\n"

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import copy
+import importlib
 import os
 import time
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
+from redislock import _core
 from redislock._base.durations import to_seconds
 from redislock._base.errors import (
     LockLostError,
@@ -14,6 +16,7 @@ from redislock._base.errors import (
     TimeoutError,  # noqa: A004
     WrongTypeError,
 )
+from redislock._base.import_lock import import_lock
 from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._coordination.entity_base import check_codec, encode
@@ -23,7 +26,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
-    from redislock import _core
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
     from redislock._locks.scope import Owner
@@ -95,6 +97,8 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         stale: Seconds,
     ) -> None:
         check_codec(codec)
+        with import_lock:  # the other methods then find the module complete
+            importlib.import_module("redislock._coordination.result_codec")
         self._client = client
         self._core: _core.Coordination = client._coordination
         self._locks: _core.Locks = client._locks
@@ -148,8 +152,6 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         Without a party, it must not run. Then the process gets no identity yet, which copies of its memory
         image would share.
         """
-        from redislock import _core
-
         token = b"-" if party_id is None else _core.make_token(party_id, self._client._client_name)
         return self._locks.acquire(
             [self._lock_key],

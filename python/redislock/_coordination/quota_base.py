@@ -7,6 +7,7 @@ import time
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
+from redislock._base.import_lock import import_lock
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName, Source
@@ -93,10 +94,11 @@ def find_zone(tz: str) -> tzinfo:
         raise TypeError(f"tz must be a name like 'Europe/Berlin', not {type(tz).__name__}")
     if tz == "UTC":
         return UTC
-    from zoneinfo import ZoneInfo
-
     try:
-        return ZoneInfo(tz)
+        with import_lock:  # `ZoneInfo` can import tzdata
+            from zoneinfo import ZoneInfo
+
+            return ZoneInfo(tz)
     except (KeyError, ValueError, OSError):  # OSError: the name of a folder, such as "Europe"
         raise ValueError(
             f"tz={tz!r} is not in this machine's time zone database. If the name is correct, the database is "

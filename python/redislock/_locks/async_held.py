@@ -10,6 +10,7 @@ from redislock._base.durations import to_seconds
 from redislock._base.errors import ClosedError, LockError, LockNotOwnedError
 from redislock._base.pickling import NotPicklable
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
+from redislock._locks.holders import describe_holders
 from redislock._locks.scope import lifetime_of
 from redislock._locks.target import TokenLock
 
@@ -30,8 +31,6 @@ _EXPLAIN_TIMEOUT = 0.2  # maximum seconds that an error is delayed to find out w
 
 async def explained(target: Target, error: LockError) -> LockError:
     """Add to the text of an error who holds the lock, if the server says so in time. Return the error."""
-    from redislock._locks.holders import describe_holders  # not needed by programs without errors
-
     facts = repr(target.label)
     with contextlib.suppress(Exception):  # the caller needs the error, whatever happens here
         facts = describe_holders(await target.run(target.locks.list(target.keys, _EXPLAIN_TIMEOUT)))
