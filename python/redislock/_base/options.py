@@ -16,6 +16,7 @@ from redislock import _core
 from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import ConfigurationError
 from redislock._base.limits import MAX_RETRIES
+from redislock._base.text import enum_value
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -220,7 +221,7 @@ def add_account_defaults(options: Mapping[str, Any]) -> dict[str, Any]:
     """Add `prefix` and `max_retries` from the environment. The native core has the other defaults."""
     return {
         **options,
-        "prefix": environment_prefix() if "prefix" not in options else options["prefix"],
+        "prefix": environment_prefix() if "prefix" not in options else enum_value(options["prefix"]),
         "max_retries": environment_retries() if "max_retries" not in options else options["max_retries"],
     }
 
@@ -236,8 +237,8 @@ def _to_text(name: str, value: object) -> str:
     if isinstance(value, (float, timedelta)):
         return repr(to_seconds(name, value))
     if isinstance(value, Mapping):
-        value = ",".join(f"{named}={actual}" for named, actual in value.items())
-    text = os.fspath(value) if isinstance(value, os.PathLike) else str(value)
+        value = ",".join(f"{enum_value(named)}={enum_value(actual)}" for named, actual in value.items())
+    text = os.fspath(value) if isinstance(value, os.PathLike) else str(enum_value(value))
     return _check_encoding(name, text)
 
 

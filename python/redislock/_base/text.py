@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import enum
 import operator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from redislock._base.limits import MAX_NAME_LENGTH, is_integer
 
@@ -47,6 +48,14 @@ def show_duration(seconds: float) -> str:
         if 0 < seconds < limit * 0.9995:  # with three digits, the rest is rounded up to the next unit
             return f"{seconds * factor:.3g} {unit}"
     return f"{seconds:.3g} s" if seconds else "0 ms"
+
+
+def enum_value(argument: object) -> Any:
+    """Return the value of a member of a str or int enum, and any other argument unchanged.
+
+    Such a member equals its value, but `str` and f-strings turn it into a text like ``Plan.PRO``.
+    """
+    return argument.value if isinstance(argument, enum.Enum) and isinstance(argument, str | int) else argument
 
 
 def to_name(argument: str, value: str | int) -> str:

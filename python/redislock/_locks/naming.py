@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import functools
 import inspect
+import random
+import string
 from contextlib import _AsyncGeneratorContextManager, _GeneratorContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redislock._base.durations import to_seconds
 from redislock._base.log import logger
+from redislock._base.text import enum_value
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping, Sequence
 
     from redislock._base.durations import Seconds
 
@@ -81,15 +84,21 @@ def with_options_of(
     return decorate
 
 
+class _NameFormatter(string.Formatter):
+    """Formats a member of a str or int enum like its value, so that both name the same key."""
+
+    def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> tuple[Any, Any]:
+        value, parameter = super().get_field(field_name, args, kwargs)
+        return enum_value(value), parameter
+
+
 def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
     """Return a function that formats the name of the lock with the arguments of a call."""
-    from string import Formatter
-
     if not isinstance(name, str):
         raise TypeError(f"the lock's name must be a str, not {type(name).__name__}")
     if not name:
         raise ValueError("the lock's name must not be empty")
-    fields = [(field, spec) for _, field, spec, _ in Formatter().parse(name) if field is not None]
+    fields = [(field, spec) for _, field, spec, _ in _NameFormatter().parse(name) if field is not None]
     if not fields:
         fixed = name.format()
         return lambda *_, **__: fixed
@@ -108,7 +117,7 @@ def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
     def name_of(*args: Any, **kwargs: Any) -> str:
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
-        return name.format_map(bound.arguments)
+        return _NameFormatter().vformat(name, (), bound.arguments)
 
     return name_of
 
@@ -216,6 +225,4 @@ def check_attempts(retries: int, retry_delay: Seconds) -> float:
 
 def random_delay(retry_delay: float) -> float:
     """Return a random delay before the next attempt, so that callers do not retry at the same time."""
-    import random
-
     return retry_delay * random.uniform(0.5, 1.5)  # noqa: S311  # no secret

@@ -1,6 +1,7 @@
 """Invalid arguments: the error names the argument, and nothing is sent to the server."""
 
 import decimal
+import enum
 import fractions
 import math
 
@@ -257,3 +258,15 @@ def test_unhashable_name_is_refused_before_anything_is_changed(shop, method):
     with pytest.raises(TypeError, match=r"user .* str or int"):
         getattr(shop, method)(Unhashable("ann"), 10)
     assert shop.balance("ann") == 100
+
+
+@pytest.mark.parametrize(("option", "value"), [("client_name", "shop"), ("db", 1)])
+def test_option_that_is_an_enum_counts_as_its_value(option, value):
+    member = enum.Enum("Settings", {"own": value}, type=type(value)).own
+    plain, other = (redislock.Client("redis://127.0.0.1:1", **{option: each}) for each in (value, member))
+    assert (other.url, other._client_name) == (plain.url, plain._client_name)
+
+
+def test_prefix_that_is_an_enum_can_be_used_for_own_keys():
+    client = redislock.Client("memory://", prefix=enum.Enum("Apps", {"SHOP": "shop"}, type=str).SHOP)
+    assert f"{client.prefix}:cart" == "shop:cart"

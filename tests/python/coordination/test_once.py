@@ -1,6 +1,7 @@
 """`once` in every API and on every backend: one caller runs the function, the others get its result."""
 
 import contextlib
+import enum
 import re
 import signal
 import threading
@@ -565,3 +566,16 @@ def test_forked_child_does_not_end_the_run_of_its_parent(server, user, once_on_s
     assert re.fullmatch(FORK_WARNING, program.stderr)
     assert program.stdout.splitlines() == [expected_error, "still running", "the parent's"]
     assert once_on_server.peek().value == "the parent's"
+
+
+def test_argument_that_is_an_enum_names_the_same_work():
+    runs = []
+    with redislock.Client("memory://") as client:
+
+        @client.once("charge:{plan}", ttl=60)
+        def charge(plan):
+            runs.append(plan)
+
+        charge("pro")
+        charge(enum.Enum("Plans", {"PRO": "pro"}, type=str).PRO)
+    assert runs == ["pro"]

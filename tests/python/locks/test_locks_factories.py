@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import enum
 import functools
 import pickle
 import threading
@@ -605,3 +606,12 @@ def test_unsuitable_functions_are_rejected_by_the_decorator(server, blocking_cli
             client.locked("a", auto_renew=False, max_hold=1)(
                 function if client is blocking_client else coroutine
             )
+
+
+@pytest.mark.parametrize("value", ["ann", 7])
+def test_argument_that_is_an_enum_names_the_same_lock(value):
+    member = enum.Enum("Users", {"first": value}, type=type(value)).first
+    with redislock.Client("memory://") as client:
+        is_locked = client.locked("user:{user}")(lambda user: client.lock(f"user:{value}").locked())
+        assert is_locked(value)
+        assert is_locked(member)
