@@ -10,6 +10,7 @@
 namespace redislock::bindings {
 namespace {
 
+// NOLINTNEXTLINE(bugprone-throwing-static-initialization): only without memory
 auto& operation_names = *new std::vector<std::string>;  // filled during the import, and never destroyed
 
 }  // namespace

@@ -13,6 +13,7 @@ namespace {
 constexpr nanos signal_check_interval = 50 * millisecond;
 constexpr nanos log_interval = 1 * second;  // of calls that wait for long
 
+// NOLINTNEXTLINE(bugprone-throwing-static-initialization): only without memory
 auto& leaked_drivers = *new std::vector<std::shared_ptr<engine::thread_driver>>;  // see `abandon_after_fork`
 
 // Thread-safe.

@@ -99,6 +99,7 @@ struct loss_queue {
     bool stopped = false;
 };
 
+// NOLINTNEXTLINE(bugprone-throwing-static-initialization): only without memory
 auto& losses = *new per_process<loss_queue>;  // never destroyed, because threads may still use it at exit
 
 }  // namespace

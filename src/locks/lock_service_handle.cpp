@@ -19,6 +19,7 @@ struct service_list {
     }
 };
 
+// NOLINTNEXTLINE(bugprone-throwing-static-initialization): only without memory
 auto& all_services = *new per_process<service_list>;  // never destroyed, like the threads that use it
 
 result<std::shared_ptr<lock_service>> service_for(const server_key& server,

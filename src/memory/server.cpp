@@ -59,9 +59,14 @@ private:
 
 namespace {
 
+// NOLINTNEXTLINE(bugprone-throwing-static-initialization): only without memory
 auto& registry = *new server_registry;  // never destroyed, because servers may outlive static objects
-[[maybe_unused]] const int atfork_error = pthread_atfork(
-    [] { registry.lock_all(); }, [] { registry.unlock_all(); }, [] { registry.unlock_all_in_child(); });
+
+void lock_servers() { registry.lock_all(); }
+void unlock_servers() { registry.unlock_all(); }
+void unlock_servers_in_child() { registry.unlock_all_in_child(); }
+[[maybe_unused]] const int atfork_error =
+    pthread_atfork(lock_servers, unlock_servers, unlock_servers_in_child);
 
 }  // namespace
 
