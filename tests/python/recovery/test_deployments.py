@@ -37,6 +37,10 @@ def test_new_master_is_complete_before_it_pays(make_relay, running):
 def test_no_epoch_begins_on_a_server_that_the_sentinels_do_not_call_the_master(make_relay):
     """The relay has missed the failover, and the old master does not know of it either."""
     with TemporarySentinel(replicas=1) as group, TemporaryServer(port=0) as successor:
+        # Soon after it has subscribed, a client asks the Sentinels again, and could find the successor.
+        for each in group.sentinels:
+            with redis.Redis(port=each.port) as sentinel:
+                sentinel.execute_command("ACL", "SETUSER", "default", "-subscribe")
         relay = make_relay(group.url, switch_on=True)
         state, service = relay.tables.state(), group.url.rpartition("/")[2]
         with redis.Redis(port=group.master.port) as raw:
