@@ -148,6 +148,7 @@ def test_sigpipe_handler_is_not_changed(proxy):
         """
         import signal, sys, redislock
         seen = []
+        signal.pthread_sigmask(signal.SIG_SETMASK, [])  # the parent may have blocked signals
         signal.signal(signal.SIGPIPE, lambda *_: seen.append(1))
         client = redislock.Client(sys.argv[1])
         client.balance("nobody")
