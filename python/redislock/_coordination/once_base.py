@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import functools
 import importlib
 import os
 import time
@@ -24,6 +25,7 @@ from redislock._locks.naming import check_function, make_selector
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from types import ModuleType
     from typing import Self
 
     from redislock._base.durations import Seconds
@@ -31,6 +33,13 @@ if TYPE_CHECKING:
     from redislock._locks.scope import Owner
 
 T = TypeVar("T")
+
+
+@functools.cache
+def _result_codec() -> ModuleType:
+    """Import `result_codec` at its first use, because the import is slow."""
+    with import_lock:
+        return importlib.import_module("redislock._coordination.result_codec")
 
 
 class OnceResult(NamedTuple, Generic[T]):
@@ -97,8 +106,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         stale: Seconds,
     ) -> None:
         check_codec(codec)
-        with import_lock:  # the other methods then find the module complete
-            importlib.import_module("redislock._coordination.result_codec")
+        _result_codec()  # now, and not when a result must be stored
         self._client = client
         self._core: _core.Coordination = client._coordination
         self._locks: _core.Locks = client._locks
@@ -142,9 +150,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
 
     def _hint_of(self, function: Callable[..., Any]) -> Any:
         """Return the function's return annotation. Raise TypeError if such a result cannot be stored."""
-        from redislock._coordination.result_codec import return_hint
-
-        return return_hint(function, self._codec)
+        return _result_codec().return_hint(function, self._codec)
 
     def _acquire_operation(self, party_id: str | None, kind: str, wait: float | None) -> _core.Operation:
         """Return the operation that acquires the write lock ("w") or the read lock ("r").
@@ -198,8 +204,6 @@ class BaseOnce(OnlyCopyable, Generic[T]):
 
     def _finished_turn(self, stored: bytes | None, hint: Any) -> OnceTurn[T]:
         """Return a turn with the stored result. `hint` is from `_hint_of`."""
-        from redislock._coordination import result_codec
-
         if stored is None:
             raise TypeError(
                 f"once {self._key!r} has run, but its result could not be stored; the log of the first "
@@ -208,8 +212,8 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         if self._codec == "bytes":
             return OnceTurn(None, stored)
         try:
-            return OnceTurn(None, result_codec.decode(stored, hint))
-        except result_codec.CONVERSION_ERRORS as error:
+            return OnceTurn(None, _result_codec().decode(stored, hint))
+        except _result_codec().CONVERSION_ERRORS as error:
             raise WrongTypeError(
                 f"once {self._key!r} holds a result that cannot be restored ({error}). If it was stored with "
                 "codec='bytes', read it in the same way; if a class has changed since, call forget()"
@@ -217,13 +221,11 @@ class BaseOnce(OnlyCopyable, Generic[T]):
 
     def _encode_result(self, turn: OnceTurn[T]) -> bytes | None:
         """Return the result as it is stored. None if it cannot be: the work is then only marked as done."""
-        from redislock._coordination.result_codec import CONVERSION_ERRORS
-
         try:
             return self._encode(turn)
         except Exception as error:
             # The user's classes may raise any exception, but so may a signal handler, only once.
-            if not isinstance(error, CONVERSION_ERRORS) and self._is_storable(turn):
+            if not isinstance(error, _result_codec().CONVERSION_ERRORS) and self._is_storable(turn):
                 raise
             reason = str(error) if type(error) is TypeError else type(error).__name__  # without values
             logger.warning(
@@ -234,11 +236,10 @@ class BaseOnce(OnlyCopyable, Generic[T]):
             return None
 
     def _encode(self, turn: OnceTurn[T]) -> bytes:
-        from redislock._coordination import result_codec
-
         if self._codec == "bytes":
             return encode(turn.result, "bytes")
-        return result_codec.encode(turn.result, turn._hint)
+        encoded: bytes = _result_codec().encode(turn.result, turn._hint)
+        return encoded
 
     def _is_storable(self, turn: OnceTurn[T]) -> bool:
         try:
