@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, TypeVar, dat
 
 from redislock._base.limits import MAX_AMOUNT, is_integer
 from redislock._base.status import Status
+from redislock._base.text import enum_value
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -205,6 +206,6 @@ def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[
     if number > MAX_AMOUNT:
         raise OverflowError("amount must be at most 10^15-1")
     # Equal names would be one key of the dict, and only the deposit would remain. 7 and "7" are one account.
-    if source == target or str(source) == str(target):
+    if source == target or str(enum_value(source)) == str(enum_value(target)):
         raise ValueError("source and target must be two accounts")
     return {source: -number, target: number}

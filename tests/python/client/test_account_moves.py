@@ -83,6 +83,14 @@ def test_transfer_between_equal_names_creates_no_money(client, user):
     assert client.balance(user) == 100
 
 
+def test_transfer_between_different_names_that_print_alike(client, user):
+    source, target = (enum.Enum("Accounts", {"own": user + each}, type=str).own for each in "ab")
+    client.init(source, 100)
+    client.init(target, 0)
+    assert client.transfer(source, target, 30)
+    assert (client.balance(f"{user}a"), client.balance(f"{user}b")) == (70, 30)
+
+
 def test_changes_must_be_a_dict(client):
     with pytest.raises(TypeError, match=r"changes .* dict"):
         client.move([("ann", -20), ("ann", 20)])
