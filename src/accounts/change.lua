@@ -7,7 +7,7 @@
 -- The fast path, for the usual withdrawal, deposit or order: one account or stock, no reservations, no change stream, and a
 -- new idempotency key, if any. It returns the reply, or nil if the general code must decide.
 -- Only the action `move` can have several budgets, tuples or quotas. A floor is never positive.
--- The second GET is faster than formatting a large number. It needs a fallback, because some servers expire keys during a script.
+-- The second GET is faster than formatting the new balance. It finds nothing if Kvrocks has expired the key during the script.
 -- The function stands first, because Lua creates each function anew in each call, when it reaches the definition.
 local function change_quickly()
   local action, name, amount, floor, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)

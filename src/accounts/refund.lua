@@ -2,7 +2,8 @@
 --
 -- The id is that of the charge. The amount of a budget is its refund, or '-' for all that is left. Options: `key` is the
 -- idempotency key of the refund, and only a refund of all that is left has none. `same`: as in confirm.lua.
--- `requested`: the caller has named the charge by a dict with these amounts. If they differ, it may have meant the refund.
+-- `requested`: the amounts in a call like `refund({"ann": 30}, id)`. They only identify the charge. If the charge had other
+-- amounts, the script refuses, because the caller may have meant them as the amounts to refund.
 -- include ledger/run
 -- include ledger/reservations
 

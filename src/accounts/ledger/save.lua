@@ -102,7 +102,7 @@ local function save_member(request, account)
   end
 end
 
--- The reservations of an account that expires remain until the last one has ended, and as long as money can return.
+-- If the account expires, its sorted set remains until both the account and the last reservation have expired.
 local function save_expiry_of_set(request, account)
   local key, needed = account.reservations_key, call('PTTL', account.balance_key)
   if needed == -1 then return end
