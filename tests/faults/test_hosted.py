@@ -225,6 +225,7 @@ def test_all_features_work_on_redis_and_no_data_is_changed(start_server, connect
         assert {key: raw.dump(key) for key in raw.scan_iter()} == before
 
 
+@pytest.mark.ci
 def test_all_features_work_on_a_cluster(cluster):
     assert failing_features(cluster.url) == {}
 

@@ -73,6 +73,7 @@ PROGRAM = """
 """
 
 
+@pytest.mark.ci
 @pytest.mark.skipif(sys.platform != "linux", reason="the number of descriptors differs")
 @pytest.mark.parametrize("api", others_in_ci(["threads", "asyncio", "gevent"], "threads"))
 def test_error_says_that_too_many_files_are_open(api, server, user, blocking_client):

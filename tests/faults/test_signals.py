@@ -186,6 +186,7 @@ def test_signal_handler_that_does_not_raise_interrupts_nothing(proxy, server, co
     assert programs.finish(program).stdout == "998\n"
 
 
+@pytest.mark.ci
 @pytest.mark.threads
 def test_many_interrupts_with_busy_threads(server, user, blocking_client):
     blocking_client.init(user, 10**6)

@@ -177,6 +177,7 @@ def test_ctrl_c_does_not_leave_an_sqlite_file_locked(connect, tmp_path):
     assert connect(client.url).withdraw("ann", 2, wait=0).balance == 8
 
 
+@pytest.mark.ci
 def test_atomic_takes_a_deposit_that_follows_its_refused_update(connect, postgres, user):
     client, other = connect(postgres.url), connect(postgres.url)
     client.init(user, 0)

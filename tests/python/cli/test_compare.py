@@ -182,6 +182,7 @@ def test_loss_by_a_safe_strategy_fails_the_command(compare, on_progress, raw, us
 needs_full_device = pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
 
 
+@pytest.mark.ci
 @needs_full_device
 def test_failed_file_does_not_affect_other_output(compare, tmp_path):
     out = tmp_path / "out.csv"

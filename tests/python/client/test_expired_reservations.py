@@ -75,6 +75,7 @@ def count_script_calls(raw):
     return sum(stats.get(f"cmdstat_{name}", {"calls": 0})["calls"] for name in ("eval", "evalsha"))
 
 
+@pytest.mark.ci
 @on_server
 def test_script_calls_on_accounts_are_short(client, user, raw):
     keys = client.client.keys(user)

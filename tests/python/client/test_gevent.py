@@ -40,6 +40,7 @@ print(sum(bool(each.value) for each in greenlets), client.balance({user!r}), len
 
 
 # With a client that blocks the hub, greenlets would run one after the other, without conflicts.
+@pytest.mark.ci
 def test_withdrawals_of_greenlets_conflict(backend_url, user):
     program = f"""
 from gevent import monkey; monkey.patch_all()

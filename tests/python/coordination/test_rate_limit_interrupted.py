@@ -290,6 +290,7 @@ class Calls:
             each.join()
 
 
+@pytest.mark.ci
 @pytest.mark.all_apis
 @pytest.mark.parametrize("burst", [0, 1, 7])
 def test_limit_holds_if_callers_are_interrupted(client, user, burst):

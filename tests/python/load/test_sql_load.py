@@ -21,6 +21,7 @@ def url(database):
     return database
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("strategy", load.SQL_STRATEGIES)
 def test_run_counts_round_trips_and_passes_the_consistency_check(postgres, strategy):
     report = load.run(postgres.url, strategy=strategy, accounts=4, keys="zipf", jitter=2, **SHORT)

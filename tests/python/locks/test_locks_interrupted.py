@@ -281,6 +281,7 @@ print(lost_locks == [held])
 """
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("backend", ["server", "memory"])
 def test_locks_in_a_process_patched_by_gevent(backend, server, name):
     url = server.url if backend == "server" else "memory://"

@@ -332,6 +332,7 @@ def test_unreachable_server_fails_the_run():
     assert "load-test-lua: cannot connect to 127.0.0.1:1" in run.log
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("file", "user_class"), [("locustfile.py", "LuaUser"), ("swarm.py", "LuaSwarm")])
 def test_server_that_dies_fails_the_run(own_server, user, file, user_class):
     killed = after_first_withdrawals(own_server, user, START, own_server.kill)

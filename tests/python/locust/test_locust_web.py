@@ -194,7 +194,8 @@ def test_tab_in_a_browser(start, browser, server, user, arguments, external_work
     assert "Traceback" not in log
 
 
-@pytest.mark.parametrize("workers", [0, pytest.param(2, marks=pytest.mark.ci)])
+@pytest.mark.ci
+@pytest.mark.parametrize("workers", [0, 2])
 def test_class_picker_selects_strategies(start, server, user, workers):
     arguments = ("--class-picker", "--user-id", "", "--key-prefix", user)
     site = start(*arguments, workers=workers)
@@ -305,6 +306,7 @@ def test_invalid_form_input_starts_nothing(start):
     assert code == 0, log
 
 
+@pytest.mark.ci
 def test_lost_money_fails_the_run(start, user, blocking_client):
     site = start("LuaUser")
     assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
@@ -349,16 +351,8 @@ class Buyer(RedisLockUser):
 """
 
 
-@pytest.mark.parametrize(
-    "source",
-    [
-        "argument",
-        *(
-            pytest.param(each, marks=pytest.mark.ci)
-            for each in ("variable", "form", "argument of the master")
-        ),
-    ],
-)
+@pytest.mark.ci
+@pytest.mark.parametrize("source", ["argument", "variable", "form", "argument of the master"])
 def test_password_is_used_but_not_shown(start, start_server, tmp_path, source):
     password = "a&s3same"  # pages and scripts contain "&" in another form
     server = start_server(port=0, config={"requirepass": password})

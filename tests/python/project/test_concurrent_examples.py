@@ -167,6 +167,7 @@ def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user):
     assert bank.balance(user) == 10_000 - 1
 
 
+@pytest.mark.ci
 def test_gateway_charges_for_answers_that_its_shutdown_interrupts(gateway, bank, user):
     bank.init(user, 10_000)
     with contextlib.ExitStack() as clients:

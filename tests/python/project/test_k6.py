@@ -32,9 +32,8 @@ def run_k6(web, code=0, **variables):
     return run(["k6", "run", "--quiet", "--no-usage-report", *arguments, SCRIPT], code)
 
 
-@pytest.mark.parametrize(
-    "strategy", ["lua", *(pytest.param(each, marks=pytest.mark.ci) for each in ("lock", "watch"))]
-)
+@pytest.mark.ci
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
 def test_run_without_missing_money_succeeds(web, strategy):
     result = run_k6(web, STRATEGY=strategy, ACCOUNTS=2)
     assert re.search(r"withdrawals_ok\.+: [1-9]", result.stdout), result.stdout

@@ -116,9 +116,9 @@ def test_readme_command_compares_the_three_functions_with_locust(shell):
         assert re.search(rf"withdraw_{name} +[1-9]", output), output
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
-    ("function", "expected"),
-    [("withdraw_lua", "1 passed"), pytest.param("withdraw_naive", "check: lost", marks=pytest.mark.ci)],
+    ("function", "expected"), [("withdraw_lua", "1 passed"), ("withdraw_naive", "check: lost")]
 )
 def test_readme_pytest(shell, server, tmp_path, function, expected):
     (call,) = re.findall(r"`(check_strategy\(.+?)`", README.replace("withdraw_lua", function))

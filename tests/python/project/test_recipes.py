@@ -269,6 +269,7 @@ def levels(client):
     return client.stock("tee").level(), client.stock("cap").level()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("paid", "left"), [(True, (1, 0)), (False, (3, 1))])
 def test_cart_can_be_killed_and_repeated(recipes, client, webhook, paid, left):
     recipes.names["webhook"] = webhook

@@ -120,6 +120,7 @@ def test_accounts_of_a_cluster_are_restored(make_relay, stack):
         assert client.confirm(f"{tag}:ann", "open", 7).balance == 93
 
 
+@pytest.mark.ci
 def test_streams_of_a_cluster_without_recovery(cluster, make_relay, database, user):
     """Accounts with a common hash tag share a stream. The streams are on different nodes."""
     accounts = {tag: f"{tag}:{user}" for tag in ("{eu}", "{us}", "{asia}")}

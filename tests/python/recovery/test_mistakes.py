@@ -283,6 +283,7 @@ def test_repeated_command_does_not_warn_if_the_database_lacks_nothing(relay, mon
     assert "lacks" not in decline(trust_database, relay)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("overtaken_by", [trust_database, trust_redis, "a crash"])
 def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
     bank, relay, make_relay, raw, own_server, monkeypatch, copied_ann, overtaken_by

@@ -120,6 +120,7 @@ def test_stock_limits_and_refunds_are_restored(own_server, cli, database, stock_
     assert "--stock-key" in other
 
 
+@pytest.mark.ci
 def test_one_command_copies_several_streams_of_a_cluster(cluster, database, user):
     tags = ("{eu}", "{us}", "{asia}")
     for tag in tags:

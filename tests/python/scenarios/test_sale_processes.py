@@ -61,6 +61,7 @@ def sell(sale, *names, **callbacks):
 # --- the command
 
 
+@pytest.mark.ci
 def test_processes_compete_and_print_the_results_of_all(server, user):
     codes, outputs = finish([start(name, server.url, "--sku", user, "--processes", "2") for name in "AB"])
     assert codes == [0, 0], outputs

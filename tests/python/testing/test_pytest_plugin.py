@@ -539,6 +539,7 @@ NAIVE = """
 """
 
 
+@pytest.mark.ci
 def test_naive_callables_fail_and_a_correct_one_passes(run_suite):
     result = run_suite(NAIVE, "-p", "counted_clock")
     result.assert_outcomes(passed=1, failed=2)

@@ -118,6 +118,7 @@ def test_report_explains_the_fault_and_how_to_switch_it_off(race, r, fault, sent
         assert text in str(failure.value)
 
 
+@pytest.mark.ci
 def test_caller_that_retries_forever_stays_dead_after_its_crash(race, r):
     def buy():
         r.incr("started")
