@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from waiting import wait_until
 
 from redislock.testing import Race
 from redislock.testing._race.database import Database
@@ -187,12 +188,16 @@ def test_caller_that_sleeps_after_its_crash_does_not_outlive_its_run(race, r):
 
 
 def test_caller_that_insists_on_blpop_is_reported(race, r):
+    callers = []
+
     def work():
+        callers.append(threading.current_thread())
         insist(r.blpop, ["jobs"], 0)
 
     with pytest.raises(AssertionError, match="A did not end"):
         race(work, work, timeout=0.2)
-    r.rpush("jobs", "end")
+    # After the test, a caller would retry for ever, and hold up later tests in this process.
+    wait_until(lambda: r.rpush("jobs", "end") and not any(each.is_alive() for each in callers))
 
 
 def test_check_may_use_pytest_fail(race, r):
