@@ -103,6 +103,7 @@ class Run:
             runner.register_message(_RESET, self._on_reset)
         elif isinstance(runner, MasterRunner):
             runner.register_message(_COUNTS, self._on_counts)
+            self._start_no_users_after_stop(runner)
 
     def begin(self, account_sets: Iterable[AccountSet]) -> None:
         """Start a run, and delete the results of the previous one."""
@@ -174,6 +175,20 @@ class Run:
                 self.totals.sample(time.monotonic() - self._started_at)
 
     # ---- between master and workers
+
+    def _start_no_users_after_stop(self, runner: MasterRunner) -> None:
+        """Drop the messages that start users, from the stop of a run until the next run begins.
+
+        Locust can still send them if a run is stopped during the ramp-up. Nobody would count the withdrawals
+        of these users, so the consistency check would report lost money.
+        """
+        send = runner.server.send_to_client
+
+        def send_unless_late(message: Message) -> None:
+            if message.type != "spawn" or self._stopped_at is None:
+                send(message)
+
+        runner.server.send_to_client = send_unless_late
 
     def _on_counts(self, msg: Message, **_: object) -> None:
         if not self.running:

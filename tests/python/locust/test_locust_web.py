@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import signal
+import sys
 import time
 import urllib.error
 import urllib.parse
@@ -94,7 +95,8 @@ def start(server, user, tmp_path):
         wait_for_workers(site, workers)
         return site
 
-    return start
+    yield start
+    sys.stderr.write(log.read_text())  # pytest shows it if the test fails
 
 
 @pytest.fixture(scope="module")
@@ -177,7 +179,8 @@ def test_tab_in_a_browser(start, browser, server, user, arguments, external_work
     assert sum(chart_lengths(browser, "p99")) > 0
 
     site.post("/stop")
-    wait_until(lambda: check.text == "Consistency check: passed")
+    wait_until(lambda: check.get_attribute("class"))
+    assert check.text == "Consistency check: passed"
     assert check.get_attribute("class") == "good"
     columns = table.text.splitlines()[0].split()
     assert {"ok", "error", "rate"} < {*columns}
@@ -287,6 +290,19 @@ def test_every_start_counts_from_zero(start, server, user, workers):
     code, log = site.stop()
     assert code == 0, log
     assert log.count("consistency check: passed") == 2
+
+
+@pytest.mark.ci
+def test_no_user_starts_after_a_stop_during_the_ramp_up(start, blocking_client, user):
+    """Locust continues the ramp-up of --autostart after a stop. For that of the form, it is a rare race."""
+    site = start("LuaUser", "--autostart", "-u", "1000", "-r", "2", "--loglevel", "DEBUG", workers=2)
+    wait_until(lambda: site.ok("withdraw_lua"))
+    site.post("/stop")
+    steps = site.log.read_text().count("Sending spawn messages")
+    wait_until(lambda: site.log.read_text().count("Sending spawn messages") > steps + 1)
+    assert site.get("/stats/requests")["user_count"] == 0
+    assert site.get("/withdrawals/data")["consistency"] == "passed"
+    assert blocking_client.balance(user) == START - 3 * site.ok("withdraw_lua")
 
 
 @pytest.mark.ci
