@@ -128,9 +128,7 @@ class AccountMachine(RuleBasedStateMachine):
         status = account.decide(change, floor)
         assert (result.status, result.replayed) == (status, False)
         assert not result.created
-        # After a repeated request, the client releases the lock without waiting. If the server does not know
-        # the script for this yet, the next call may find the lock busy once.
-        assert result.attempts <= (2 if strategy == "lock" else 1)
+        assert result.attempts <= 1
         if status == "missing":
             assert result.balance is None
             return

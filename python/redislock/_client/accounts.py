@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import operator
 import os
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, overload
 
 from redislock import _core
 from redislock._base.durations import DEFAULT_HOLD, to_seconds
-from redislock._base.errors import ServerError
+from redislock._base.errors import Error, ServerError
 from redislock._base.result import Result, transfer_changes
 from redislock._base.status import Status
 from redislock._client.account_types import (
@@ -500,6 +501,17 @@ class AccountMethods:
         if held is None:
             return finish(Result(Status.lock_busy))
         try:
-            return run(token)
+            result = run(token)
+        except Exception:
+            self._release_account(held, deadline)
+            raise
+        else:
+            self._release_account(held, deadline)
+            return result
         finally:
-            held.give_back()  # releases the lock in the background
+            held.give_back()  # in the background, if the caller was interrupted or the release has failed
+
+    def _release_account(self, lock: _core.HeldLock, deadline: float) -> None:
+        """Release the lock of an account, so that the caller's next call finds it free."""
+        with contextlib.suppress(Error):  # it must not replace the outcome of the change
+            self._run(self._locks.release(lock, seconds_until(deadline)), 0)

@@ -53,6 +53,13 @@ def test_rule_conflicts_if_the_balance_changes_during_every_attempt(client, url,
     assert (seen, client.balance(user)) == ([100, 101, 102], 103)
 
 
+def test_lock_is_free_when_the_call_has_ended(client, user, user_has_100):
+    for _ in range(50):
+        assert client.change(user, lambda _: -1, strategy="lock", wait=0).status == "ok"
+        with pytest.raises(ZeroDivisionError):
+            client.change(user, lambda _: 1 // 0, strategy="lock", wait=0)
+
+
 @with_strategies
 def test_rule_that_raises_changes_nothing(connect, strategy, user):
     client = connect(max_connections=1)  # the connection has to be free after each call
