@@ -21,6 +21,18 @@ in_one_and_two_processes = pytest.mark.parametrize(
 )
 
 
+# An additional locustfile. A busy worker, or one that joins a run, gets its users before the event `init`.
+LATE_INIT = """
+from gevent.event import Event
+from locust import events
+from locust.runners import WorkerRunner
+
+spawned = Event()
+events.spawning_complete.add_listener(lambda **_: spawned.set())
+events.init._handlers.insert(0, lambda runner, **_: isinstance(runner, WorkerRunner) and spawned.wait())
+"""
+
+
 class Run:
     """The result of a Locust run."""
 

@@ -15,7 +15,7 @@ import redislock
 from redislock.locust import web
 from redislock.locust.hosts import check_host, default_url, hide_passwords_in_reports
 from redislock.locust.ledger import DEFAULT_HISTORY, AccountSet
-from redislock.locust.run import run_of
+from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload
 
@@ -78,6 +78,8 @@ def follow_runs(
     events.test_stopping.add_listener(stop)  # type: ignore[no-untyped-call]
     events.test_stop.add_listener(end)  # type: ignore[no-untyped-call]
     events.quitting.add_listener(_on_quitting)  # type: ignore[no-untyped-call]
+    if missed_start(environment):
+        begin()
     if environment.web_ui is not None:
         web.extend(environment, run, partial(find_error, environment))
 

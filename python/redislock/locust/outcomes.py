@@ -97,9 +97,8 @@ class Recorder:
         self.reset_at = 0.0
         """The value of `time.monotonic` when the statistics were last reset."""
 
-    def restart(self) -> None:
-        """Forget all counts. Times count from now."""
-        self.take()
+    def restart_clock(self) -> None:
+        """Count times from now."""
         self._started_at = time.monotonic()
 
     def add_empty(self, user: str, at: float | None = None) -> None:

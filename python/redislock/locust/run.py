@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 import gevent
 import locust.log
-from locust.runners import MasterRunner, WorkerRunner
+from locust.runners import STATE_RUNNING, STATE_SPAWNING, MasterRunner, WorkerRunner
 from locust.stats import StatsError, console_logger
 
 import redislock
@@ -108,6 +108,8 @@ class Run:
     def begin(self, account_sets: Iterable[AccountSet]) -> None:
         """Start a run, and delete the results of the previous one."""
         self._stop_ticker()
+        if self._started_at:  # before the first run, there are counts only after a `missed_start`
+            self.recorder.take()
         self.totals, self.ledger = Totals(), Ledger()
         self.passed, self.conclusion = False, ""
         self._closed_workers.clear()
@@ -119,7 +121,7 @@ class Run:
             self.ledger.open(account_sets)
             if self.ledger.error:
                 self._environment.process_exit_code = 1
-        self.recorder.restart()
+        self.recorder.restart_clock()
         self._ticker = gevent.spawn(self._tick)
 
     def reset(self) -> None:
@@ -280,6 +282,15 @@ class Run:
             return  # Locust then uses the value of --exit-code-on-error
         if runner.errors and all(map(_is_benign, runner.errors.values())):
             environment.process_exit_code = 0
+
+
+def missed_start(environment: Environment) -> bool:
+    """For listeners of Locust's event `init`: return whether `test_start` has already been fired.
+
+    A worker connects before `init`. If it is busy, or joins a run, it can get its users before `init`, too.
+    """
+    runner = environment.runner
+    return isinstance(runner, WorkerRunner) and runner.worker_state in (STATE_SPAWNING, STATE_RUNNING)
 
 
 def _is_benign(error: StatsError) -> bool:

@@ -20,7 +20,7 @@ from locust.stats import console_logger
 
 from redislock import ConfigurationError, Error
 from redislock._base.strategies import ON_REDIS, or_list
-from redislock.locust.run import run_of
+from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Argument
 
@@ -141,6 +141,9 @@ class SharedWorkload:
         runner = self.environment.runner
         if runner is not None and not isinstance(runner, WorkerRunner):
             runner.register_message(self._message, self._on_message)
+        if missed_start(self.environment):
+            self._on_test_start()
+            self._on_spawning_complete()  # which it may have missed, too
 
     def _on_test_start(self, **_: object) -> None:
         self._all_spawned.clear()

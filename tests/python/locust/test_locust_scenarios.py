@@ -43,6 +43,13 @@ def test_bank_plan_succeeds_and_the_run_ends_by_itself(server, user, run_locust,
 
 
 @pytest.mark.ci
+def test_worker_that_misses_the_start_does_its_tasks(run_locust):
+    log = run_locust("--processes", "1", source=locust_runs.LATE_INIT)
+    assert "750 of 750 operations ok" in log
+    assert "consistency check: passed" in log
+
+
+@pytest.mark.ci
 def test_other_commands_find_the_accounts_and_orders(start_server, tmp_path):
     url = start_server(port=0).url
     assert invoke("bank", "--reset", REDISLOCK_URL=url).exit_code == 0

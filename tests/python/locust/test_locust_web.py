@@ -17,7 +17,7 @@ import pytest
 import redis
 import waiting
 from fork_server import LOCUST, Child
-from locust_runs import LOCUSTFILES, needs_locust
+from locust_runs import LATE_INIT, LOCUSTFILES, needs_locust
 from web_application import serve
 
 import redislock
@@ -301,6 +301,18 @@ def test_no_user_starts_after_a_stop_during_the_ramp_up(start, blocking_client, 
     steps = site.log.read_text().count("Sending spawn messages")
     wait_until(lambda: site.log.read_text().count("Sending spawn messages") > steps + 1)
     assert site.get("/stats/requests")["user_count"] == 0
+    assert site.get("/withdrawals/data")["consistency"] == "passed"
+    assert blocking_client.balance(user) == START - 3 * site.ok("withdraw_lua")
+
+
+@pytest.mark.ci
+def test_worker_that_misses_the_start_is_counted(start, blocking_client, user, tmp_path):
+    late = tmp_path / "late.py"
+    late.write_text(LATE_INIT, encoding="utf-8")
+    site = start("LuaUser", workers=1, locustfile=f"{LOCUSTFILES / 'locustfile.py'},{late}")
+    assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
+    wait_until(lambda: site.ok("withdraw_lua"))
+    site.post("/stop")
     assert site.get("/withdrawals/data")["consistency"] == "passed"
     assert blocking_client.balance(user) == START - 3 * site.ok("withdraw_lua")
 
