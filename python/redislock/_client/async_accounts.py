@@ -42,6 +42,8 @@ Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"  # asyncio only
 _MIN_PAUSE = 0.00025
 _MAX_PAUSE = 0.016
 
+_MAX_RELEASE = 1.0  # seconds that the result of a change waits for the release of its lock
+
 _ATTEMPTS = 5  # to find the periods of quotas
 
 
@@ -492,13 +494,13 @@ class AccountMethods:
                 )
                 result = await self._run(commit, acks)
                 if result.status != "conflict" or attempts > retries:
-                    return finish(result)
+                    return result
                 longest = min(_MAX_PAUSE, _MIN_PAUSE * 2 ** min(attempts, 10))
                 await self._run(_core.Coordination.sleep(random.uniform(0, longest)))  # noqa: S311 - jitter
                 self._coordination.count_retry()
 
         if strategy == "watch":
-            return await run(b"")
+            return finish(await run(b""))
         key, token = core.keys(user)["lock"].encode(), os.urandom(16).hex().encode()
         wait = core.lock_wait if wait is None else wait
         lease, left = lease or core.lock_lease, seconds_until(deadline)
@@ -515,11 +517,11 @@ class AccountMethods:
             raise
         else:
             await self._release_account(held, deadline)
-            return result
+            return finish(result)
         finally:
-            held.give_back()  # in the background, if the caller was interrupted or the release has failed
+            held.give_back()  # if the lock is still held, this releases it in the background
 
     async def _release_account(self, lock: _core.HeldLock, deadline: float) -> None:
         """Release the lock of an account, so that the caller's next call finds it free."""
-        with contextlib.suppress(Error):  # it must not replace the outcome of the change
-            await self._run(self._locks.release(lock, seconds_until(deadline)), 0)
+        with contextlib.suppress(Error):  # an error must not replace the outcome of the change
+            await self._run(self._locks.release(lock, min(seconds_until(deadline), _MAX_RELEASE)), 0)
