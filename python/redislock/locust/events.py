@@ -15,6 +15,7 @@ import redislock
 from redislock.locust import web
 from redislock.locust.hosts import check_host, default_url, hide_passwords_in_reports
 from redislock.locust.ledger import DEFAULT_HISTORY, AccountSet
+from redislock.locust.ramp_up import start_no_users_after_stop
 from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload
@@ -63,7 +64,8 @@ def follow_runs(
         run.reset()
 
     def reset_after_ramp_up(**_: object) -> None:
-        if environment.reset_stats:  # Locust fires its event reset_stats only for the button
+        # Locust fires its event reset_stats only for the button.
+        if environment.reset_stats and not run.stopped:
             run.reset()
 
     def stop(**_: object) -> None:
@@ -78,6 +80,7 @@ def follow_runs(
     events.test_stopping.add_listener(stop)  # type: ignore[no-untyped-call]
     events.test_stop.add_listener(end)  # type: ignore[no-untyped-call]
     events.quitting.add_listener(_on_quitting)  # type: ignore[no-untyped-call]
+    start_no_users_after_stop(environment, run)  # last, because Locust fires `quitting` in reverse order
     if missed_start(environment):
         begin()
     if environment.web_ui is not None:

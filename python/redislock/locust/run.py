@@ -73,6 +73,11 @@ class Run:
         return self._ticker is not None
 
     @property
+    def stopped(self) -> bool:
+        """Whether the run was told to stop. This stays true until the accounts of the next run are ready."""
+        return self._stopped_at is not None
+
+    @property
     def table(self) -> list[tuple[str, ...]]:
         """The results so far, with a header. Empty if there are none."""
         rows = self.totals.rows()
@@ -103,24 +108,26 @@ class Run:
             runner.register_message(_RESET, self._on_reset)
         elif isinstance(runner, MasterRunner):
             runner.register_message(_COUNTS, self._on_counts)
-            self._start_no_users_after_stop(runner)
 
     def begin(self, account_sets: Iterable[AccountSet]) -> None:
-        """Start a run, and delete the results of the previous one."""
+        """Start a run, and delete the results of the previous one.
+
+        After a `missed_start`, users of the first run may have made requests already. Their counts are kept.
+        """
         self._stop_ticker()
-        if self._started_at:  # before the first run, there are counts only after a `missed_start`
-            self.recorder.take()
+        if self._started_at:
+            self.recorder.take()  # discards what the previous run has left
         self.totals, self.ledger = Totals(), Ledger()
         self.passed, self.conclusion = False, ""
         self._closed_workers.clear()
         self._workers.clear()
         self._open_resets.clear()
         self._started_at = self._counted_since = time.monotonic()
-        self._stopped_at = None
         if not isinstance(self._environment.runner, WorkerRunner):
             self.ledger.open(account_sets)
             if self.ledger.error:
                 self._environment.process_exit_code = 1
+        self._stopped_at = None
         self.recorder.restart_clock()
         self._ticker = gevent.spawn(self._tick)
 
@@ -173,24 +180,10 @@ class Run:
             runner.send_message(_COUNTS, {"delta": self.recorder.take(), "last": last, "reset": reset})
         else:
             self.totals.merge(self.recorder.take())
-            if self._stopped_at is None:
+            if not self.stopped:
                 self.totals.sample(time.monotonic() - self._started_at)
 
     # ---- between master and workers
-
-    def _start_no_users_after_stop(self, runner: MasterRunner) -> None:
-        """Drop the messages that start users, from the stop of a run until the next run begins.
-
-        Locust can still send them if a run is stopped during the ramp-up. Nobody would count the withdrawals
-        of these users, so the consistency check would report lost money.
-        """
-        send = runner.server.send_to_client
-
-        def send_unless_late(message: Message) -> None:
-            if message.type != "spawn" or self._stopped_at is None:
-                send(message)
-
-        runner.server.send_to_client = send_unless_late
 
     def _on_counts(self, msg: Message, **_: object) -> None:
         if not self.running:

@@ -143,7 +143,7 @@ class SharedWorkload:
             runner.register_message(self._message, self._on_message)
         if missed_start(self.environment):
             self._on_test_start()
-            self._on_spawning_complete()  # which it may have missed, too
+            self._on_spawning_complete()  # this event may be over, too
 
     def _on_test_start(self, **_: object) -> None:
         self._all_spawned.clear()
