@@ -4,7 +4,6 @@ import sys
 
 import programs
 import pytest
-from changes import others_in_ci
 
 # Calls a new client with 0, 1, 2 ... descriptors, so that each place that needs one fails once.
 PROGRAM = """
@@ -75,7 +74,7 @@ PROGRAM = """
 
 @pytest.mark.ci
 @pytest.mark.skipif(sys.platform != "linux", reason="the number of descriptors differs")
-@pytest.mark.parametrize("api", others_in_ci(["threads", "asyncio", "gevent"], "threads"))
+@pytest.mark.parametrize("api", ["threads", "asyncio", "gevent"])
 def test_error_says_that_too_many_files_are_open(api, server, user, blocking_client):
     blocking_client.init(user, 100)
     with blocking_client.lock(f"{user}-busy"):
