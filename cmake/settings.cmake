@@ -10,9 +10,10 @@ set(CMAKE_VISIBILITY_INLINES_HIDDEN ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -DNDEBUG")
 set(CMAKE_C_FLAGS_RELEASE "-O2 -DNDEBUG")
-# The presets with sanitizers use this build type. -O1 makes their tests fast enough; assertions stay enabled.
-set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O1 -g")
-set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O1 -g")
+# The presets with sanitizers use this build type. -Og makes their tests fast enough, and compiles much faster than -O1.
+# Assertions stay enabled.
+set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-Og -g")
+set(CMAKE_C_FLAGS_RELWITHDEBINFO "-Og -g")
 set(THREADS_PREFER_PTHREAD_FLAG ON)
 find_package(Threads REQUIRED)
 
@@ -35,9 +36,6 @@ if(REDISLOCK_SANITIZE)
   add_compile_options(-fsanitize=${REDISLOCK_SANITIZE} -fno-sanitize-recover=all
     -fno-omit-frame-pointer -g1)
   add_link_options(-fsanitize=${REDISLOCK_SANITIZE})
-  if(REDISLOCK_SANITIZE MATCHES "address")
-    add_compile_options(-Og) # instead of -O1, with which the many checks take twice as long to compile
-  endif()
   if(REDISLOCK_SANITIZE MATCHES "thread")
     # Avoids false reports. By default, the dynamic loader allocates and frees the thread-local variables of a
     # module that is loaded at run time. ThreadSanitizer does not notice that, and reports a race if the
