@@ -60,7 +60,7 @@ local function cancel_order(request, refused_by)
   return store_settlement(request, result)
 end
 
--- Whether anything can pay: an account, a quota, or the open reservation of an account that has expired.
+-- Whether the request has an existing account, a quota, or an open part in an account that has expired. They may be empty.
 local function has_account(request)
   for _, account in ipairs(request.accounts) do
     if account.balance or account.is_quota or (account.reserved_until or 0) > request.now then return true end

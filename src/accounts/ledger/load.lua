@@ -184,7 +184,8 @@ local function load_expired(request, account)
   end
 end
 
--- A quota outside its period has no balance, like an account that does not exist.
+-- A quota outside its period has no balance, like an account that does not exist. Within its period, its first use creates
+-- the key. So without the key it has the balance 0, and no reservations.
 local function load_balances(request)
   for _, account in ipairs(request.accounts) do
     if request.options.replaces and not request.options.if_missing then  -- whatever the key contains

@@ -77,8 +77,8 @@ end
 
 -- Ends the reservation in all accounts: they get the floors of `reserve`, and their money back, which does not count as `added`.
 -- `account.reserved` still says how much it was. Returns whether anything was reserved.
--- The member is listed in `removed` even if it is gone or listed already. So the first write is a ZREM, after which a full
--- server allows all writes.
+-- The member is listed in `removed` even if it is gone or listed already, so that the first write is a ZREM. A server at
+-- `maxmemory` checks only the first write of a script, and allows ZREM.
 local function end_reservation(request)
   local floors, was_reserved = split(request.record.floors), false
   for index, account in ipairs(request.accounts) do
