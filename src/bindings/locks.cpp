@@ -214,6 +214,9 @@ public:
                           const py::object& timeout) const {
         acquire_options options;
         if (!lease.is_none()) options.lease = to_expiry(lease, "lease");
+        if (options.lease != locks::no_lease && options.lease < locks::min_lease)
+            throw py::value_error(
+                "lease must be at least 0.003 seconds; a shorter one ends before the reply");
         options.wait = wait.is_none() ? never : to_nanos(wait, "wait", true);
         options.round_trip = timeout_of(timeout);
         if (warn_after_ > 0) options.warn_after = warn_after_;

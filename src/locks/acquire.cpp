@@ -7,7 +7,6 @@
 #include "locks/calls.hpp"
 #include "locks/listing.hpp"
 #include "locks/scripts.hpp"
-#include "locks/timing.hpp"
 #include "protocols/undo_guard.hpp"
 #include "wire/server_error.hpp"
 
@@ -20,20 +19,19 @@ constexpr nanos undo_timeout = 30 * second;
 constexpr nanos longest_silence = 20 * second;
 constexpr nanos subscribe_timeout = 1 * second;
 constexpr nanos poll_interval = 50 * millisecond;  // of a caller that cannot enter the queue
-// A caller that was handed a lock starts its work before it has the full lease only if at least this much of
-// the short one (`handed_lease`) is left.
-constexpr nanos min_lease_left = 200 * millisecond;
-constexpr std::int64_t max_time_ms = 9'000'000'000'000;  // later times of a server would overflow `nanos`
 
 /// The state of one attempt to acquire a lock. `attempt::step` acts on each state and chooses the next one:
 ///
-///     requesting -> held | storing | joining | polling | queued | deadlock | not_acquired
+///     requesting -> held | storing | joining | polling | queued | requesting | leaving | deadlock |
+///                   not_acquired
 ///     joining    -> requesting | polling
 ///     polling    -> requesting
-///     queued     -> handed_over | claiming | requesting | leaving
+///     queued     -> claiming | requesting | leaving
 ///     claiming   -> held | storing | requesting | leaving
 ///     storing    -> held | requesting | leaving
 ///     leaving    -> not_acquired
+///
+/// The only way to `held` is `on_granted`: the server has granted the whole lease, and it has not ended.
 enum class state : std::uint8_t {
     requesting,  ///< ask for the lock; if it is busy, a registered waiter enters the queue
     joining,     ///< the lock is busy: subscribe to messages before entering the queue
@@ -44,7 +42,6 @@ enum class state : std::uint8_t {
     leaving,     ///< the timeout expired: leave the queue
     // Final states:
     held,
-    handed_over,  ///< held with a short lease: the caller starts, and the lock service claims the full lease
     deadlock,
     not_acquired,
 };
@@ -83,9 +80,11 @@ private:
     void register_waiter(lock_service& service);
     result<done> on_reply(const wire::reply& reply, nanos sent_at);
     result<done> on_held(std::string_view fences, nanos sent_at);
+    void on_granted(nanos sent_at, state next) noexcept;
+    /// Whether an earlier request may have entered the queue or acquired the lock.
+    bool is_known_to_server() const noexcept { return queue_entry_ || !fences_.empty(); }
     void request_again() noexcept { state_ = time_left() > 0 ? state::requesting : state::leaving; }
     bool may_enter_queue(const waiter_registry& waiters) const noexcept;
-    bool may_start(std::string_view message);
     result<acquire_result> finish();
     nanos time_left() const noexcept {
         return options_.wait == never ? never : options_.wait - ctx_.elapsed();
@@ -111,7 +110,6 @@ private:
     std::string channel_;
     std::shared_ptr<engine::async_queue> messages_;
     std::string ticket_ = "0";  // the server's time (us) at which the caller entered the queue
-    nanos queued_after_ = 0;    // local time shortly before that: when the request was sent
     bool warned_ = false;
     bool finds_deadlocks_ = false;
     bool polls_ = false;
@@ -138,7 +136,7 @@ engine::task<result<done>> attempt::request() {
     undo_.arm(request);  // from now on the server may give us the lock, even if the reply is lost
     auto replies = co_await ctx_.send(request);
     if (!replies) {
-        if (request->delivery.sent_on == 0 && !queue_entry_) undo_.disarm();  // nothing was sent
+        if (request->delivery.sent_on == 0 && !is_known_to_server()) undo_.disarm();  // nothing was sent
         co_return std::move(replies.error());
     }
     co_return on_reply((*replies)[0], sent_at);
@@ -146,8 +144,7 @@ engine::task<result<done>> attempt::request() {
 
 result<done> attempt::on_reply(const wire::reply& reply, nanos sent_at) {
     if (reply.is_failure()) {
-        // The failed script changed nothing, but an earlier request may have entered the queue.
-        if (!queue_entry_) undo_.disarm();
+        if (!is_known_to_server()) undo_.disarm();  // the failed script changed nothing
         auto refusal = wire::to_error(reply);
         if (queue_entry_ && refusal.code == errc::server_refused) {  // the server's settings may have changed
             auto allowed = key_access::any;
@@ -174,10 +171,9 @@ result<done> attempt::on_reply(const wire::reply& reply, nanos sent_at) {
         return on_held(text.substr(5), sent_at);
     } else if (text.starts_with("queued ") && to_number(text.substr(7)) > 0 && queue_entry_) {
         state_ = state::queued;
-        if (ticket_ == "0") queued_after_ = sent_at;
         ticket_ = text.substr(7);
     } else if (text.starts_with("kind ")) {
-        if (!queue_entry_) undo_.disarm();  // otherwise, an earlier request may have entered the queue
+        if (!is_known_to_server()) undo_.disarm();
         return kind_error(*target_, text.substr(5));
     } else {
         return wire::unexpected_reply(text);
@@ -188,11 +184,16 @@ result<done> attempt::on_reply(const wire::reply& reply, nanos sent_at) {
 result<done> attempt::on_held(std::string_view fences, nanos sent_at) {
     fences_ = to_fences(fences, target_->locks.size());
     if (fences_.empty()) return wire::unexpected_reply(fences);
-    deadline_ = deadline_of(sent_at, options_.lease);
-    state_ = options_.stored_as.empty() ? state::held : state::storing;
-    if (ctx_.acks() > 0 && ctx_.loop().now() >= deadline_)
-        request_again();  // waiting for replicas took too long
+    on_granted(sent_at, options_.stored_as.empty() ? state::held : state::storing);
     return done{};
+}
+
+// The reply to a request for the whole lease has arrived. If it took as long as the lease, another caller may
+// have the lock by now.
+void attempt::on_granted(nanos sent_at, state next) noexcept {
+    deadline_ = deadline_of(sent_at, options_.lease);
+    if (ctx_.loop().now() < deadline_) state_ = next;
+    else request_again();
 }
 
 // ---- joining
@@ -267,7 +268,7 @@ engine::task<result<done>> attempt::poll() {
 
 // ---- queued
 
-// Messages are "again", and "handed TIME FENCES" or "handed FENCES" (waiter_registry.hpp).
+// Messages are "again" and "handed" (waiter_registry.hpp).
 engine::task<result<done>> attempt::wait_for_message() {
     if (time_left() <= 0) {
         state_ = state::leaving;
@@ -284,13 +285,8 @@ engine::task<result<done>> attempt::wait_for_message() {
     }
     std::string message = std::move(**received);
     while (message == "again" && messages_->has_messages()) message = *messages_->take();
-    if (!message.starts_with("handed ")) {
-        request_again();
-    } else if (options_.stored_as.empty() && may_start(std::string_view(message).substr(7))) {
-        state_ = state::handed_over;
-    } else {
-        state_ = state::claiming;
-    }
+    if (message == "handed") state_ = state::claiming;
+    else request_again();
     co_return done{};
 }
 
@@ -313,31 +309,6 @@ engine::task<result<done>> attempt::warn() {
     co_return done{};
 }
 
-// Whether enough of the short lease is left to start while the lock service claims the full lease.
-//
-// TIME (of the hand-over) and the ticket (time of entering the queue) are both readings of the server's
-// clock. Their difference is the time that the caller spent in the queue. It entered the queue after
-// `queued_after_`, a reading of the local clock. So the short lease began no earlier than `queued_after_`
-// plus this difference, less 0.1 % for clock drift.
-bool attempt::may_start(std::string_view message) {
-    // The message may come from a server that is no longer the master, or replicas may not know of it yet.
-    if (ctx_.server().can_fail_over()) return false;
-    const auto space = message.find(' ');
-    if (space == std::string_view::npos) return false;  // repeated by a refresh, which does not know the time
-    const nanos now = ctx_.loop().now();
-    // TIME is in ms, the ticket in µs.
-    const auto handed_at_ms = std::clamp<std::int64_t>(to_number(message), 0, max_time_ms);
-    const auto queued_at_ms = std::min(to_number(ticket_) / 1000, max_time_ms);
-    const nanos waited =
-        (handed_at_ms - queued_at_ms) * millisecond - to_number(ticket_) % 1000 * microsecond;
-    const nanos handed_at = queued_after_ + std::max<nanos>(waited - waited / 1000, 0);
-    if (waited < -millisecond || handed_at > now) return false;  // the server's clock was changed
-    deadline_ = deadline_of(handed_at, handed_lease);
-    if (deadline_ - now < min_lease_left) return false;
-    fences_ = to_fences(message.substr(space + 1), target_->locks.size());
-    return !fences_.empty();
-}
-
 // ---- claiming
 
 engine::task<result<done>> attempt::claim() {
@@ -350,7 +321,7 @@ engine::task<result<done>> attempt::claim() {
     if (!reply) co_return std::move(reply.error());
     if (reply->text.starts_with("held ")) co_return on_held(std::string_view(reply->text).substr(5), sent_at);
     if (reply->text != "lost") co_return wire::unexpected_reply(reply->text);
-    request_again();  // too late, but the caller can return to its position in the queue
+    request_again();  // too late; the caller returns to the queue with its ticket
     co_return done{};
 }
 
@@ -370,8 +341,7 @@ engine::task<result<done>> attempt::store_token() {
     const bool stored_by_us =
         request->delivery.in_doubt && reply->text == "stored" && ctx_.loop().now() < stored_until_;
     if (reply->text.starts_with("held ") || stored_by_us) {
-        deadline_ = deadline_of(sent_at, options_.lease);
-        state_ = state::held;
+        on_granted(sent_at, state::held);
     } else if (reply->text == "stored" || reply->text == "lost") {
         stored_until_ = 0;
         request_again();
@@ -436,7 +406,7 @@ engine::task<result<acquire_result>> attempt::run() {
     co_return finish();
 }
 
-// Passes the held lock to the lock service, which claims and renews it if necessary, and notices its loss.
+// Passes the held lock to the lock service, which renews it if necessary, and notices its loss.
 result<acquire_result> attempt::finish() {
     if (state_ == state::not_acquired) return acquire_result{};
     // Another caller may have got the lock because closing the client has released it.
@@ -450,18 +420,16 @@ result<acquire_result> attempt::finish() {
     lock->acks = ctx_.acks();
     lock->holds = options_.holds;
     lock->shares_token = !options_.stored_as.empty();
-    const bool claiming = state_ == state::handed_over;
     const bool renewing = options_.renew && options_.lease != no_lease;
     const bool watching = options_.report_loss && options_.lease != no_lease;
-    if (!claiming && !renewing && !watching) return acquire_result{std::move(lock), {}};
+    if (!renewing && !watching) return acquire_result{std::move(lock), {}};
     auto service = service_.start();
     if (!service) {
         undo_.arm(ctx_.make_request());
         return std::move(service.error());
     }
     const nanos renew_until = options_.max_hold == never ? never : ctx_.loop().now() + options_.max_hold;
-    if (claiming) (*service)->leases().claim(lock, renewing, renew_until);
-    else (*service)->leases().add(lock, renewing, renew_until);
+    (*service)->leases().add(lock, renewing, renew_until);
     return acquire_result{std::move(lock), {}};
 }
 

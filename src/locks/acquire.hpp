@@ -46,6 +46,8 @@ struct acquire_result {
     std::vector<blocked_owner> cycle;
 };
 
+/// Returns a lock only after the server has granted its whole lease, and only if this lease has not ended.
+///
 /// `token` identifies the attempt on the server and must be unique. Arguments passed by reference must
 /// outlive the task.
 engine::task<result<acquire_result>> acquire(engine::context& ctx, lock_service_handle& service,

@@ -40,9 +40,18 @@ void held_lock::count_end(bool is_lost) const noexcept {
 
 void held_lock::extended(nanos sent_at, nanos lease, std::uint32_t changes_before) {
     const std::scoped_lock lock(mutex_);
-    const nanos before = deadline();
     const nanos requested = deadline_of(sent_at, lease);
-    const nanos next = changes() == changes_before ? requested : std::min(requested, before);
+    set_deadline(changes() == changes_before ? requested : std::min(requested, deadline()));
+}
+
+void held_lock::limit_lease(nanos sent_at, nanos lease) {
+    const std::scoped_lock lock(mutex_);
+    renew_for(std::min(lease, this->lease()));
+    set_deadline(std::min(deadline_of(sent_at, lease), deadline()));
+}
+
+void held_lock::set_deadline(nanos next) {
+    const nanos before = deadline();
     deadline_.store(next, std::memory_order_release);
     changes_.fetch_add(1, std::memory_order_acq_rel);
     if (next >= before) return;

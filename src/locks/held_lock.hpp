@@ -29,8 +29,7 @@ struct hold_counters {
 
 class held_lock {
 public:
-    /// `deadline`: end of the current lease. `lease`: duration to request when the lease is renewed, or when
-    /// a lock that was handed over is claimed.
+    /// `deadline`: end of the current lease. `lease`: duration to request when the lease is renewed.
     held_lock(std::shared_ptr<const locks::target> own_target, std::string own_token,
               std::vector<std::int64_t> own_fences, nanos deadline, nanos lease);
 
@@ -56,6 +55,9 @@ public:
     /// `changes()` returned `changes_before`. If another request has changed the lease since, it is unknown
     /// which one the server handled last, so the earlier deadline counts.
     void extended(nanos sent_at, nanos lease, std::uint32_t changes_before);
+    /// Call this before sending a request that replaces the lease. The server may apply it long before the
+    /// reply arrives, so a shorter lease counts at once, also for the next renewals.
+    void limit_lease(nanos sent_at, nanos lease);
     /// Sets the duration of the next renewals.
     void renew_for(nanos lease) noexcept { lease_.store(lease, std::memory_order_relaxed); }
     /// Ends the renewal with this lifetime; null: the lock is renewed until it is released. `until_close`:
@@ -91,6 +93,8 @@ public:
 private:
     enum class state : std::uint8_t { held, lost, released };
     bool end(state final_state);
+    /// The caller holds the mutex.
+    void set_deadline(nanos next);
 
     std::atomic<state> state_ = state::held;
     std::atomic<nanos> deadline_;
@@ -105,6 +109,9 @@ private:
     std::vector<std::weak_ptr<engine::async_queue>> watchers_;
     std::shared_ptr<const lifetime> renewed_during_;
 };
+
+/// A shorter lease would end before any reply can arrive, see `deadline_of`.
+inline constexpr nanos min_lease = 3 * millisecond;
 
 /// The local deadline of a lease that was requested at `sent_at`, on the monotonic clock.
 nanos deadline_of(nanos sent_at, nanos lease) noexcept;

@@ -70,6 +70,10 @@ engine::task<result<bool>> extend(engine::context& ctx, lock_service_handle& ser
     }
     const nanos sent_at = ctx.loop().now();
     if (lock.lost(sent_at)) co_return false;  // the owner may know this already, so the lock stays lost
+    if (!adding) {
+        lock.limit_lease(sent_at, lease);
+        if (auto* started = service.started()) started->leases().reschedule(lock);
+    }
     const auto changes_before = lock.changes();
     auto extended = co_await extend(ctx, lock.target, lock.token, lease, adding);
     if (!extended) co_return extended;

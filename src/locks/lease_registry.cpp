@@ -27,15 +27,6 @@ void lease_registry::add(const std::shared_ptr<held_lock>& lock, bool renew, nan
     if (earlier) wake_thread();
 }
 
-void lease_registry::claim(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until) {
-    {
-        const std::scoped_lock guard(mutex_);
-        add_record(lock, renew, renew_until).reply_pending = true;
-        to_claim_.push_back(lock);
-    }
-    wake_thread();
-}
-
 void lease_registry::adopt(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until) {
     {
         const std::scoped_lock guard(mutex_);
@@ -126,14 +117,11 @@ bool lease_registry::schedule_lease(lease_record& record, const held_lock& lock)
 // ---- in the background thread
 
 void lease_registry::on_wake() {
-    std::vector<std::shared_ptr<held_lock>> to_claim;
     std::vector<std::shared_ptr<held_lock>> to_inspect;
     {
         const std::scoped_lock guard(mutex_);
-        to_claim.swap(to_claim_);
         to_inspect.swap(to_inspect_);
     }
-    for (auto& each : to_claim) reactor_.submit(std::make_shared<claim_request>(std::move(each), channel_));
     for (auto& each : to_inspect) reactor_.submit(std::make_shared<inspect_request>(std::move(each)));
     arm_timer();
 }

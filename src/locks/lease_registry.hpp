@@ -1,13 +1,10 @@
-// The leases of this process's locks on one server: renews them and notices losses. Also claims
-// locks: the server hands a free lock over to a waiter with a short lease, and the waiter must claim it in
-// this time to get the full lease.
+// The leases of this process's locks on one server: renews them and notices losses.
 #pragma once
 
 #include <cstddef>
 #include <memory>
 #include <mutex>
 #include <set>
-#include <string>
 #include <unordered_map>
 #include <utility>
 #include <vector>
@@ -24,20 +21,17 @@ namespace redislock::locks {
 /// records under the mutex and wake the background thread, which does the rest.
 class lease_registry final : private engine::timer {
 public:
-    lease_registry(engine::reactor& reactor, const std::string& channel)
-        : reactor_(reactor), channel_(channel) {}
+    explicit lease_registry(engine::reactor& reactor) : reactor_(reactor) {}
 
     // ---- from any thread
 
     /// Renews a lock's lease until `renew_until`, or with `renew` false only notices its end.
     void add(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until);
-    /// Claims a lock that was handed over, then does the same as `add`.
-    void claim(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until);
     /// Reads the lease of a mutex that was acquired elsewhere, then does the same as `add`.
     void adopt(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until);
-    /// True if a renewal or claim of this lock is in flight. Then `queue` gets a message after the reply.
+    /// True if a request for this lock's lease is in flight. Then `queue` gets a message after the reply.
     bool notify_after_reply(const held_lock& lock, const std::shared_ptr<engine::async_queue>& queue);
-    /// Stops renewing this lock. True if a renewal or claim is in flight: then `queue` gets a message after
+    /// Stops renewing this lock. True if such a request is in flight: then `queue` gets a message after
     /// the reply.
     bool remove(const held_lock& lock, const std::shared_ptr<engine::async_queue>& queue);
     /// Stops renewing a lock that was released.
@@ -79,14 +73,12 @@ private:
     void wake_thread() { reactor_.loop().poller().wake_handle()->wake(); }
 
     engine::reactor& reactor_;
-    const std::string& channel_;
     std::size_t renewals_per_call_ = 1000;  // 1 after a cluster refused a call for locks in several slots
 
     std::mutex mutex_;  // guards all members below
     std::unordered_map<const held_lock*, lease_record> records_;
     std::set<std::pair<nanos, const held_lock*>> due_;
     nanos armed_for_ = never;  // when the timer expires; only earlier leases must wake the thread
-    std::vector<std::shared_ptr<held_lock>> to_claim_;
     std::vector<std::shared_ptr<held_lock>> to_inspect_;
 };
 

@@ -52,7 +52,7 @@ private:
 
     std::unique_ptr<engine::reactor> reactor_;
     waiter_registry waiters_{*reactor_};
-    lease_registry leases_{*reactor_, waiters_.channel()};
+    lease_registry leases_{*reactor_};
     std::atomic<bool> retired_ = false;
     std::atomic<std::size_t> unattended_ = 0;  // operations that have not finished
     bool connecting_ = false;

@@ -304,7 +304,7 @@ local function hand_over(lock, caller)
           else
             request.handed = true
             for _, each in ipairs(locks) do store_request(each, token, request) end
-            notify(request, 'handed ' .. integer(now) .. ' ' .. fence)
+            notify(request, 'handed')
           end
         end
       end

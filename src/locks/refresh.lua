@@ -4,7 +4,7 @@
 -- KEYS  the six keys of each lock (queue.lua)
 -- ARGV  1 the process's channel, 2 prefix of the waits (owner.lua), 3 the process, or '' if it stores no waits
 -- reply for each lock a list: 1, or 0 if the waiters of the process were removed and must enter the queue again,
---       then 'NUMBER FENCE[,FENCE...]' for each of its waiters that may claim the lock
+--       then the message 'NUMBER handed' for each of its waiters that may claim the lock
 -- include timing
 local waits_prefix = ARGV[2] ~= '' and ARGV[2] or 'redislock:waits:'
 -- include owner
@@ -13,12 +13,6 @@ local waits_prefix = ARGV[2] ~= '' and ARGV[2] or 'redislock:waits:'
 local max_tokens = 200
 local channel = ARGV[1]
 if ARGV[3] ~= '' then redis.pcall('PEXPIRE', waits_prefix .. ARGV[3], waits_lifetime) end
-
-local function fences_of(lock, token, request)
-  local fences = {}
-  for i, each in ipairs(requested_locks(lock, request)) do fences[i] = fence_of(each, request.kind, token) end
-  return table.concat(fences, ',')
-end
 
 -- Tokens to which the lock may have been handed over: its holders, or if these are too many, the first waiters.
 local function candidates(lock)
@@ -36,7 +30,7 @@ local function refresh(lock)
   for _, token in ipairs(candidates(lock)) do
     local request = request_of(lock, token)
     if request and request.handed and request.channel == channel and holds(lock, request.kind, token) then
-      reply[#reply + 1] = request.id .. ' ' .. fences_of(lock, token, request)
+      reply[#reply + 1] = request.id .. ' handed'
     end
   end
   return reply

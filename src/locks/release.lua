@@ -35,7 +35,7 @@ if kind == 'm' and #KEYS == 6 then
       redis.call('SET', KEYS[5], fence, 'PX', fence_lifetime)
       redis.call('SET', KEYS[1], first, 'PX', handed_lease)
       redis.call('HSET', KEYS[3], first, 'm ' .. limit .. ' ' .. id .. ' 1 ' .. detects .. ' ' .. channel .. ' ')
-      redis.pcall('PUBLISH', channel, id .. ' handed ' .. string.format('%.0f', now) .. ' ' .. fence)
+      redis.pcall('PUBLISH', channel, id .. ' handed')
       return 1
     end
   end

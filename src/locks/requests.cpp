@@ -106,16 +106,6 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
     co_return std::move(renewed);
 }
 
-engine::task<result<std::vector<bool>>> claim_request::body(engine::context& ctx) {
-    const auto& leases = prepare(ctx.loop().now());
-    const auto& lock = *locks()[0];
-    auto request = ctx.make_request();
-    call_claim(ctx, request->batch, lock.target, lock.token, leases[0].duration, channel_);
-    auto reply = co_await ctx.execute(std::move(request));
-    if (!reply) co_return std::move(reply.error());
-    co_return std::vector<bool>{reply->text.starts_with("held ")};
-}
-
 engine::task<result<std::vector<bool>>> inspect_request::body(engine::context& ctx) {
     auto& lease = prepare(ctx.loop().now())[0];
     const auto& lock = *locks()[0];

@@ -66,18 +66,6 @@ private:
     engine::task<result<std::vector<bool>>> body(engine::context& ctx) override;
 };
 
-/// Claims a lock that was handed over to this process (claim.lua).
-class claim_request final : public lease_request {
-public:
-    claim_request(std::shared_ptr<held_lock> lock, const std::string& channel)
-        : lease_request({std::move(lock)}), channel_(channel) {}
-
-private:
-    engine::task<result<std::vector<bool>>> body(engine::context& ctx) override;
-
-    const std::string& channel_;
-};
-
 /// Reads the remaining lease of a mutex that was acquired elsewhere.
 class inspect_request final : public lease_request {
 public:

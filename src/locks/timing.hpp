@@ -21,7 +21,6 @@ consteval std::int64_t read_timing(std::string_view name) {
     return value;
 }
 
-inline constexpr nanos handed_lease = read_timing("handed_lease") * millisecond;
 inline constexpr nanos alive_within = read_timing("alive_within") * millisecond;
 
 }  // namespace redislock::locks

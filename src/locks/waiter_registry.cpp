@@ -149,13 +149,8 @@ void waiter_registry::on_refreshed(refresh_request& request) {
             const std::scoped_lock guard(mutex_);
             ask_again(&request.locks()[i].name);
         }
-        // "NUMBER FENCES" for each waiter that was handed a lock: repeats messages that may have been lost.
-        for (const auto& each : std::span(items).subspan(1)) {
-            const auto space = each.text.find(' ');
-            std::uint64_t number = 0;
-            std::from_chars(each.text.data(), each.text.data() + each.text.size(), number);
-            if (space != std::string::npos) notify(number, "handed" + each.text.substr(space));
-        }
+        for (const auto& each : std::span(items).subspan(1))
+            on_message(each.text);  // they may have been lost
     }
 }
 

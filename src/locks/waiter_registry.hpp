@@ -42,9 +42,8 @@ public:
     std::atomic<key_access> access = key_access::unknown;
 
     /// Registers a caller that waits for these locks. Returns the number that identifies it in messages.
-    /// `queue` gets "handed [TIME] FENCES" when the locks were handed to the caller with a short lease, at
-    /// TIME on the server's clock. The caller then has to ask for the full lease. After "again", it has to
-    /// repeat its request.
+    /// `queue` gets "handed" when the locks were handed to the caller with a short lease. The caller then has
+    /// to claim the whole lease. After "again", it has to repeat its request.
     std::uint64_t add(std::shared_ptr<engine::async_queue> queue, const std::vector<lock_keys>& locks);
     void remove(std::uint64_t number);
 

@@ -146,12 +146,12 @@ class FuzzedReplies:
         return choose([replaced, replaced, invalid, value[:at], value[at:], value + b" ", value + b" 1"])
 
     def _messages(self, channel: bytes) -> Iterator[bytes]:
-        """Yield messages for waiting callers: "NUMBER again" and "NUMBER handed TIME FENCE"."""
+        """Yield messages for waiting callers: "NUMBER again" and "NUMBER handed"."""
         yield encode([b"subscribe", channel, 1])
         for number in range(300):
             time.sleep(0.005)
             text = b"%d %b %b %b" % (number, *(self._random.choice(WORDS) for _ in range(3)))
-            handed = b"%d handed %d 5" % (number, time.time() * 1000)
+            handed = b"%d handed" % number
             yield encode([b"message", channel, self._random.choice([text, handed])])
             yield encode([b"message", channel, self._random.choice(NONSENSE)])
             yield encode(self._random.choice(LISTS))

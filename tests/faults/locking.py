@@ -7,8 +7,6 @@ import os
 import weakref
 from typing import TYPE_CHECKING, Any
 
-from waiting import wait_until
-
 from redislock import _core
 from redislock._base.options import make_options
 from redislock._base.waiters import BlockingWaiter
@@ -70,19 +68,6 @@ class Locker:
         if held is not None:
             held.kept = True  # not released when this object is deleted
         return held
-
-    def wait_for(self, names: str | bytes | Sequence[str | bytes], **options: Any) -> Any:
-        """Wait until the locks are held with their full lease.
-
-        A lock is handed over for 300 ms. If a pause delays the claim, the lock is lost, and this waits again.
-        """
-        for _ in range(4):
-            held = self.acquire(names, wait=30, **options)
-            wait_until(lambda held=held: held.lost or held.remaining > 0.3)
-            if not held.lost:
-                return held
-            self.release(held)
-        raise AssertionError("the lock was never claimed")
 
     def release(self, held_lock: Any) -> bool:
         """Release the lock; return whether it was still held."""

@@ -155,15 +155,13 @@ class Proxy:
 
         self._run_in_thread(change)
 
-    def release(self) -> None:
-        """Forward what was held back, and everything from now on."""
+    def release(self, *directions: Direction) -> None:
+        """Forward what was held back, and everything from now on; by default in both directions."""
 
         def change() -> None:
-            self._hold_new.clear()
-            self._drop_new.clear()
-            for pair in self._pairs:
-                pair.held.clear()
-                pair.dropped.clear()
+            of_pairs = [each for pair in self._pairs for each in (pair.held, pair.dropped)]
+            for each in (self._hold_new, self._drop_new, *of_pairs):
+                each.difference_update(directions or BOTH_DIRECTIONS)
 
         self._run_in_thread(change)
 

@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 from client_adapters import ADAPTERS
+from lock_types import EXCLUSIVE_LOCKS
 from proxy import Proxy
 from server_changes import pause, resume
 from waiting import in_background, wait_until
@@ -156,6 +157,20 @@ def test_other_changes(servers, client, request):
                 change(client, names[each])
     wait_until(lambda: outcome(REPEATABLE["withdraw lua"], client, names["deposit"]) == "ok")
     assert client.balance(names["deposit"]) == 91
+
+
+@pytest.mark.parametrize("make_lock", EXCLUSIVE_LOCKS.values(), ids=EXCLUSIVE_LOCKS)
+def test_caller_that_has_waited_for_a_lock_needs_the_replicas_too(servers, make_lock, name):
+    with redislock.Client(servers[0].url, acks_timeout=2) as client:
+        held = make_lock(client, name).acquire()
+        waiting = in_background(make_lock(client, name, acks=1).acquire)
+        wait_until(lambda: client.locks(name)[0].waiting)
+        client.init("any", 1, acks=1)  # so the replica has acknowledged the waiter's request, too
+        with stopped_replica(servers):
+            held.release()
+            with pytest.raises(redislock.NotReplicatedError):
+                waiting.result(30)
+            wait_until(lambda: not client.locks(name)[0].holders, 10)
 
 
 def test_reads(servers, client, request):

@@ -13,7 +13,6 @@ import pytest
 import redis
 from command_line import OK, invoke
 from lock_scripts import side_key
-from lock_types import WAITER
 from waiting import in_background, wait_until
 
 import redislock
@@ -105,7 +104,7 @@ def test_waiter_gets_the_lock_of_a_dead_holder_and_another_one_leaves(strict, co
     with redis.Redis.from_url(strict, protocol=2) as raw:
         raw.set("x", "token of a dead holder")
         assert not client.lock("x").acquire(wait=0.1)
-        waiting = in_background(lambda: use(client.lock("x", wait=WAIT, **WAITER)))
+        waiting = in_background(lambda: use(client.lock("x", wait=WAIT)))
         await_waiters(strict, "x", 1)
         raw.delete("x")  # only a refresh notices this
     assert waiting.result(10)  # earlier than the waiter repeats its request

@@ -30,19 +30,13 @@ def test_waiter_gets_the_lock_alone_when_the_servers_clock_changes(
     holder.release(held)  # its lease may have expired because the clock was set forward
     new_lock = waiting.result(20)
     assert new_lock.fence > held.fence
-    wait_until(lambda: new_lock.lost or new_lock.remaining > 0.3)  # claimed
     for _ in range(10):  # the client never assumes a longer lease than the server's
-        if new_lock.lost:
-            break
         start, remaining = time.monotonic(), new_lock.remaining
-        assert remaining <= raw.pttl(name) / 1000 + time.monotonic() - start + 0.002  # PTTL rounds
+        assert 0 < remaining <= raw.pttl(name) / 1000 + time.monotonic() - start + 0.002  # PTTL rounds
         time.sleep(0.005)
-    if not new_lock.lost:
-        assert raw.get(name) == new_lock.token.decode()
-        assert another.acquire(name) is None
-        assert client.release(new_lock)
-    else:
-        client.release(new_lock)  # if the reply to the claim was late, the server has granted the full lease
+    assert raw.get(name) == new_lock.token.decode()
+    assert another.acquire(name) is None
+    assert client.release(new_lock)
     assert another.acquire(name, wait=10).fence > new_lock.fence
 
 

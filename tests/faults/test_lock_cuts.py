@@ -103,9 +103,8 @@ def test_claim_cut_at_any_byte_is_repeated(direction, kind, proxy, server, locke
         assert holder.release(held)
         new_lock = waiting.result(20)
         assert new_lock.fence > held.fence
-        start, remaining = time.monotonic(), new_lock.remaining  # short until the claim is confirmed
-        assert 0 < remaining <= raw.pttl(name) / 1000 + time.monotonic() - start + 0.001, cut
-        wait_until(lambda: new_lock.remaining > 20)
+        start, remaining = time.monotonic(), new_lock.remaining
+        assert 20 < remaining <= raw.pttl(name) / 1000 + time.monotonic() - start + 0.001, cut
         proxy.cancel_cut()
         holders = [raw.get(name)] if kind == "m" else raw.zrange(name, 0, -1)
         assert holders == [new_lock.token.decode()], cut
@@ -157,7 +156,7 @@ def test_delayed_claim_does_not_take_the_next_holders_lock(server, locker, raw, 
 def test_release_after_the_lease_reports_the_loss(server, locker, name):
     client, other = locker(server.url), locker(server.url)
     held = client.acquire(name, lease=0.05)
-    next_lock = other.wait_for(name)
+    next_lock = other.acquire(name, wait=30)
     assert held.lost
     assert held.remaining == 0
     assert client.release(held) is False
@@ -185,7 +184,7 @@ def test_repeatedly_cut_subscription_does_not_stop_waiters(own_server, locker, n
     def work(number):
         client = clients[number % 2]
         while not stop.is_set():
-            held = client.wait_for(name)
+            held = client.acquire(name, wait=30)
             acquired[number] += 1
             assert client.release(held)
 

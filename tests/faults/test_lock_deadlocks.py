@@ -18,7 +18,7 @@ OWNERS = """
     from locking import Locker, make_token
     locker, held = Locker(sys.argv[1]), {}
     def wait(owner, name, kind):
-        new_lock = locker.wait_for(name, token=make_token(owner), kind=kind)
+        new_lock = locker.acquire(name, wait=30, token=make_token(owner), kind=kind)
         sys.stdout.write(f"{owner} {locker.release(new_lock)} {locker.release(held[owner])}\\n")  # one write
     for line in sys.stdin:
         command, owner, name, kind = line.split()

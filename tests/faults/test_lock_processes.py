@@ -153,7 +153,7 @@ def test_clients_and_databases_are_independent(server, locker, name):
     held = [each.acquire(name, renew=True) for each in clients[:2]]
     assert held[0] is not None
     assert held[1] is not None
-    waiting = [in_background(lambda each=each: each.wait_for(name)) for each in clients[2:]]
+    waiting = [in_background(lambda each=each: each.acquire(name, wait=30)) for each in clients[2:]]
     for db, each in enumerate(held):
         assert clients[db].release(each)
         lock = waiting[db].result(20)
@@ -166,7 +166,7 @@ def test_waiters_without_subscribe_permission_poll(own_server, locker, name, own
     clients = [locker(own_server.url) for _ in range(3)]
     held = clients[0].acquire(name)
     start = time.monotonic()
-    waiting = [in_background(lambda each=each: each.wait_for(name)) for each in clients]
+    waiting = [in_background(lambda each=each: each.acquire(name, wait=30)) for each in clients]
     wait_until(lambda: own_raw.zcard(queue_key(name)) == 3)
     clients[0].release(held)
     for each in concurrent.futures.as_completed(waiting, 30):
@@ -178,7 +178,7 @@ def test_waiters_without_subscribe_permission_poll(own_server, locker, name, own
 def test_waiters_requeue_after_the_server_lost_its_data(event, own_server, locker, name):
     client = locker(own_server.url, timeout=10)
     held = client.acquire(name, renew=True, lease=RENEWED)
-    waiting = [in_background(lambda: client.wait_for(name)) for _ in range(3)]
+    waiting = [in_background(lambda: client.acquire(name, wait=30)) for _ in range(3)]
     with redis.Redis.from_url(own_server.url) as raw:
         wait_until(lambda: raw.zcard(queue_key(name)) == 3)
         if event == "flushall":

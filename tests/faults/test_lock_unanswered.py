@@ -4,7 +4,7 @@ import time
 
 import pytest
 from fake_server import FakeServer
-from lock_types import WAITER, is_held, short_release_timeout
+from lock_types import is_held, short_release_timeout
 from waiting import wait_until
 
 import redislock
@@ -32,7 +32,7 @@ def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, c
     assert held.remaining == 0.0
     with pytest.raises(redislock.LockError):
         held.raise_if_lost()
-    with connect(server.url).lock(name, wait=5, **WAITER):
+    with connect(server.url).lock(name, wait=5):
         assert not lock.acquire(wait=0)
     with lock as new:
         assert lock.owned()

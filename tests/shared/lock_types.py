@@ -22,11 +22,6 @@ ALL_LOCKS = {
     "read": lambda client, name, **options: client.rw_lock(name, **options).read(),
 }
 
-# Options for a caller that waits. A lock is handed over to it for 300 ms, in which a background thread claims
-# the full lease. If the machine pauses just then, the caller loses the lock.
-WAITER = {"raise_on_release_error": False}
-unless_lost = contextlib.suppress(redislock.LockLostError)  # the same for a waiter that calls `release`
-
 RENEWED = 1.8  # a lease that is renewed soon, after 0.6 s, but outlasts a pause
 
 with_exclusive_locks = pytest.mark.parametrize("make_lock", EXCLUSIVE_LOCKS.values(), ids=EXCLUSIVE_LOCKS)
@@ -79,22 +74,19 @@ def short_release_timeout():
 
 
 class CriticalSection:
-    """Counts the callers that are inside at the same time, except those that know of their lock's loss."""
+    """Counts the callers that are inside at the same time."""
 
     def __init__(self):
         self._inside = []
         self._counts = []
-        self._losses = 0
 
     @contextlib.contextmanager
-    def enter(self, lost):
-        """`lost` is that attribute of the held lock. The block has to sleep, so that others can enter."""
-        self._inside.append(lost)
-        self._counts.append(sum(not each for each in self._inside.copy()))
+    def enter(self):
+        """The block has to sleep, so that others can enter."""
+        self._inside.append(None)
+        self._counts.append(len(self._inside))
         yield
-        self._inside.remove(lost)
-        self._losses += bool(lost)
+        self._inside.pop()
 
     def check(self, *, entries, at_once=1):
         assert (len(self._counts), max(self._counts)) == (entries, at_once), self._counts
-        assert self._losses < entries / 4, "only a pause may lose a lock, see WAITER"

@@ -79,7 +79,7 @@ class Once(BaseOnce[T]):
         """
         turn = await self._start_turn(self._hint_of(fn))
         if turn.mine:
-            limited = with_time_limit(fn, self._name(), self._max_hold)  # asyncio only
+            limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)  # asyncio only
             work = self._work(turn, limited, args, kwargs)  # asyncio only
             await run_in_own_task(self._client._waiter, self._name(), work)  # asyncio only
             # blocking only: self._work(turn, fn, args, kwargs)
@@ -203,35 +203,45 @@ class Once(BaseOnce[T]):
         if found is not None and not found[1]:
             return self._finished_turn(found[0], hint)
         remaining = self._start_timer()
-        turn = await self._acquire_turn(hint, "w", 0)
+        turn = await self._acquire_turn(hint, "w", lambda: 0)
         if turn is None and found is not None:  # another caller refreshes the result
             return self._finished_turn(found[0], hint)
         if turn is None:  # another caller runs the work; all waiters get the read lock together
             await self._check_other_tasks()
-            turn = await self._acquire_turn(hint, "r", remaining())
+            turn = await self._acquire_turn(hint, "r", remaining)
             if turn is not None and turn.mine:  # no result was stored: one of the waiters has to run the work
                 await self._release(turn._lock)
-                turn = await self._acquire_turn(hint, "w", remaining())
+                turn = await self._acquire_turn(hint, "w", remaining)
         if turn is None:
             raise self._timeout_error()
         return turn
 
-    async def _acquire_turn(self, hint: Any, kind: str, wait: float | None) -> OnceTurn[T] | None:
-        """Return a turn with the acquired lock or the stored result; None if the wait was too short."""
-        lock = await self._run(self._acquire_operation(party_of(find_waiter()).id, kind, wait))
-        if lock is None:
-            return None
-        lock.renew_during(self._client._waiter.lifetime)  # asyncio only
-        try:
-            found = await self._run(self._core.once_get(self._key, self._stale))
-        except BaseException:
-            lock.give_back()
-            raise
-        if found is None or found[1]:
-            log_losses()
-            return OnceTurn(lock, hint=hint)
-        await self._release(lock)
-        return self._finished_turn(found[0], hint)
+    async def _acquire_turn(
+        self, hint: Any, kind: str, remaining: Callable[[], float | None]
+    ) -> OnceTurn[T] | None:
+        """Return a turn with the acquired lock or the stored result; None if the wait was too short.
+
+        `remaining` returns how many seconds the caller may still wait.
+        """
+        while lock := await self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
+            turn: OnceTurn[T] = OnceTurn(lock, hint=hint)
+            lock.renew_during(self._client._waiter.lifetime)  # asyncio only
+            try:
+                found = await self._run(self._core.once_get(self._key, self._stale))
+            except BaseException:
+                lock.give_back()
+                raise
+            if found is not None and not found[1]:
+                await self._release(lock)
+                return self._finished_turn(found[0], hint)
+            if not lock.lost:
+                log_losses()
+                return turn
+            # The lease ended before the reply arrived, so another caller may have started the work.
+            await self._release(lock)
+            if remaining() == 0:
+                break
+        return None
 
     async def _release(self, lock: _core.HeldLock | None) -> None:
         if lock is None:

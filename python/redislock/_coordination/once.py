@@ -194,34 +194,44 @@ class Once(BaseOnce[T]):
         if found is not None and not found[1]:
             return self._finished_turn(found[0], hint)
         remaining = self._start_timer()
-        turn = self._acquire_turn(hint, "w", 0)
+        turn = self._acquire_turn(hint, "w", lambda: 0)
         if turn is None and found is not None:  # another caller refreshes the result
             return self._finished_turn(found[0], hint)
         if turn is None:  # another caller runs the work; all waiters get the read lock together
             self._check_other_tasks()
-            turn = self._acquire_turn(hint, "r", remaining())
+            turn = self._acquire_turn(hint, "r", remaining)
             if turn is not None and turn.mine:  # no result was stored: one of the waiters has to run the work
                 self._release(turn._lock)
-                turn = self._acquire_turn(hint, "w", remaining())
+                turn = self._acquire_turn(hint, "w", remaining)
         if turn is None:
             raise self._timeout_error()
         return turn
 
-    def _acquire_turn(self, hint: Any, kind: str, wait: float | None) -> OnceTurn[T] | None:
-        """Return a turn with the acquired lock or the stored result; None if the wait was too short."""
-        lock = self._run(self._acquire_operation(party_of(find_waiter()).id, kind, wait))
-        if lock is None:
-            return None
-        try:
-            found = self._run(self._core.once_get(self._key, self._stale))
-        except BaseException:
-            lock.give_back()
-            raise
-        if found is None or found[1]:
-            log_losses()
-            return OnceTurn(lock, hint=hint)
-        self._release(lock)
-        return self._finished_turn(found[0], hint)
+    def _acquire_turn(
+        self, hint: Any, kind: str, remaining: Callable[[], float | None]
+    ) -> OnceTurn[T] | None:
+        """Return a turn with the acquired lock or the stored result; None if the wait was too short.
+
+        `remaining` returns how many seconds the caller may still wait.
+        """
+        while lock := self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
+            turn: OnceTurn[T] = OnceTurn(lock, hint=hint)
+            try:
+                found = self._run(self._core.once_get(self._key, self._stale))
+            except BaseException:
+                lock.give_back()
+                raise
+            if found is not None and not found[1]:
+                self._release(lock)
+                return self._finished_turn(found[0], hint)
+            if not lock.lost:
+                log_losses()
+                return turn
+            # The lease ended before the reply arrived, so another caller may have started the work.
+            self._release(lock)
+            if remaining() == 0:
+                break
+        return None
 
     def _release(self, lock: _core.HeldLock | None) -> None:
         if lock is None:

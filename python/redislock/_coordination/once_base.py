@@ -56,13 +56,14 @@ class OnceTurn(NotPicklable, Generic[T]):
     result.
     """
 
-    __slots__ = ("__weakref__", "_hint", "_lock", "_owner_id", "_process", "mine", "result")
+    __slots__ = ("__weakref__", "_began", "_hint", "_lock", "_owner_id", "_process", "mine", "result")
 
     _instead_of_pickling = "it belongs to this process; pass its result to the other process"
 
     result: T
 
     def __init__(self, lock: _core.HeldLock | None, result: Any = None, *, hint: Any = Any) -> None:
+        self._began = time.monotonic()  # `max_hold` counts from here
         self._hint = hint  # the return annotation of the function that does the work
         self._lock = lock
         self._process = os.getpid()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 import functools
+import time
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.log import logger
@@ -47,13 +48,18 @@ def _log_failure(name: str, task: asyncio.Task[None]) -> None:
 
 
 def with_time_limit(
-    function: Callable[..., Awaitable[Any]], name: str, seconds: float | None
+    function: Callable[..., Awaitable[Any]], name: str, seconds: float | None, began: float
 ) -> Callable[..., Awaitable[Any]]:
-    """Return a function that cancels `function` after this time, and then raises TimeoutError."""
+    """Return a function that cancels `function` after this time, and then raises TimeoutError.
+
+    Like the renewal of the lock, the time counts from the acquisition. `began` is its `time.monotonic()`.
+    """
+    if seconds is None:
+        return function
 
     @functools.wraps(function)
     async def call(*args: Any, **kwargs: Any) -> Any:
-        limit = asyncio.timeout(seconds)
+        limit = asyncio.timeout(began + seconds - time.monotonic())
         try:
             async with limit:
                 return await function(*args, **kwargs)
@@ -62,4 +68,4 @@ def with_time_limit(
                 raise
             raise builtins.TimeoutError(f"once {name!r} was cancelled after max_hold={seconds:g} s") from None
 
-    return function if seconds is None else call
+    return call

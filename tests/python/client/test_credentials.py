@@ -10,7 +10,6 @@ import pytest
 import redis
 import redis.asyncio
 from client_adapters import ADAPTERS
-from lock_types import WAITER, unless_lost
 from programs import run_in_child
 from waiting import at_most, in_background, wait_until
 
@@ -127,8 +126,7 @@ def test_open_connections_authenticate_again(own_server, rotation, user):
                 return set(rotation.users()) == {"user-2"}
 
             wait_until(use)
-        with unless_lost:
-            waiting.result(5).release()
+        waiting.result(5).release()
 
 
 @pytest.mark.ci
@@ -275,7 +273,7 @@ def test_clients_with_the_same_function_share_the_lock_service(own_server, rotat
         return sorted(each["user"] for each in rotation.admins[0].client_list(_type="pubsub"))
 
     def use(client):
-        with client.lock(name, **WAITER):
+        with client.lock(name):
             pass
 
     def wait(client):

@@ -4,7 +4,6 @@ import asyncio
 import sys
 
 import pytest
-from lock_types import WAITER
 
 import redislock.asyncio
 
@@ -40,7 +39,7 @@ def test_lock_belongs_to_the_eager_task(backend_url, user):
     holders = []
 
     async def hold(client):
-        async with client.lock(user, **WAITER) as held:
+        async with client.lock(user) as held:
             holders.append(held.fence)
             assert len(holders) == 1
             await asyncio.sleep(0.001)

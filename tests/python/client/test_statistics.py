@@ -5,7 +5,6 @@ import time
 
 import pytest
 import redis
-from lock_types import WAITER
 from waiting import in_background, wait_until
 
 import redislock
@@ -68,7 +67,7 @@ def test_times_of_locks(client, user):
 
     held = client.lock(user).acquire()
     released = in_background(release_later)
-    with client.lock(user, thread_local=False, **WAITER):
+    with client.lock(user, thread_local=False):
         time.sleep(0.1)
     released.result()
     assert client.try_lock(user).release() is None

@@ -6,7 +6,6 @@ import time
 
 import pytest
 from client_adapters import combine_apis_with
-from lock_types import WAITER
 
 import redislock
 import redislock.asyncio
@@ -117,14 +116,14 @@ async def test_work_may_use_the_reentrant_locks_of_its_caller(rt, user, how, lea
     await cancel(caller)
     assert await rt.client.try_lock(f"{user}-lock", wait=wait) is None  # the work still uses it
     work.may_end.set()
-    async with rt.client.lock(f"{user}-lock", wait=5, **WAITER):
+    async with rt.client.lock(f"{user}-lock", wait=5):
         pass
 
 
 async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
     """Not even if the caller's task continues, and the lock is reentrant."""
 
-    lock = rt.client.lock(f"{user}-lock", reentrant=True, **WAITER)
+    lock = rt.client.lock(f"{user}-lock", reentrant=True)
     inside = 0
 
     async def use():
@@ -152,7 +151,7 @@ async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
 
 @pytest.mark.parametrize("reentrant", [False, True])
 async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, user, reentrant):
-    lock, order = rt.client.lock(f"{user}-lock", reentrant=reentrant, **WAITER), []
+    lock, order = rt.client.lock(f"{user}-lock", reentrant=reentrant), []
 
     async def enter():
         await cancelled.wait()
@@ -185,7 +184,7 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
     async def wait_for_work():
         async with rt.client.lock(f"{user}-b"):
             held.set()
-            async with rt.client.lock(f"{user}-a", **WAITER):
+            async with rt.client.lock(f"{user}-a"):
                 pass
 
     async def call():
@@ -195,7 +194,7 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
         await held.wait()
         await asyncio.sleep(0.05)  # until the other task waits
         asyncio.get_running_loop().call_later(0.05, work.may_end.set)
-        async with rt.client.lock(f"{user}-b", **WAITER):
+        async with rt.client.lock(f"{user}-b"):
             await other
 
     work, held = Work(), asyncio.Event()

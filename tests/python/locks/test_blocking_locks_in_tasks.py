@@ -5,7 +5,7 @@ import threading
 import time
 
 import pytest
-from lock_types import EXCLUSIVE_LOCKS, WAITER, make_drop_in_lock, with_exclusive_locks
+from lock_types import EXCLUSIVE_LOCKS, make_drop_in_lock, with_exclusive_locks
 from waiting import in_background, wait_until
 
 import redislock
@@ -95,7 +95,7 @@ def test_asyncio_lock_of_a_task_that_has_ended_ends_by_itself(client, server, na
             task = asyncio.create_task(acquire())
             await task
             await asyncio.sleep(0)
-            return await use(client.lock(name, **WAITER))
+            return await use(client.lock(name))
 
     assert finish(lambda: asyncio.run(program()))
 
@@ -122,7 +122,7 @@ def test_with_a_limit_the_task_waits(client, make_lock, name):
 
 @pytest.mark.parametrize("options", [{"auto_renew": False}, {"max_hold": 0.1}], ids=str)
 def test_task_waits_for_a_lock_that_ends_by_itself(client, options, name):
-    _, second = outcomes_of(client.lock(name, lease=0.2, **options), client.lock(name, **WAITER))
+    _, second = outcomes_of(client.lock(name, lease=0.2, **options), client.lock(name))
     assert type(second) is redislock.HeldLock
 
 
@@ -135,7 +135,7 @@ def test_task_waits_if_detection_is_off(client, first, second, name):
     async def program():
         held = client.lock(name, **first).acquire()
         releasing = in_background(lambda: (wait_until(lambda: client.locks(name)[0].waiters), held.release()))
-        [outcome] = await together(client.lock(name, **second, **WAITER))
+        [outcome] = await together(client.lock(name, **second))
         releasing.result(30)
         return outcome
 
@@ -186,7 +186,7 @@ def test_task_waits_for_a_task_of_another_loop(client, name):
 
     holder = in_background(lambda: asyncio.run(hold()))
     assert holding.wait(10)
-    assert type(*outcomes_of(client.lock(name, **WAITER))) is redislock.HeldLock
+    assert type(*outcomes_of(client.lock(name))) is redislock.HeldLock
     holder.result(30)
 
 
@@ -194,7 +194,7 @@ def test_cycle_of_two_tasks_and_another_thread(client, name):
     ours, theirs = f"{name}-a", f"{name}-b"
 
     def other_thread():
-        with client.lock(theirs), client.lock(ours, **WAITER):
+        with client.lock(theirs), client.lock(ours):
             pass
 
     async def first_task():

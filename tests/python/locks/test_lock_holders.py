@@ -9,7 +9,6 @@ import time
 import programs
 import pytest
 import redis
-from lock_types import WAITER
 from waiting import in_background, wait_until
 
 from redislock import Client, LockLostError
@@ -33,7 +32,7 @@ def wait_warnings(caplog):
 
 def test_locks_are_listed_with_holders_and_waiters(client, user):
     with client.rw_lock(user).write() as held:
-        waiting = in_background(lambda: use(client.rw_lock(user, **WAITER).read()))
+        waiting = in_background(lambda: use(client.rw_lock(user).read()))
         wait_until(lambda: client.locks(user)[0].waiting)
         [lock] = client.locks(user)
         [holder], [waiter] = lock.holders, lock.waiters
@@ -88,7 +87,7 @@ def test_asyncio_client(server, user):
 def test_long_wait_is_logged_with_the_holder_while_it_lasts(client, server, user, caplog, suffix):
     with Client(server.url, lock_wait_warning=0.05) as other:
         with client.lock(user + suffix):
-            waiting = in_background(lambda: use(other.lock(user + suffix, **WAITER)))
+            waiting = in_background(lambda: use(other.lock(user + suffix)))
             wait_until(lambda: wait_warnings(caplog))
         waiting.result(30)
     [message] = wait_warnings(caplog)

@@ -9,11 +9,9 @@ from client_adapters import on_server
 from lock_types import (
     ALL_LOCKS,
     EXCLUSIVE_LOCKS,
-    WAITER,
     CriticalSection,
     is_held,
     make_drop_in_lock,
-    unless_lost,
     wait_until_free,
     with_all_locks,
     with_exclusive_locks,
@@ -29,12 +27,12 @@ import redislock
 @pytest.mark.parametrize("shared", [True, False], ids=["one-object", "several-objects"])
 async def test_only_one_caller_holds_the_lock(rt, make_lock, shared, name):
     section = CriticalSection()
-    shared_lock = make_lock(rt.client, name, **WAITER)
+    shared_lock = make_lock(rt.client, name)
 
     async def work():
         for _ in range(10):
-            async with rt.holding(shared_lock if shared else make_lock(rt.client, name, **WAITER)) as held:
-                with section.enter(held.lost):
+            async with rt.holding(shared_lock if shared else make_lock(rt.client, name)):
+                with section.enter():
                     await rt.sleep(0.001)
 
     await rt.run_concurrently(*[work] * 4)
@@ -86,7 +84,7 @@ async def test_waiters_are_served_in_order(rt, make_lock, name):
     await rt.result(lock.acquire())
 
     async def wait(number):
-        async with rt.holding(make_lock(rt.client, name, **WAITER)):
+        async with rt.holding(make_lock(rt.client, name)):
             served.append(number)
 
     waiters = []
@@ -106,7 +104,7 @@ async def test_tasks_that_start_together_are_served_in_order(rt, name):
     served = []
 
     async def wait(number):
-        async with rt.client.lock(name, **WAITER):
+        async with rt.client.lock(name):
             served.append(number)
 
     async with rt.client.lock(name):
@@ -165,7 +163,7 @@ async def test_only_shared_lock_objects_can_be_released_by_others(rt, make_lock,
 
 @pytest.mark.parametrize("reentrant", [False, True], ids=["plain", "reentrant"])
 async def test_many_callers_can_use_one_lock_object(rt, reentrant, name):
-    lock = rt.client.lock(name, reentrant=reentrant, **WAITER)
+    lock = rt.client.lock(name, reentrant=reentrant)
     fences = []
 
     async def work():
@@ -196,8 +194,7 @@ async def test_lock_that_is_not_thread_local_behaves_like_threading_lock(rt, mak
     await rt.sleep(0.05)  # until it waits
     await rt.result(lock.release())
     assert await rt.join(waiter)
-    with unless_lost:
-        await rt.result(lock.release())
+    await rt.result(lock.release())
     with pytest.raises(redislock.LockError):
         await rt.result(lock.release())
 
@@ -298,8 +295,8 @@ async def test_semaphore_limits_the_number_of_holders(rt, name):
 
     async def work():
         for _ in range(5):
-            async with rt.holding(rt.client.semaphore(name, 3, **WAITER)) as held:
-                with section.enter(held.lost):
+            async with rt.holding(rt.client.semaphore(name, 3)):
+                with section.enter():
                     entered.append(1)
                     await rt.wait_until(lambda: len(entered) >= 3)  # the others may start late
                     await rt.sleep(0.01)
@@ -335,7 +332,7 @@ async def test_readers_share_the_lock_and_a_writer_excludes_all(rt, name):
 
 
 async def test_new_readers_queue_behind_a_waiting_writer(rt, name):
-    rw_lock = rt.client.rw_lock(name, **WAITER)
+    rw_lock = rt.client.rw_lock(name)
     current_reader = rw_lock.read()
     await rt.result(current_reader.acquire())
     order = []
@@ -366,8 +363,8 @@ async def test_multi_lock_acquires_all_locks_or_none(rt, name):
 
     async def work(names):
         for _ in range(10):
-            async with rt.holding(rt.client.multi_lock(names, **WAITER)) as held:
-                with section.enter(held.lost):
+            async with rt.holding(rt.client.multi_lock(names)):
+                with section.enter():
                     await rt.sleep(0.001)
 
     await rt.run_concurrently(lambda: work([a, b]), lambda: work([b, a]), lambda: work([b]))
@@ -399,7 +396,7 @@ async def test_deadlock_is_reported_to_one_waiter(rt, name):
             acquired.add(first)
             await rt.wait_until(lambda: len(acquired) == 2)
             try:
-                async with rt.holding(rt.client.lock(second, **WAITER)):
+                async with rt.holding(rt.client.lock(second)):
                     pass
             except redislock.DeadlockError as error:
                 errors.append(error)

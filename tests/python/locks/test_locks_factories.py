@@ -15,7 +15,7 @@ import pytest
 import redis
 import redis.asyncio
 from client_adapters import on_server
-from lock_types import WAITER, CriticalSection
+from lock_types import CriticalSection
 from waiting import in_background, wait_until
 
 import redislock
@@ -233,7 +233,7 @@ async def test_locks_of_redis_py_and_redislock_exclude_each_other(rt, name, raw)
     assert await rt.result(lock.locked())
 
     async def wait():
-        async with rt.holding(rt.client.lock(name, **WAITER)) as held:
+        async with rt.holding(rt.client.lock(name)) as held:
             return held.fence
 
     waiter = await rt.spawn(wait)
@@ -247,12 +247,12 @@ def test_many_locks_of_redis_py_and_redislock_on_one_name(raw, blocking_client, 
 
     def use_redis_py():
         for _ in range(10):
-            with raw.lock(name, timeout=30, sleep=0.001), section.enter(lost=False):
+            with raw.lock(name, timeout=30, sleep=0.001), section.enter():
                 time.sleep(0.001)
 
     def use_redislock():
         for _ in range(10):
-            with blocking_client.lock(name, **WAITER) as held, section.enter(held.lost):
+            with blocking_client.lock(name), section.enter():
                 time.sleep(0.001)
 
     with ThreadPoolExecutor(6) as pool:
@@ -430,7 +430,7 @@ async def test_decorated_coroutine_function(server, name):
     async with redislock.asyncio.Client(server.url) as client:
         running, locked = [], {}
 
-        @client.locked(name + ":{number:03d}", **WAITER)
+        @client.locked(name + ":{number:03d}")
         async def work(number):
             running.append(number)
             assert running.count(number) == 1

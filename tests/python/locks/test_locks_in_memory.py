@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lock_types import WAITER, CriticalSection
+from lock_types import CriticalSection
 from programs import run_in_child
 from waiting import in_background, wait_until
 
@@ -121,11 +121,11 @@ def test_watch_detects_changes_of_locks(client, execute):
 
 def test_previous_holder_queues_behind_a_waiter(client, execute):
     order = []
-    held = client.lock("x", **WAITER)
+    held = client.lock("x")
     assert held.acquire()
 
     def wait():
-        with client.lock("x", **WAITER):
+        with client.lock("x"):
             order.append("waiter")
             time.sleep(0.02)
 
@@ -248,9 +248,9 @@ def test_locks_with_different_options_exclude_each_other(client):
     section, fences = CriticalSection(), []
 
     def work(options):
-        lock = redislock.Lock(client, "x", **options, **WAITER)
+        lock = redislock.Lock(client, "x", **options)
         for _ in range(50):
-            with lock, section.enter(lock.lost):
+            with lock, section.enter():
                 fences.append(lock.fence)
                 time.sleep(0.0001)
 

@@ -56,7 +56,7 @@ locks = [
     )
 
 
-@pytest.mark.timing  # a pause can lose a lock that is handed over
+@pytest.mark.ci
 def test_tasks_of_a_cell_exclude_each_other_with_a_reentrant_lock(run_cells, name):
     run_cells(
         f"client, name = redislock.asyncio.Client(url), {name!r}",

@@ -13,7 +13,7 @@ import pytest
 from client_adapters import on_server
 from fork_warning import FORK_WARNING
 from interruptions import interrupt_each_call
-from lock_types import ALL_LOCKS, WAITER, cancellable, is_held, with_all_locks, with_exclusive_locks
+from lock_types import ALL_LOCKS, cancellable, is_held, with_all_locks, with_exclusive_locks
 from waiting import at_most
 
 import redislock
@@ -26,7 +26,7 @@ async def test_cancelled_waiter_does_not_delay_others(rt, make_lock, name, lock)
     await rt.result(lock.acquire())
 
     async def wait():
-        async with rt.holding(make_lock(rt.client, name, **WAITER)):
+        async with rt.holding(make_lock(rt.client, name)):
             return time.monotonic()
 
     cancelled = await rt.spawn(wait)

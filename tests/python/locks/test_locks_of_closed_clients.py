@@ -9,7 +9,7 @@ import weakref
 
 import programs
 import pytest
-from lock_types import ALL_LOCKS, RENEWED, WAITER, cancellable, close, is_held, make_drop_in_lock, renewal_of
+from lock_types import ALL_LOCKS, RENEWED, cancellable, close, is_held, make_drop_in_lock, renewal_of
 from programs import run_in_child
 
 import redislock
@@ -58,7 +58,7 @@ async def test_lock_is_lost_before_another_caller_gets_it(rt, name):
     held = await rt.result(rt.client.lock(name, on_lost=lambda _: events.append("called")).acquire())
 
     async def take_over():
-        async with another_client(rt) as other, rt.holding(other.lock(name, **WAITER)):
+        async with another_client(rt) as other, rt.holding(other.lock(name)):
             return held.lost.is_set()
 
     next_holder = await rt.spawn(take_over)

@@ -5,7 +5,7 @@ import contextvars
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lock_types import EXCLUSIVE_LOCKS, close, make_drop_in_lock, unless_lost, with_exclusive_locks
+from lock_types import EXCLUSIVE_LOCKS, close, make_drop_in_lock, with_exclusive_locks
 from waiting import in_background
 
 import redislock
@@ -129,8 +129,7 @@ def test_thread_does_not_take_the_lock_of_one_request_for_that_of_another(server
         with pytest.raises(TimeoutError):
             second.result(0.2)
         held.release()
-        with unless_lost:
-            second.result(10).release()
+        second.result(10).release()
 
 
 def test_threads_that_serve_several_requests_are_no_deadlock(server, name):
@@ -148,8 +147,7 @@ def test_threads_that_serve_several_requests_are_no_deadlock(server, name):
         for each in held:
             each.release()
         for each in waiting:
-            with unless_lost:
-                each.result(10).release()
+            each.result(10).release()
 
 
 async def test_child_task_is_another_owner(server, name):
@@ -165,8 +163,7 @@ async def test_child_task_is_another_owner(server, name):
         assert not any(each.done() for each in waiting)
         await held.release()
         for each in waiting:
-            with unless_lost:
-                await (await asyncio.wait_for(each, 10)).release()
+            await (await asyncio.wait_for(each, 10)).release()
 
 
 async def test_reentrant_lock_acquired_in_wait_for_is_held_by_the_caller(server, name):
