@@ -8,7 +8,10 @@ from __future__ import annotations
 import functools
 import inspect
 import random
+import re
 import string
+from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from contextlib import _AsyncGeneratorContextManager, _GeneratorContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -18,7 +21,7 @@ from redislock._base.log import logger
 from redislock._base.text import enum_value
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable
 
     from redislock._base.durations import Seconds
 
@@ -84,12 +87,35 @@ def with_options_of(
     return decorate
 
 
-class _NameFormatter(string.Formatter):
-    """Formats a member of a str or int enum like its value, so that both name the same key."""
+_FORMATTER = string.Formatter()
+_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]")  # as in "<shop.Order object at 0x7f3a5c1e2d90>"
 
-    def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> tuple[Any, Any]:
-        value, parameter = super().get_field(field_name, args, kwargs)
-        return enum_value(value), parameter
+
+def _format_placeholder(field: str, spec: str, conversion: str | None, arguments: Mapping[str, Any]) -> str:
+    """Return the text of a placeholder. Raise TypeError if the text does not identify the value."""
+    value = enum_value(_FORMATTER.get_field(field, (), arguments)[0])  # a member equals its value
+    converted = _FORMATTER.convert_field(value, conversion)
+    text = format(converted, spec)
+    if isinstance(value, (str, bytes)):
+        return text
+    if _ADDRESS.search(converted if conversion else text):  # `spec` may have cut off the address
+        raise TypeError(
+            f"the text of {{{field}}} ({type(value).__name__}) contains a memory address, which Python "
+            f"reuses for other objects: use an attribute that identifies the value, such as {{{field}.id}}"
+        )
+    if _is_unordered(value):
+        raise TypeError(
+            f"{{{field}}} is or contains a dict or set, and equal ones can have different texts: use an item "
+            f"that identifies the value, such as {{{field}[id]}}, or pass a sorted list"
+        )
+    return text
+
+
+def _is_unordered(value: object, outer: tuple[int, ...] = ()) -> bool:
+    """Return whether a value is or contains a dict or set. `outer` has the ids of the lists around it."""
+    if isinstance(value, (list, tuple)):
+        return id(value) not in outer and any(_is_unordered(each, (*outer, id(value))) for each in value)
+    return isinstance(value, (Mapping, AbstractSet))
 
 
 def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
@@ -98,7 +124,8 @@ def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
         raise TypeError(f"the lock's name must be a str, not {type(name).__name__}")
     if not name:
         raise ValueError("the lock's name must not be empty")
-    fields = [(field, spec) for _, field, spec, _ in _NameFormatter().parse(name) if field is not None]
+    parts = list(_FORMATTER.parse(name))
+    fields = [(field, spec) for _, field, spec, _ in parts if field is not None]
     if not fields:
         fixed = name.format()
         return lambda *_, **__: fixed
@@ -117,7 +144,12 @@ def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
     def name_of(*args: Any, **kwargs: Any) -> str:
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
-        return _NameFormatter().vformat(name, (), bound.arguments)
+        return "".join(
+            text
+            if field is None
+            else text + _format_placeholder(field, spec or "", conversion, bound.arguments)
+            for text, field, spec, conversion in parts
+        )
 
     return name_of
 
