@@ -68,13 +68,13 @@ class Probe:
     """
 
     def __init__(self, client: redislock.Client, health: redislock.Health) -> None:
-        is_cluster = health.details.get("redis_mode") == "cluster"
         self._client = client
         self._run: Callable[..., Any] = client._run
         self._make = _core.Probe(client._options)
         self._name = f"health-{secrets.token_hex(16)}"
         self._key = client.keys(self._name)["balance"]
-        self._waits = (f"{{{self._name}}}:" if is_cluster else "") + f"redislock:waits:{self._name}"
+        tag = f"{{{self._name}}}:" if health.details.get("redis_mode") == "cluster" else ""
+        self._waits = f"{client._locks.start}{tag}redislock:waits:{self._name}"
         self._refusal = functools.cache(self._try)
 
     def try_features(self) -> dict[str, str | None]:
@@ -145,7 +145,7 @@ class Probe:
         )
 
     def _try_pub_sub(self) -> None:
-        channel = f"redislock:wake:{self._name}"
+        channel = f"{self._client._locks.start}redislock:wake:{self._name}"
         self._script("redis.call('PUBLISH', ARGV[1], '')", channel)
         self._run(self._make.subscribe(channel))
 
@@ -167,11 +167,13 @@ class Probe:
                 run(accounts.delete(self._name))
 
     def _try_lock(self) -> None:
-        name = f"{self._key}:lock"  # with the client's prefix, which an ACL may demand
+        locks = self._client._locks
+        name = self._client.keys(self._name)["lock"]  # with the client's prefix, which an ACL may demand
         try:
             # A semaphore uses the commands of a mutex, and more.
-            with self._client.semaphore(name, 1, auto_renew=False, acks=0):
-                pass
+            held = self._run(locks.acquire([name], "p", self._name, 30, 0, as_keys=True), 0)
+            if held is not None:
+                self._run(locks.release(held))
         finally:
             with contextlib.suppress(redislock.ServerError):
                 delete_keys(self._client, [f"{name}:redislock:t:fence"])

@@ -558,7 +558,7 @@ void register_accounts(py::module_& m) {
                           const py::object&, const py::object&, const py::object&, const py::object&,
                           const py::object&, const py::object&, const py::object&, const py::object&, bool,
                           bool>(),
-                 "options"_a, "prefix"_a = "redislock", "balance_key"_a = "", "stock_key"_a = "",
+                 "options"_a, "prefix"_a = defaults::prefix, "balance_key"_a = "", "stock_key"_a = "",
                  "history_limit"_a = settings.history_limit,
                  "idempotency_ttl"_a = seconds(settings.idempotency_ttl),
                  "max_retries"_a = settings.max_retries, "lock_wait"_a = seconds(settings.lock_wait),

@@ -90,10 +90,11 @@ rate make_rate(const py::object& count, const py::object& per, const py::object&
 
 class coordination_factory : public operation_factory {
 public:
-    explicit coordination_factory(const client_options& options) : operation_factory(options) {}
+    coordination_factory(const client_options& options, const py::object& prefix)
+        : operation_factory(options), space_(to_text(prefix, "prefix")) {}
 
     operation_ptr entity_get(const py::object& key, const py::object& timeout) const {
-        return make<value_and_etag>(timeout, coordination::read_entity, to_key(key));
+        return make<value_and_etag>(timeout, coordination::read_entity, space_, to_key(key));
     }
 
     operation_ptr entity_put(const py::object& key, const py::object& value, bool conditional,
@@ -125,24 +126,24 @@ public:
     }
 
     operation_ptr rate_reset(const py::object& key, const py::object& timeout) const {
-        return make(timeout, coordination::reset_rate, to_key(key));
+        return make(timeout, coordination::reset_rate, space_, to_key(key));
     }
 
     operation_ptr once_get(const py::object& key, const py::object& stale, const py::object& timeout) const {
-        return make<record_as_tuple>(timeout, coordination::read_once, to_key(key),
+        return make<record_as_tuple>(timeout, coordination::read_once, space_, to_key(key),
                                      to_nanos(stale, "stale", true));
     }
 
     operation_ptr once_put(const py::object& key, const py::object& value, const py::bytes& token,
                            std::int64_t fence, const py::object& ttl, const py::object& timeout) const {
-        once_store store{to_key(key), token, fence, to_ttl(ttl), {}};
+        once_store store{to_key(key), token, fence, to_ttl(ttl), {}, space_};
         if (!value.is_none()) store.record.value = to_bytes(value);
         return count_false_as(statistics::lock_lost,
                               make(timeout, coordination::store_once, std::move(store)));
     }
 
     operation_ptr once_forget(const py::object& key, const py::object& timeout) const {
-        return make(timeout, coordination::forget_once, to_key(key));
+        return make(timeout, coordination::forget_once, space_, to_key(key));
     }
 
     void count_retry() const { statistics()->add_retries(1); }
@@ -154,10 +155,11 @@ public:
     }
 
 private:
-    static rate_request make_rate_request(const py::object& key, const rate& limit, const py::object& cost,
-                                          const py::object& wait, bool peek) {
-        rate_request request{to_key(key), limit, to_count(cost, "cost", 1, largest_number),
-                             coordination::unlimited_wait_us, peek};
+    rate_request make_rate_request(const py::object& key, const rate& limit, const py::object& cost,
+                                   const py::object& wait, bool peek) const {
+        rate_request request{
+            to_key(key), limit, to_count(cost, "cost", 1, largest_number), coordination::unlimited_wait_us,
+            peek,        space_};
         if (request.cost > limit.burst() + 1) {
             throw py::value_error("cost must be at most burst + 1, here " +
                                   std::to_string(limit.burst() + 1) + "; more would never be allowed");
@@ -170,12 +172,15 @@ private:
                             const py::object& timeout) const {
         entity_write write;
         write.key = to_key(key);
+        write.space = space_;
         write.only_if = to_condition(conditional, if_match);
         write.token = random_token();
         // The server must recognize the write for longer than a repeated request can be in flight.
         write.remembered = std::max(60 * second, 2 * timeout_of(timeout));
         return write;
     }
+
+    key_space space_;
 };
 
 }  // namespace
@@ -194,7 +199,7 @@ void register_coordination(py::module_& m) {
         "Makes operations on entities, rate limits and `once` records; does no I/O.\n\n"
         "Every method checks its arguments and returns an Operation for a driver. `timeout` limits the\n"
         "whole operation, in seconds; default: the timeout of the options.")
-        .def(py::init<const client_options&>(), "options"_a)
+        .def(py::init<const client_options&, const py::object&>(), "options"_a, "prefix"_a = "")
         .def("entity_get", &coordination_factory::entity_get, "key"_a, "timeout"_a = none,
              "Read an entity. The result is (value, etag); both are None if the key does not exist.")
         .def("entity_put", &coordination_factory::entity_put, "key"_a, "value"_a, "conditional"_a = false,

@@ -150,12 +150,13 @@ locks::kind to_kind(const py::object& object) {
     throw py::value_error("kind must be 'm', 'p', 'r' or 'w'");
 }
 
-target to_target(const py::object& names, const py::object& kind, const py::object& limit = py::int_(1)) {
+target to_target(const key_space& space, const py::object& names, const py::object& kind,
+                 const py::object& limit = py::int_(1)) {
     std::vector<std::string> bytes;
     for (const auto& each : py::reinterpret_borrow<py::iterable>(names))
         bytes.push_back(to_bytes(each, "name"));
     const std::uint32_t max_holders = to_count(limit, "limit", 1, 1'000'000);
-    return unwrap(target::make(bytes, to_kind(kind), max_holders));
+    return unwrap(target::make(bytes, to_kind(kind), max_holders, space));
 }
 
 // ---- operations of interrupted callers
@@ -199,18 +200,19 @@ engine::backend_factory make_service_backend_factory(client_options options) {
 
 class locks_factory : public operation_factory {
 public:
-    locks_factory(const client_options& options, const py::object& warn_after)
+    locks_factory(const client_options& options, const py::object& warn_after, const py::object& prefix)
         : operation_factory(options),
           warn_after_(warn_after.is_none() ? default_warning
                                            : to_nanos(warn_after, "lock_wait_warning", true)),
           service_(std::make_shared<locks::lock_service_handle>(
-              locks::server_key{options.server.destination(), options.memory_server.get()},
+              locks::server_key{options.server.destination(), options.memory_server.get(),
+                                key_space(to_text(prefix, "prefix"))},
               make_service_backend_factory(options))) {}
 
     operation_ptr acquire(const py::object& names, const py::object& kind, const py::object& token,
                           const py::object& lease, const py::object& wait, const py::object& limit, bool fair,
                           bool detect, bool renew, const py::object& max_hold, bool watched,
-                          const py::object& stored_as, const py::object& keep_fence,
+                          const py::object& stored_as, const py::object& keep_fence, bool as_keys,
                           const py::object& timeout) const {
         acquire_options options;
         if (!lease.is_none()) options.lease = to_expiry(lease, "lease");
@@ -232,7 +234,7 @@ public:
         }
         auto token_bytes = to_bytes(token, "token");
         if (token_bytes.empty()) throw py::value_error("token must not be empty");
-        auto target = to_target(names, kind, limit);
+        auto target = to_target(as_keys ? space().with_names_as_keys() : space(), names, kind, limit);
         if (!keep_fence.is_none()) target.keep_fence = to_expiry(keep_fence, "keep_fence");
         if (!options.stored_as.empty() && target.kind != locks::kind::mutex)
             throw py::value_error(
@@ -248,7 +250,7 @@ public:
         const nanos now = monotonic_now();
         const nanos renew_until = max_hold.is_none() ? never : now + to_nanos(max_hold, "max_hold", false);
         auto lock = std::make_shared<locks::held_lock>(
-            std::make_shared<const locks::target>(to_target(py::make_tuple(name), py::str("m"))),
+            std::make_shared<const locks::target>(to_target(space(), py::make_tuple(name), py::str("m"))),
             to_bytes(token, "token"), std::vector<std::int64_t>{0}, locks::deadline_of(now, duration),
             duration);
         lock->client = service_.get();
@@ -258,6 +260,8 @@ public:
         unwrap(service_->start())->leases().adopt(lock, renew, renew_until);
         return {std::move(lock), service_, false};
     }
+
+    const key_space& space() const noexcept { return service_->space(); }
 
     py::object close(const py::object& timeout) const {
         service_->close();
@@ -276,13 +280,13 @@ public:
                                 const py::object& timeout) const {
         return count_false_as(
             statistics::lock_not_owned,
-            make(timeout, release_by_token, to_target(names, kind), to_bytes(token, "token")));
+            make(timeout, release_by_token, to_target(space(), names, kind), to_bytes(token, "token")));
     }
     operation_ptr extend_token(const py::object& names, const py::object& kind, const py::object& token,
                                const py::object& seconds, bool add, const py::object& timeout) const {
         return count_false_as(statistics::lock_not_owned,
-                              make(timeout, extend_by_token, to_target(names, kind), to_bytes(token, "token"),
-                                   to_expiry(seconds, "additional_time"), add));
+                              make(timeout, extend_by_token, to_target(space(), names, kind),
+                                   to_bytes(token, "token"), to_expiry(seconds, "additional_time"), add));
     }
     operation_ptr extend(const python_held_lock& lock, const py::object& seconds, bool add,
                          const py::object& timeout) const {
@@ -290,7 +294,7 @@ public:
                               make(timeout, extend_held, lock, to_expiry(seconds, "additional_time"), add));
     }
     operation_ptr holder(const py::object& name, const py::object& timeout) const {
-        return make<bytes_or_none>(timeout, locks::holder, to_bytes(name, "name"));
+        return make<bytes_or_none>(timeout, locks::holder, space().key_of(to_bytes(name, "name")));
     }
     operation_ptr list(const py::object& names, const py::object& timeout) const {
         std::vector<std::string> bytes;
@@ -299,7 +303,7 @@ public:
                 bytes.push_back(to_bytes(each, "name"));
             if (bytes.empty()) throw py::value_error("names must not be empty; use None for all locks");
         }
-        return make<locks_as_dicts>(timeout, locks::list, std::move(bytes));
+        return make<locks_as_dicts>(timeout, locks::list, space(), std::move(bytes));
     }
     operation_ptr wait_lost(const python_held_lock& lock, const py::object& seconds) const {
         const nanos limit = seconds.is_none() ? never : to_nanos(seconds, "timeout", true);
@@ -337,11 +341,12 @@ void register_locks(py::module_& m) {
         "Every method checks its arguments and returns an Operation for a driver. `kind` is 'm' for a\n"
         "mutex, 'p' for a permit of a semaphore, 'r' for a reader, 'w' for a writer. Durations are in\n"
         "seconds. `timeout` limits each round trip; default: the timeout of the options.")
-        .def(py::init<const client_options&, const py::object&>(), "options"_a, "warn_after"_a = none)
+        .def(py::init<const client_options&, const py::object&, const py::object&>(), "options"_a,
+             "warn_after"_a = none, "prefix"_a = "")
         .def("acquire", &locks_factory::acquire, "names"_a, "kind"_a, "token"_a, "lease"_a, "wait"_a,
              py::kw_only(), "limit"_a = 1, "fair"_a = true, "detect"_a = true, "renew"_a = false,
              "max_hold"_a = none, "watched"_a = false, "stored_as"_a = none, "keep_fence"_a = none,
-             "timeout"_a = none,
+             "as_keys"_a = false, "timeout"_a = none,
              "Acquire all names together. The result is a HeldLock, or None if `wait` expired first.\n\n"
              "Args:\n"
              "    token: identifies this acquisition on the server; must be unique.\n"
@@ -353,7 +358,8 @@ void register_locks(py::module_& m) {
              "    renew: renew the lease in the background, for at most `max_hold` (None: no limit).\n"
              "    watched: report the loss of the lock to `next_lost`, as with `renew`.\n"
              "    stored_as: what a mutex stores instead of `token`; need not be unique.\n"
-             "    keep_fence: not for mutexes: how long the last fencing token is stored after the release.")
+             "    keep_fence: not for mutexes: how long the last fencing token is stored after the release.\n"
+             "    as_keys: the names are complete keys, and do not get the prefix.")
         .def("adopt", &locks_factory::adopt, "name"_a, "token"_a, "lease"_a, "renew"_a, "max_hold"_a,
              "Return a HeldLock for a mutex that was acquired elsewhere with this token, without waiting.\n\n"
              "Its lease is renewed as by `acquire`, and its loss is reported to `next_lost`.")
@@ -377,7 +383,11 @@ void register_locks(py::module_& m) {
         .def("list", &locks_factory::list, "names"_a = none, "timeout"_a = none,
              "List holders and waiters of these locks; None: of all locks that are held or waited for.")
         .def("wait_lost", &locks_factory::wait_lost, "lock"_a, "seconds"_a,
-             "Wait until a HeldLock is lost. The result is False after `seconds`, or if it was released.");
+             "Wait until a HeldLock is lost. The result is False after `seconds`, or if it was released.")
+        .def_property_readonly(
+            "start", [](const locks_factory& self) { return self.space().start(); },
+            "The text before all keys and channels: the prefix and a colon, or nothing for the default "
+            "prefix.");
     m.def(
         "make_token",
         [](const std::string& owner, const std::string& client_name) {

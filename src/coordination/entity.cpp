@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "coordination/scripts.hpp"
-#include "types/keys.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::coordination {
@@ -67,7 +66,8 @@ std::optional<error> check_doubt(const engine::context& ctx, const result<write_
 }
 
 engine::task<result<write_result>> send_write(engine::context& ctx, const entity_write& write) {
-    const std::array<std::string, 2> keys{write.key, side_key(write.key, "writes")};
+    const std::string stored_at = write.space.key_of(write.key);
+    const std::array<std::string, 2> keys{stored_at, side_key(stored_at, "writes")};
     const std::string_view action = write.deletes ? "delete" : "put";
     const std::string condition = encode(write.only_if);
     auto reply = co_await ctx.execute_script(engine::resend::recorded, scripts::entity_write, keys, action,
@@ -79,14 +79,17 @@ engine::task<result<write_result>> send_write(engine::context& ctx, const entity
 
 }  // namespace
 
-engine::task<result<versioned>> read_entity(engine::context& ctx, const std::string& key) {
-    auto replies = co_await ctx.send(ctx.make_request(engine::resend::read, "HMGET", key, "etag", "value"));
+engine::task<result<versioned>> read_entity(engine::context& ctx, const key_space& space,
+                                            const std::string& key) {
+    const std::string stored_at = space.key_of(key);
+    auto replies =
+        co_await ctx.send(ctx.make_request(engine::resend::read, "HMGET", stored_at, "etag", "value"));
     if (!replies) co_return std::move(replies.error());
     if ((*replies)[0].failed_with("WRONGTYPE")) co_return not_an_entity(key);
     if (is_pair((*replies)[0])) co_return to_versioned((*replies)[0]);
     if ((*replies)[0].is_failure()) co_return wire::to_error((*replies)[0]);
     // The key does not exist, or is a hash without these fields: a script finds out which.
-    const std::array<std::string_view, 1> keys{key};
+    const std::array<std::string_view, 1> keys{stored_at};
     auto found = co_await ctx.execute_script(engine::resend::read, scripts::entity_missing, keys);
     if (!found) co_return std::move(found.error());
     if (is_pair(*found)) co_return to_versioned(*found);

@@ -16,6 +16,7 @@
 #include "engine/context.hpp"
 #include "engine/task.hpp"
 #include "types/clock.hpp"
+#include "types/keys.hpp"
 #include "types/result.hpp"
 
 namespace redislock::coordination {
@@ -43,6 +44,7 @@ struct entity_write {
     std::string value;
     nanos ttl = 0;         ///< 0: the value does not expire
     nanos remembered = 0;  ///< how long a repeated request is recognized
+    key_space space = {};  ///< adds the client's prefix to `key`
 };
 
 struct write_result {
@@ -52,7 +54,8 @@ struct write_result {
     versioned latest;      ///< after a mismatch: the stored entity; after a put: the new ETag
 };
 
-engine::task<result<versioned>> read_entity(engine::context& ctx, const std::string& key);
+engine::task<result<versioned>> read_entity(engine::context& ctx, const key_space& space,
+                                            const std::string& key);
 
 /// The request is sent again after a lost connection. If it stays unknown whether the write was applied, the
 /// error is outcome_unknown.

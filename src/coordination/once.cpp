@@ -5,7 +5,6 @@
 
 #include "coordination/scripts.hpp"
 #include "types/amount.hpp"
-#include "types/keys.hpp"
 #include "wire/numbers.hpp"
 #include "wire/server_error.hpp"
 
@@ -17,8 +16,8 @@ constexpr char without_value = 'x';
 
 std::string record_of(const std::string& key) { return side_key(key, "once"); }
 
-error not_a_once_record(const std::string& record) {
-    return {errc::wrong_type, "key '" + record +
+error not_a_once_record(const std::string& key) {
+    return {errc::wrong_type, "key '" + record_of(key) +
                                   "' should hold the result of a call of once and holds something else; "
                                   "nothing was changed"};
 }
@@ -47,19 +46,19 @@ std::optional<once_record> decode(const std::string& text) {
 
 std::string turn_of(const std::string& key) { return side_key(key, "turn"); }
 
-engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx, const std::string& key,
-                                                           nanos stale) {
-    const std::string record = record_of(key);
+engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx, const key_space& space,
+                                                           const std::string& key, nanos stale) {
+    const std::string record = space.key_of(record_of(key));
     auto request = ctx.make_request(engine::resend::read, "GET", record);
     if (stale > 0) request->batch.commands.add("PTTL", record);
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
     const wire::reply& reply = (*replies)[0];
-    if (reply.failed_with("WRONGTYPE")) co_return not_a_once_record(record);
+    if (reply.failed_with("WRONGTYPE")) co_return not_a_once_record(key);
     if (reply.is_failure()) co_return wire::to_error(reply);
     if (reply.is_nil()) co_return std::optional<once_record>{};
     auto found = decode(reply.text);
-    if (!found) co_return not_a_once_record(record);
+    if (!found) co_return not_a_once_record(key);
     if (stale > 0) {
         const wire::reply& left = (*replies)[1];
         if (left.is_failure()) co_return wire::to_error(left);
@@ -70,8 +69,8 @@ engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx,
 }
 
 engine::task<result<bool>> store_once(engine::context& ctx, const once_store& store) {
-    const std::string record = record_of(store.key);
-    const std::string lock = turn_of(store.key);
+    const std::string record = store.space.key_of(record_of(store.key));
+    const std::string lock = store.space.key_of(turn_of(store.key));
     const std::array<std::string, 3> keys{record, lock, side_key(lock, "fence")};
     auto request = ctx.make_request();
     request->batch.policy = engine::resend::recorded;
@@ -90,12 +89,12 @@ engine::task<result<bool>> store_once(engine::context& ctx, const once_store& st
     }
     if (reply.is_failure()) co_return wire::to_error(reply);
     if (reply.text == "lost") co_return false;
-    if (reply.text == "wrongtype") co_return not_a_once_record(record);
+    if (reply.text == "wrongtype") co_return not_a_once_record(store.key);
     co_return wire::unexpected_reply(reply);
 }
 
-engine::task<result<bool>> forget_once(engine::context& ctx, const std::string& key) {
-    const std::string record = record_of(key);
+engine::task<result<bool>> forget_once(engine::context& ctx, const key_space& space, const std::string& key) {
+    const std::string record = space.key_of(record_of(key));
     auto reply = co_await ctx.execute(engine::resend::idempotent, "DEL", record);
     if (!reply) co_return std::move(reply.error());
     const auto deleted = wire::to_count(*reply);

@@ -11,6 +11,7 @@
 #include "engine/context.hpp"
 #include "engine/task.hpp"
 #include "types/clock.hpp"
+#include "types/keys.hpp"
 #include "types/result.hpp"
 
 namespace redislock::coordination {
@@ -31,18 +32,19 @@ struct once_store {
     std::int64_t fence = 0;  ///< fencing token of the lock
     nanos ttl = 0;           ///< 0: the record does not expire
     once_record record;
+    key_space space = {};  ///< adds the client's prefix to the keys
 };
 
 /// The record, or nothing if it has expired or the function has not run. It is stale if it expires in less
 /// than `stale`.
-engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx, const std::string& key,
-                                                           nanos stale);
+engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx, const key_space& space,
+                                                           const std::string& key, nanos stale);
 
 /// Replaces a stale record. False if another caller has acquired the lock since; then nothing is stored. The
 /// request is sent again after a lost connection.
 engine::task<result<bool>> store_once(engine::context& ctx, const once_store& store);
 
 /// Deletes the record, so that the function can run again. False if there was none.
-engine::task<result<bool>> forget_once(engine::context& ctx, const std::string& key);
+engine::task<result<bool>> forget_once(engine::context& ctx, const key_space& space, const std::string& key);
 
 }  // namespace redislock::coordination

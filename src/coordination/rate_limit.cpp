@@ -5,7 +5,6 @@
 #include <numeric>
 
 #include "coordination/scripts.hpp"
-#include "types/keys.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::coordination {
@@ -31,7 +30,7 @@ std::string state_key(const std::string& key) { return side_key(key, "rate"); }
 // Lets other callers have the start time of a caller that has stopped waiting. The request is never sent
 // again, because the start time may have been given to another caller by then.
 engine::request_ptr give_back(engine::loop& loop, const rate_request& call, const rate_result& counted) {
-    const std::array<std::string, 1> keys{state_key(call.key)};
+    const std::array<std::string, 1> keys{call.space.key_of(state_key(call.key))};
     const auto& limit = call.limit;
     auto request = loop.requests().take();
     request->batch.policy = engine::resend::never;
@@ -74,7 +73,7 @@ result<rate> rate::make(std::int64_t count, nanos per, std::int64_t burst) {
 }
 
 engine::task<result<rate_result>> check_rate(engine::context& ctx, const rate_request& call) {
-    const std::array<std::string, 1> keys{state_key(call.key)};
+    const std::array<std::string, 1> keys{call.space.key_of(state_key(call.key))};
     const auto& limit = call.limit;
     const auto policy = call.read_only ? engine::resend::read : engine::resend::idempotent;
     auto request = ctx.make_request();
@@ -87,7 +86,7 @@ engine::task<result<rate_result>> check_rate(engine::context& ctx, const rate_re
         co_return std::move(reply.error());
     }
     if (reply->text == "wrongtype") {
-        co_return error{errc::wrong_type, "key '" + keys[0] +
+        co_return error{errc::wrong_type, "key '" + state_key(call.key) +
                                               "' should hold the state of a rate limit and holds something "
                                               "else; nothing was changed"};
     }
@@ -104,8 +103,8 @@ engine::task<result<rate_result>> acquire_rate(engine::context& ctx, const rate_
     co_return std::move(slept.error());
 }
 
-engine::task<result<done>> reset_rate(engine::context& ctx, const std::string& key) {
-    const std::string state = state_key(key);
+engine::task<result<done>> reset_rate(engine::context& ctx, const key_space& space, const std::string& key) {
+    const std::string state = space.key_of(state_key(key));
     auto reply = co_await ctx.execute(engine::resend::idempotent, "DEL", state);
     if (!reply) co_return std::move(reply.error());
     co_return done{};

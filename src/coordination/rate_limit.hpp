@@ -9,6 +9,7 @@
 #include "engine/context.hpp"
 #include "engine/task.hpp"
 #include "types/clock.hpp"
+#include "types/keys.hpp"
 #include "types/result.hpp"
 
 namespace redislock::coordination {
@@ -52,6 +53,7 @@ struct rate_request {
     std::int64_t cost = 1;
     std::int64_t max_wait_us = 0;
     bool read_only = false;  ///< only return the state; do not count the call
+    key_space space = {};    ///< adds the client's prefix to `key`
 };
 
 /// A call that would be allowed within `max_wait_us` is allowed, and the caller must wait. The request is
@@ -63,6 +65,6 @@ engine::task<result<rate_result>> check_rate(engine::context& ctx, const rate_re
 engine::task<result<rate_result>> acquire_rate(engine::context& ctx, const rate_request& call);
 
 /// Deletes the state, so that the full burst is available.
-engine::task<result<done>> reset_rate(engine::context& ctx, const std::string& key);
+engine::task<result<done>> reset_rate(engine::context& ctx, const key_space& space, const std::string& key);
 
 }  // namespace redislock::coordination

@@ -129,7 +129,7 @@ engine::task<result<done>> attempt::request() {
     request->batch.evalsha(scripts::acquire, all_keys(target_->locks), token_, options_.lease / millisecond,
                            letter_of(target_->kind), target_->limit, options_.barging, waiting,
                            finds_deadlocks_, channel_, waiting ? queue_entry_->number() : 0, ticket_,
-                           target_->packed_names, waits_prefix(ctx_, target_->locks.front()));
+                           target_->packed_keys, waits_prefix(ctx_, target_->locks.front()));
     const nanos sent_at = ctx_.loop().now();
     const nanos left = time_left();
     if (left > 0 && left != never) request->options.deadline = sent_at + left;
@@ -152,12 +152,13 @@ result<done> attempt::on_reply(const wire::reply& reply, nanos sent_at) {
         }
         if (refusal.code == errc::wrong_type)  // one of the other keys of the lock
             refusal.message = "cannot acquire " + target_->words() + ": " + refusal.message;
-        return refusal;
+        return with_acl_rule(std::move(refusal), target_->locks);
     }
     if (reply.items.size() >= 4 && reply.items[0].text == "deadlock") {
         for (std::size_t i = 1; i + 2 < reply.items.size(); i += 3) {
-            cycle_.push_back(
-                {reply.items[i].text, reply.items[i + 1].text, to_number(reply.items[i + 2].text)});
+            const std::string& key = reply.items[i + 1].text;
+            cycle_.push_back({reply.items[i].text, service_.space().name_of(key).value_or(key),
+                              to_number(reply.items[i + 2].text)});
         }
         state_ = state::deadlock;
         return done{};
@@ -292,10 +293,8 @@ engine::task<result<done>> attempt::wait_for_message() {
 
 engine::task<result<done>> attempt::warn() {
     warned_ = true;
-    std::vector<std::string> names;
-    for (const auto& each : target_->locks) names.push_back(each.name);
     ctx_.set_timeout(std::min(options_.round_trip, time_left()));
-    const auto found = co_await list(ctx_, std::move(names));
+    const auto found = co_await inspect(ctx_, target_->locks);
     ctx_.restart_timeout(never);  // after a timeout, the caller continues to wait
     if (!found) co_return done{};
     for (const auto& lock : *found) {  // meanwhile, this caller may have got the lock

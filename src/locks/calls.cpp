@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <set>
 #include <utility>
 
 #include "locks/scripts.hpp"
@@ -21,21 +22,38 @@ std::string_view describe(char kind) {
     }
 }
 
+// A pattern for an ACL that matches all keys with this beginning. It contains no spaces.
+std::string pattern_of(std::string start) {
+    const auto is_special = [](unsigned char c) { return c <= ' ' || c == '*' || c == '[' || c == '\\'; };
+    std::replace_if(start.begin(), start.end(), is_special, '?');
+    return start + "*";
+}
+
+// The rule that allows all keys and channels of this lock, and of those whose names begin like its name.
+std::string acl_rule(const lock_keys& lock) {
+    const std::string of_prefix = pattern_of(lock.start);
+    if (!lock.start.empty() && lock.key.starts_with(lock.start)) return "~" + of_prefix + " &" + of_prefix;
+    const auto colon = lock.key.find(':');
+    const std::string names = pattern_of(lock.key.substr(0, colon == std::string::npos ? colon : colon + 1));
+    return "~" + names + " ~{" + names + "}:redislock:* ~" + pattern_of(lock.start + "redislock:waits:") +
+           " &" + pattern_of(lock.start + "redislock:wake:");
+}
+
 }  // namespace
 
 std::vector<std::string_view> all_keys(std::span<const lock_keys> locks) {
     std::vector<std::string_view> keys;
     keys.reserve(locks.size() * 6);
     for (const auto& each : locks) {
-        keys.insert(keys.end(), {each.name, each.queue, each.waiters, each.alive, each.fence, each.holders});
+        keys.insert(keys.end(), {each.key, each.queue, each.waiters, each.alive, each.fence, each.holders});
     }
     return keys;
 }
 
 std::string waits_prefix(const engine::context& ctx, const lock_keys& lock) {
-    if (!ctx.server().has_slots()) return {};
-    const auto tag = hash_tag(lock.name);
-    return "{" + std::string(tag.empty() ? lock.name : tag) + "}:redislock:waits:";
+    if (!ctx.server().has_slots()) return lock.start.empty() ? "" : lock.start + "redislock:waits:";
+    const auto tag = hash_tag(lock.key);
+    return lock.start + "{" + std::string(tag.empty() ? lock.key : tag) + "}:redislock:waits:";
 }
 
 void call_undeclared(const engine::context& ctx, engine::batch& batch, const lock_keys& lock) {
@@ -64,7 +82,8 @@ engine::task<result<release_reply>> send_release(engine::context& ctx, const tar
         repeated = repeated || request->delivery.in_doubt;
         if (reply && reply->type != wire::reply::kind::integer) co_return wire::unexpected_reply(reply->text);
         if (reply) co_return release_reply{reply->integer == 1, repeated};
-        if (reply.error().code != errc::server_busy) co_return with_cause(std::move(reply.error()), refusal);
+        if (reply.error().code != errc::server_busy)
+            co_return with_cause(with_acl_rule(std::move(reply.error()), target.locks), refusal);
         refusal = reply.error().message;
         auto slept = co_await ctx.sleep(busy_pause);
         if (!slept) co_return with_cause(std::move(slept.error()), refusal);
@@ -107,6 +126,16 @@ error kind_error(const target& target, std::string_view found) {
             .append(describe(stored_as.empty() ? 'm' : stored_as[0]))
             .append("; use another name for one of them");
     return {errc::wrong_type, std::move(text)};
+}
+
+error with_acl_rule(error refusal, std::span<const lock_keys> locks) {
+    if (refusal.code != errc::no_permission || refusal.message.find(" key") == std::string::npos)
+        return refusal;
+    std::set<std::string> rules;
+    for (const auto& each : locks) rules.insert(acl_rule(each));
+    refusal.message += "; a lock needs several keys and a channel, so add this rule to the ACL:";
+    for (const auto& each : rules) refusal.message += " " + each;
+    return refusal;
 }
 
 std::int64_t to_number(std::string_view text) noexcept {

@@ -18,7 +18,7 @@ namespace redislock::locks {
 std::vector<std::string_view> all_keys(std::span<const lock_keys> locks);
 
 /// The prefix of the keys that store who waits for whom (owner.lua). Empty for the default, which all locks
-/// of a server share. In a cluster, the keys must be in the hash slot of the lock.
+/// without a prefix share. In a cluster, the keys must be in the hash slot of the lock.
 std::string waits_prefix(const engine::context& ctx, const lock_keys& lock);
 
 /// Adds a call of undeclared.lua.
@@ -54,6 +54,9 @@ std::vector<std::int64_t> to_fences(std::string_view text, std::size_t locks);
 /// The error if a lock is held as one of another kind, or its key stores other data. `found` is "KIND INDEX"
 /// from the reply of acquire.lua.
 error kind_error(const target& target, std::string_view found);
+
+/// If an ACL has forbidden a key of these locks, adds to the error which rule allows all of their keys.
+error with_acl_rule(error refusal, std::span<const lock_keys> locks);
 
 /// Whether a script was not called because its keys are in different hash slots of a cluster.
 template <class T>

@@ -2,7 +2,8 @@
 --
 -- The wait-for graph is stored per process, in the hash "redislock:waits:PROCESS": one field per owner, with the
 -- locks that the owner waits for. In a cluster, a script can only use keys of one hash slot, so there is one such hash
--- for each hash tag: "{TAG}:redislock:waits:PROCESS". The script that adds a waiter searches the graph from its owner, so only the waiter
+-- for each hash tag: "{TAG}:redislock:waits:PROCESS". A client's prefix comes before these names, so each prefix has its
+-- own graph. The script that adds a waiter searches the graph from its owner, so only the waiter
 -- that closes a cycle gets an error. If one task waits for several locks at the same time, a hand-over can close a
 -- cycle, too; it is found when one of the waiters repeats its request, after 20 s.
 --

@@ -48,12 +48,12 @@ engine::task<result<bool>> release(engine::context& ctx, const target& target, c
 engine::task<result<bool>> extend(engine::context& ctx, const target& target, const std::string& token,
                                   nanos lease, bool adding) {
     std::vector<std::string_view> keys;
-    for (const auto& each : target.locks) keys.insert(keys.end(), {each.name, target.lifetime_key(each)});
+    for (const auto& each : target.locks) keys.insert(keys.end(), {each.key, target.lifetime_key(each)});
     // A repeated request would add the lease twice.
     const auto policy = adding ? engine::resend::never : engine::resend::idempotent;
     auto reply = co_await ctx.execute_script(policy, scripts::extend, keys, token, letter_of(target.kind),
                                              lease / millisecond, adding);
-    if (!reply) co_return std::move(reply.error());
+    if (!reply) co_return with_acl_rule(std::move(reply.error()), target.locks);
     if (reply->type != wire::reply::kind::integer) co_return wire::unexpected_reply(reply->text);
     co_return reply->integer == 1;
 }
@@ -100,8 +100,8 @@ engine::task<result<bool>> release_for_client(engine::context& ctx, lock_service
     co_return true;
 }
 
-engine::task<result<std::optional<std::string>>> holder(engine::context& ctx, const std::string& name) {
-    auto reply = co_await ctx.execute(engine::resend::read, "GET", name);
+engine::task<result<std::optional<std::string>>> holder(engine::context& ctx, const std::string& key) {
+    auto reply = co_await ctx.execute(engine::resend::read, "GET", key);
     if (!reply) co_return std::move(reply.error());
     if (reply->is_nil()) co_return std::optional<std::string>{};
     co_return std::optional<std::string>(reply->text);

@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <memory>
 
 #include "types/random.hpp"
@@ -60,7 +61,11 @@ void reset_in_child() {
 }  // namespace
 
 std::string process_name() { return get_identity().process; }
-std::string wake_channel() { return "redislock:wake:" + get_identity().nonce; }
+
+std::string wake_channel(std::string start) {
+    std::replace_if(start.begin(), start.end(), [](unsigned char c) { return c <= ' '; }, '_');
+    return start + "redislock:wake:" + get_identity().nonce;
+}
 
 std::string make_token(std::string_view task, std::string_view client_name) {
     const auto& process = get_identity().process;

@@ -12,8 +12,9 @@ namespace redislock::locks {
 /// "host:pid:nonce". The parts contain no colons, slashes or spaces.
 std::string process_name();
 
-/// "redislock:wake:NONCE", the channel for messages about locks that are handed over to this process.
-std::string wake_channel();
+/// The channel for messages about locks that are handed over to this process: `start`, then
+/// "redislock:wake:NONCE". It contains no spaces, because these separate the fields of a waiter's request.
+std::string wake_channel(std::string start);
 
 /// "host:pid:nonce:TASK/RANDOM", plus "/client_name" if there is one. RANDOM is 128 bits from the operating
 /// system, in hexadecimal. Unsafe characters in names are replaced by '_'.

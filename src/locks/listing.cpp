@@ -8,7 +8,6 @@
 #include "locks/calls.hpp"
 #include "locks/identity.hpp"
 #include "locks/scripts.hpp"
-#include "locks/target.hpp"
 #include "protocols/masters.hpp"
 #include "wire/server_error.hpp"
 
@@ -16,9 +15,10 @@ namespace redislock::locks {
 namespace {
 
 constexpr std::int64_t keys_per_scan = 1000;
+constexpr std::size_t names_per_part = 1000;
 
-// The name of the lock that a key belongs to, or nothing if it is another kind of key.
-std::string name_of(std::string_view key) {
+// The key of the lock that a side key belongs to, or nothing if it is another kind of key.
+std::string lock_of(std::string_view key) {
     constexpr std::string_view separator = ":redislock:";
     const auto at = key.rfind(separator);
     if (at == std::string_view::npos) return {};
@@ -53,16 +53,17 @@ lock_info decode(const std::string& name, const std::vector<wire::reply>& replie
     return lock;
 }
 
-engine::task<result<std::set<std::string>>> find_names(engine::context& ctx) {
+engine::task<result<std::set<std::string>>> find_names(engine::context& ctx, const key_space& space) {
     auto masters = co_await protocols::find_masters(ctx);
     if (!masters) co_return std::move(masters.error());
+    const std::string pattern = quote_pattern(space.start()) + "*:redislock:*";
     std::set<std::string> names;
     for (engine::backend* server : *masters) {
         std::string cursor = "0";
         do {
             auto replies =
                 co_await ctx.send(*server, ctx.make_request(engine::resend::read, "SCAN", cursor, "MATCH",
-                                                            "*:redislock:*", "COUNT", keys_per_scan));
+                                                            pattern, "COUNT", keys_per_scan));
             if (!replies) co_return std::move(replies.error());
             const auto& page = (*replies)[0];
             if (page.is_failure()) co_return wire::to_error(page);
@@ -70,8 +71,8 @@ engine::task<result<std::set<std::string>>> find_names(engine::context& ctx) {
                 co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
             cursor = page.items[0].text;
             for (const auto& key : page.items[1].items) {
-                auto name = name_of(key.text);
-                if (!name.empty()) names.insert(std::move(name));
+                auto name = space.name_of(lock_of(key.text));
+                if (name && !name->empty()) names.insert(std::move(*name));
             }
         } while (cursor != "0");
     }
@@ -80,32 +81,45 @@ engine::task<result<std::set<std::string>>> find_names(engine::context& ctx) {
 
 }  // namespace
 
-engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, std::vector<std::string> names) {
-    const bool all = names.empty();
-    if (all) {
-        auto found = co_await find_names(ctx);
-        if (!found) co_return std::move(found.error());
-        names.assign(found->begin(), found->end());
-    }
-    std::vector<lock_info> locks;
+engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks) {
+    std::vector<lock_info> found;
     std::size_t locks_per_call = 50;
-    for (std::size_t from = 0; from < names.size();) {
-        const auto part = std::span(names).subspan(from, std::min(locks_per_call, names.size() - from));
-        const std::vector<lock_keys> part_locks(part.begin(), part.end());
-        const auto keys = all_keys(part_locks);
+    while (!locks.empty()) {
+        const auto part = locks.first(std::min(locks_per_call, locks.size()));
+        const auto keys = all_keys(part);
         auto page = co_await ctx.execute_script(engine::resend::read, scripts::inspect, keys);
         if (is_cross_slot(page) && locks_per_call > 1) {
             locks_per_call = 1;
             continue;
         }
-        if (!page) co_return std::move(page.error());
-        from += part.size();
-        for (std::size_t i = 0; i < part.size() && i < page->items.size(); ++i) {
-            auto lock = decode(part[i], page->items[i].items);
-            if (!all || !lock.holders.empty() || lock.waiting > 0) locks.push_back(std::move(lock));
+        if (!page) co_return with_acl_rule(std::move(page.error()), part);
+        locks = locks.subspan(part.size());
+        for (std::size_t i = 0; i < part.size() && i < page->items.size(); ++i)
+            found.push_back(decode(part[i].name, page->items[i].items));
+    }
+    co_return found;
+}
+
+engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_space space,
+                                                  std::vector<std::string> names) {
+    const bool all = names.empty();
+    if (all) {
+        auto found = co_await find_names(ctx, space);
+        if (!found) co_return std::move(found.error());
+        names.assign(found->begin(), found->end());
+    }
+    std::vector<lock_info> listed;
+    for (std::size_t from = 0; from < names.size(); from += names_per_part) {  // in parts, to save memory
+        std::vector<lock_keys> part;
+        for (std::size_t i = from; i < std::min(from + names_per_part, names.size()); ++i)
+            part.emplace_back(names[i], space);
+        auto found = co_await inspect(ctx, part);
+        if (!found) co_return found;
+        for (auto& each : *found) {
+            if (!all || !each.holders.empty() || each.waiting > 0) listed.push_back(std::move(each));
         }
     }
-    co_return locks;
+    co_return listed;
 }
 
 std::string describe(const lock_info& lock) {

@@ -3,11 +3,13 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string>
 #include <vector>
 
 #include "engine/context.hpp"
 #include "engine/task.hpp"
+#include "locks/target.hpp"
 
 namespace redislock::locks {
 
@@ -33,9 +35,13 @@ struct lock_info {
     std::uint64_t waiting = 0;         ///< number of all waiters
 };
 
-/// Returns the locks in `names`, even if they are free or belong to redis-py. If `names` is empty, returns
-/// all locks of this library that are held or waited for.
-engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, std::vector<std::string> names);
+/// Returns these locks, even if they are free or belong to redis-py. `locks` must outlive the task.
+engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks);
+
+/// The same for the locks in `names`. If `names` is empty, returns all locks of this library and this prefix
+/// that are held or waited for.
+engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_space space,
+                                                  std::vector<std::string> names);
 
 /// "the lock 'orders', held by web-1 pid 4711 for 65 s", for the log.
 std::string describe(const lock_info& lock);

@@ -4,7 +4,8 @@
 
 namespace redislock::locks {
 
-lock_service::lock_service(std::unique_ptr<engine::reactor> reactor) : reactor_(std::move(reactor)) {
+lock_service::lock_service(std::unique_ptr<engine::reactor> reactor, const key_space& space)
+    : reactor_(std::move(reactor)), waiters_(*reactor_, space) {
     reactor_->loop().listen_for_wake(*this);
 }
 

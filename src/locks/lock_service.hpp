@@ -13,11 +13,11 @@
 
 namespace redislock::locks {
 
-/// Runs in the background thread with a reactor of its own. Clients with the same server and settings share
-/// one service. Other threads may call only the functions that are marked "from any thread".
+/// Runs in the background thread with a reactor of its own. Clients with the same server, settings and prefix
+/// share one service. Other threads may call only the functions that are marked "from any thread".
 class lock_service final : public engine::background_work, private engine::wakeable {
 public:
-    explicit lock_service(std::unique_ptr<engine::reactor> reactor);
+    lock_service(std::unique_ptr<engine::reactor> reactor, const key_space& space);
     ~lock_service() override;
 
     // ---- from any thread
@@ -51,7 +51,7 @@ private:
     void start_unattended();
 
     std::unique_ptr<engine::reactor> reactor_;
-    waiter_registry waiters_{*reactor_};
+    waiter_registry waiters_;
     lease_registry leases_{*reactor_};
     std::atomic<bool> retired_ = false;
     std::atomic<std::size_t> unattended_ = 0;  // operations that have not finished

@@ -31,7 +31,7 @@ result<std::shared_ptr<lock_service>> service_for(const server_key& server,
     }
     auto reactor = engine::reactor::make(factory);  // without the mutex, because memory:// locks its own
     if (!reactor) return std::move(reactor.error());
-    auto made = std::make_unique<lock_service>(std::move(*reactor));
+    auto made = std::make_unique<lock_service>(std::move(*reactor), server.space);
     const std::scoped_lock lock(list.mutex);
     if (auto found = list.find(server)) return found;
     auto* service = made.get();

@@ -20,6 +20,7 @@ namespace redislock::locks {
 struct server_key {
     wire::options settings;               ///< see `wire::options::destination`
     const void* memory_server = nullptr;  ///< for memory://
+    key_space space;                      ///< each prefix has its own channel
 
     bool operator==(const server_key&) const = default;
 };
@@ -31,6 +32,7 @@ public:
     lock_service_handle(server_key server, engine::backend_factory factory)
         : server_(std::move(server)), factory_(std::move(factory)) {}
 
+    const key_space& space() const noexcept { return server_.space; }
     /// The service, started if necessary.
     result<lock_service*> start();
     /// The service, or null if it was not started.

@@ -2,7 +2,8 @@
 -- Included by a line "-- include queue", after "timing" and "owner".
 --
 -- A lock has six keys in one hash slot:
---   name     mutex: a string, the token of the holder, as in redis-py.
+--   name     the lock's name, with the client's prefix if it has one.
+--            Mutex: a string, the token of the holder, as in redis-py.
 --            Semaphore and read-write lock: a sorted set of tokens by the time (ms) at which their leases end.
 --   queue    sorted set: tokens of the waiters by ticket, the time (us) at which they entered the queue
 --   waiters  hash: the request of each waiter

@@ -80,7 +80,7 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
     for (std::size_t i = 0; i < locks().size(); ++i) {
         const auto& each = *locks()[i];
         for (const auto& lock : each.target.locks) {
-            keys.insert(keys.end(), {lock.name, each.target.lifetime_key(lock)});
+            keys.insert(keys.end(), {lock.key, each.target.lifetime_key(lock)});
             arguments.insert(arguments.end(),
                              {letter_of(each.target.kind), each.token, leases[i].milliseconds});
         }
@@ -109,11 +109,11 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
 engine::task<result<std::vector<bool>>> inspect_request::body(engine::context& ctx) {
     auto& lease = prepare(ctx.loop().now())[0];
     const auto& lock = *locks()[0];
-    const std::string& name = lock.target.locks[0].name;
-    auto left = co_await ctx.execute(engine::resend::read, "PTTL", name);
+    const std::string& key = lock.target.locks[0].key;
+    auto left = co_await ctx.execute(engine::resend::read, "PTTL", key);
     if (!left) co_return std::move(left.error());
     // Read after the lease: if the token is ours now, the lease was ours, too.
-    auto token = co_await ctx.execute(engine::resend::read, "GET", name);
+    auto token = co_await ctx.execute(engine::resend::read, "GET", key);
     if (!token) co_return std::move(token.error());
     lease.duration = left->integer < 0 ? no_lease : std::max<nanos>(left->integer, 1) * millisecond;
     co_return std::vector<bool>{token->text == lock.token};

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "types/keys.hpp"
-
 namespace redislock::locks {
 
 std::string_view letter_of(kind kind) noexcept {
@@ -11,8 +9,9 @@ std::string_view letter_of(kind kind) noexcept {
     return letters.substr(letters.find(static_cast<char>(kind)), 1);
 }
 
-lock_keys::lock_keys(std::string_view lock_name) : name(lock_name) {
-    const std::string prefix = side_key_prefix(name);
+lock_keys::lock_keys(std::string_view lock_name, const key_space& space)
+    : name(lock_name), start(space.start()), key(space.key_of(name)) {
+    const std::string prefix = side_key_prefix(key);
     queue = prefix + "queue";
     waiters = prefix + "waiters";
     alive = prefix + "alive";
@@ -20,7 +19,8 @@ lock_keys::lock_keys(std::string_view lock_name) : name(lock_name) {
     holders = prefix + "holders";
 }
 
-result<target> target::make(const std::vector<std::string>& names, locks::kind kind, std::uint32_t limit) {
+result<target> target::make(const std::vector<std::string>& names, locks::kind kind, std::uint32_t limit,
+                            const key_space& space) {
     target made;
     made.kind = kind;
     made.limit = limit;
@@ -36,8 +36,8 @@ result<target> target::make(const std::vector<std::string>& names, locks::kind k
     made.locks.reserve(sorted.size());
     for (const auto& name : sorted) {
         if (name.empty()) return {errc::invalid_argument, "name must not be empty"};
-        made.locks.emplace_back(name);
-        if (sorted.size() > 1) made.packed_names += std::to_string(name.size()) + ":" + name;
+        const std::string& key = made.locks.emplace_back(name, space).key;
+        if (sorted.size() > 1) made.packed_keys += std::to_string(key.size()) + ":" + key;
     }
     return made;
 }

@@ -7,15 +7,18 @@
 #include <vector>
 
 #include "types/clock.hpp"
+#include "types/keys.hpp"
 #include "types/result.hpp"
 
 namespace redislock::locks {
 
 /// The six keys of one lock, all in one hash slot. queue.lua describes them.
 struct lock_keys {
-    explicit lock_keys(std::string_view lock_name);
+    explicit lock_keys(std::string_view lock_name, const key_space& space = {});
 
-    std::string name;
+    std::string name;   ///< for results and messages
+    std::string start;  ///< see `key_space::start`
+    std::string key;    ///< `name` in queue.lua
     std::string queue;
     std::string waiters;
     std::string alive;
@@ -31,12 +34,12 @@ std::string_view letter_of(kind kind) noexcept;
 struct target {
     /// One lock of any kind, or several mutexes, which are acquired all or none.
     static result<target> make(const std::vector<std::string>& names, locks::kind kind,
-                               std::uint32_t limit = 1);
+                               std::uint32_t limit = 1, const key_space& space = {});
 
     std::vector<lock_keys> locks;
     locks::kind kind = locks::kind::mutex;
-    std::uint32_t limit = 1;   ///< of a semaphore
-    std::string packed_names;  ///< "LENGTH:NAME" for each lock; empty if there is only one
+    std::uint32_t limit = 1;  ///< of a semaphore
+    std::string packed_keys;  ///< "LENGTH:KEY" for each lock; empty if there is only one
     /// Not for mutexes: how long the last fencing token is stored after the last holder has released the
     /// lock. 0: as long as for other locks (timing.lua).
     nanos keep_fence = 0;

@@ -17,8 +17,8 @@ constexpr nanos refresh_interval = alive_within / 3;  // two refreshes can fail 
 
 }  // namespace
 
-waiter_registry::waiter_registry(engine::reactor& reactor)
-    : reactor_(reactor), channel_(wake_channel()), process_(process_name()) {}
+waiter_registry::waiter_registry(engine::reactor& reactor, const key_space& space)
+    : reactor_(reactor), channel_(wake_channel(space.start())), process_(process_name()) {}
 
 std::uint64_t waiter_registry::add(std::shared_ptr<engine::async_queue> queue,
                                    const std::vector<lock_keys>& locks) {
@@ -34,8 +34,8 @@ std::uint64_t waiter_registry::add(std::shared_ptr<engine::async_queue> queue,
         added.position = ++last_position_;
         added.queue = std::move(queue);
         for (const auto& each : locks) {
-            added.locks.push_back(each.name);
-            ++locks_.try_emplace(each.name, awaited_lock{each, 0}).first->second.waiters;
+            added.locks.push_back(each.key);
+            ++locks_.try_emplace(each.key, awaited_lock{each, 0}).first->second.waiters;
         }
     }
     if (first) reactor_.loop().poller().wake_handle()->wake();
@@ -120,7 +120,7 @@ void waiter_registry::on_timer() {
         refreshing_ = !waiters_.empty();
         if (!refreshing_) return;  // the next waiter wakes the thread
         locks.reserve(locks_.size());
-        for (const auto& [name, each] : locks_) locks.push_back(each.keys);
+        for (const auto& [key, each] : locks_) locks.push_back(each.keys);
         // A new master may lack the last waiters, so all of them repeat their requests.
         const std::uint32_t failovers = reactor_.server().failovers();
         if (std::exchange(failovers_, failovers) != failovers) ask_again();
@@ -147,7 +147,7 @@ void waiter_registry::on_refreshed(refresh_request& request) {
         // Without a subscription, for example if an ACL forbids the channel, waiters have to poll.
         if (items[0].integer == 0 || !listening()) {
             const std::scoped_lock guard(mutex_);
-            ask_again(&request.locks()[i].name);
+            ask_again(&request.locks()[i].key);
         }
         for (const auto& each : std::span(items).subspan(1))
             on_message(each.text);  // they may have been lost

@@ -23,10 +23,10 @@ namespace redislock::locks {
 /// and so does a caller that waits in the queues of several locks.
 enum class key_access : std::uint8_t { unknown, any, only_declared };
 
-/// Part of a `lock_service`. All waiters of a process share one subscription for each server.
+/// Part of a `lock_service`. All waiters of a process share one subscription for each server and prefix.
 class waiter_registry final : private engine::subscriber, private engine::timer {
 public:
-    explicit waiter_registry(engine::reactor& reactor);
+    waiter_registry(engine::reactor& reactor, const key_space& space);
 
     // ---- from any thread
 
@@ -86,7 +86,7 @@ private:
     std::mutex mutex_;                                   // guards all members below
     std::unordered_map<std::uint64_t, waiter> waiters_;  // by number
     std::uint64_t last_position_ = 0;
-    std::unordered_map<std::string, awaited_lock> locks_;  // by name
+    std::unordered_map<std::string, awaited_lock> locks_;  // by key
     bool refreshing_ = false;  // the timer is armed, so `add` need not wake the background thread
 };
 

@@ -2,11 +2,13 @@
 #pragma once
 
 #include <cstdint>
+#include <string_view>
 
 #include "types/clock.hpp"
 
 namespace redislock::defaults {
 
+inline constexpr std::string_view prefix = "redislock";
 inline constexpr std::uint32_t history_limit = 1000;       ///< entries kept for each account
 inline constexpr nanos idempotency_ttl = 86'400 * second;  ///< lifetime of the records of idempotency keys
 inline constexpr std::int64_t backlog = 1'000'000;         ///< entries in the change stream

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "types/amount.hpp"
+#include "types/defaults.hpp"
 #include "types/hash_slot.hpp"
 
 namespace redislock {
@@ -106,6 +107,36 @@ std::string side_key_prefix(std::string_view name) {
 
 std::string side_key(std::string_view name, std::string_view suffix) {
     return side_key_prefix(name).append(suffix);
+}
+
+key_space::key_space(std::string_view prefix) {
+    if (prefix.empty() || prefix == defaults::prefix) return;
+    start_ = join(prefix, ":");
+    stem_ = join(prefix, ":redislock:");
+}
+
+key_space key_space::with_names_as_keys() const {
+    key_space changed = *this;
+    changed.stem_.clear();
+    return changed;
+}
+
+std::string key_space::key_of(std::string_view name) const {
+    if (stem_.empty()) return std::string(name);
+    std::string key = stem_;
+    append_delimited(key, name);
+    return key;
+}
+
+std::optional<std::string> key_space::name_of(std::string_view key) const {
+    if (!stem_.empty()) {
+        auto name = find_delimited(key, stem_);
+        return name && key_of(*name) == key ? name : std::nullopt;
+    }
+    for (const std::string_view start_of_name : {":redislock:{", ":redislock:["}) {
+        if (key.find(start_of_name) != std::string_view::npos) return std::nullopt;
+    }
+    return std::string(key);
 }
 
 result<key_scheme> key_scheme::make(std::string_view prefix, std::string_view balance_template,

@@ -1,5 +1,6 @@
-// Names of the keys of an account, a stock or a quota. The keys of each share a hash tag, so a cluster keeps
-// them in one slot and a script can use them together.
+// Names of keys: of accounts, stocks and quotas (`key_scheme`), and of all other objects (`key_space`). The
+// keys of each object share a hash tag, so a cluster keeps them in one slot and a script can use them
+// together.
 #pragma once
 
 #include <optional>
@@ -126,6 +127,33 @@ private:
     std::string prefix_;
     key_template balance_{"balance_key", "user"};
     key_template stock_{"stock_key", "sku"};
+};
+
+/// Turns the names of locks, entities, rate limits and `once` into keys.
+///
+/// With the default prefix or the empty one, a name is its own key, as in other libraries. With the prefix
+/// "shop", the key is `shop:redislock:{name}`, or `shop:redislock:[{tag}:name]` if the name has a hash tag.
+/// Names are encoded like those of users, so no name gives a key of another name, prefix or account.
+class key_space {
+public:
+    key_space() = default;
+    /// `prefix` must not contain braces.
+    explicit key_space(std::string_view prefix);
+
+    /// "shop:", or nothing. It also begins the keys and channels that belong to a process instead of a name.
+    const std::string& start() const noexcept { return start_; }
+    /// For names that are complete keys, such as the lock of an account. `start` stays the same.
+    key_space with_names_as_keys() const;
+
+    std::string key_of(std::string_view name) const;
+    /// Reverses `key_of`. Nothing if the key belongs to another prefix.
+    std::optional<std::string> name_of(std::string_view key) const;
+
+    bool operator==(const key_space&) const = default;
+
+private:
+    std::string start_;
+    std::string stem_;  // the text before a name; empty if names are keys
 };
 
 /// The name of a side key, an additional key that belongs to the key `name`: "{name}:redislock:suffix", or

@@ -67,7 +67,8 @@ class ClientOptions(TypedDict, total=False):
     """How long to wait for the replicas. Default: 1 second."""
 
     prefix: str | None
-    """Prefix of the keys of accounts and stocks. Default: ``REDISLOCK_PREFIX``, else "redislock"."""
+    """Prefix of all keys and channels. With "redislock" or "", the name of a lock or an entity is its key.
+    Default: ``REDISLOCK_PREFIX``, else "redislock"."""
     balance_key: str | None
     """Pattern of the keys with balances, e.g. ``"shop:{user}:credit"`` to use those of another program.
     Default: keys like ``redislock:{alice}:balance``."""

@@ -505,7 +505,9 @@ class AccountMethods:
         wait = core.lock_wait if wait is None else wait
         lease, left = lease or core.lock_lease, seconds_until(deadline)
         held = await self._run(
-            self._locks.acquire((key,), "m", token, lease, wait, detect=False, renew=True, timeout=left),
+            self._locks.acquire(
+                (key,), "m", token, lease, wait, detect=False, renew=True, as_keys=True, timeout=left
+            ),
             0,  # if a failover deletes the lock, the commit is refused
         )
         if held is None:

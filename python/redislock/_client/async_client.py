@@ -421,11 +421,12 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         the block ends, nor locks with `auto_renew=False`.
         """
         try:
-            release = self._locks.close(_CLOSE_TIMEOUT)
-            if release is not None:
-                with contextlib.suppress(Error):
-                    await self._run(release)  # asyncio only
-                    # blocking only: self._waiter.run_anywhere(release)
+            factories = {self._locks, self._locks_without_prefix}
+            for release in [each.close(_CLOSE_TIMEOUT / len(factories)) for each in factories]:
+                if release is not None:
+                    with contextlib.suppress(Error):
+                        await self._run(release)  # asyncio only
+                        # blocking only: self._waiter.run_anywhere(release)
             await self._waiter.cancel_tasks()  # asyncio only
         finally:
             self._waiter.close()

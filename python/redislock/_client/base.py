@@ -44,12 +44,16 @@ class BaseClient(OnlyCopyable):
         account_options = add_account_defaults(account_options)
         self._prefix: str = account_options["prefix"]
         self._accounts = _core.Accounts(self._options, **account_options)
-        self._locks = _core.Locks(self._options, warn_after)
+        self._locks = _core.Locks(self._options, warn_after, self._prefix)
+        # For `redislock.Lock`, which shares its locks with redis-py.
+        self._locks_without_prefix = (
+            _core.Locks(self._options, warn_after) if self._locks.start else self._locks
+        )
         self._client_name = self._options.client_name
         self._encoding = "utf-8", "strict"  # of the names of locks, as arguments for `str.encode`
         # The `States` of reentrant locks, see `states_for`. Only the lock objects keep them alive.
         self._reentrant: weakref.WeakValueDictionary[Any, States] = weakref.WeakValueDictionary()
-        self._coordination = _core.Coordination(self._options)
+        self._coordination = _core.Coordination(self._options, self._prefix)
 
     @classmethod
     def from_url(cls, url: str, **options: Unpack[ClientOptions]) -> Self:
@@ -84,7 +88,7 @@ class BaseClient(OnlyCopyable):
 
     @property
     def prefix(self) -> str:
-        """The option `prefix`, with which the keys of accounts begin. Use it for keys of your own, too."""
+        """The option `prefix`, with which keys begin. Use it for keys of your own, too."""
         return self._prefix
 
     def stats(self) -> Statistics:

@@ -420,10 +420,11 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         the block ends, nor locks with `auto_renew=False`.
         """
         try:
-            release = self._locks.close(_CLOSE_TIMEOUT)
-            if release is not None:
-                with contextlib.suppress(Error):
-                    self._waiter.run_anywhere(release)
+            factories = {self._locks, self._locks_without_prefix}
+            for release in [each.close(_CLOSE_TIMEOUT / len(factories)) for each in factories]:
+                if release is not None:
+                    with contextlib.suppress(Error):
+                        self._waiter.run_anywhere(release)
         finally:
             self._waiter.close()
 

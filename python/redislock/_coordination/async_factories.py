@@ -33,7 +33,7 @@ class CoordinationFactory:
         """Return an entity: a value with an etag, for optimistic concurrency control. Nothing is sent.
 
         Args:
-            key: the key at which the entity is stored.
+            key: the name of the entity. With the default `prefix`, it is also its key on the server.
             codec: "json" for values that `json.dumps` accepts, or "bytes".
             ttl: time after the last write at which the entity expires. Default: it does not expire.
         """

@@ -81,7 +81,7 @@ class BaseEntity(OnlyCopyable, Generic[T]):
 
     @property
     def key(self) -> str | bytes:
-        """The key of the entity: a hash with the fields ``etag`` and ``value``."""
+        """The name of the entity, without the client's prefix."""
         return self._key
 
     def __repr__(self) -> str:

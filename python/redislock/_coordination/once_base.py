@@ -130,7 +130,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
 
     @property
     def key(self) -> str | bytes:
-        """The name of the work. The result is stored at ``{key}:redislock:once``."""
+        """The name of the work, without the client's prefix."""
         return self._key
 
     def __repr__(self) -> str:

@@ -80,7 +80,7 @@ class BaseRateLimit(OnlyCopyable):
 
     @property
     def key(self) -> str | bytes:
-        """The name of the limit. Its state is stored at ``{key}:redislock:rate``."""
+        """The name of the limit, without the client's prefix."""
         return self._key
 
     @property

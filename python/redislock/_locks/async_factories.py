@@ -68,7 +68,7 @@ class LockFactory:
                 write_report(held.fence)
 
         Args:
-            name: the key on the server at which the lock is stored.
+            name: the name of the lock. With the default `prefix`, it is also the lock's key on the server.
             lease: seconds after which the lock expires unless it is renewed, so that a crashed holder does
                 not block other callers for long. None: the lock does not expire, even if its holder crashes.
             wait: maximum seconds to wait for the lock. 0: do not wait. None: no limit.
@@ -210,7 +210,8 @@ class LockFactory:
         A call raises `LockError` if it cannot acquire the lock in time.
 
         Args:
-            name: the name of the lock; the function's arguments can be used as in `str.format`.
+            name: the name of the lock; the function's arguments can be used as in `str.format`. A call raises
+                `TypeError` for a dict, a set, or an object whose text contains a memory address.
             retries: number of further attempts.
             retry_delay: average seconds between two attempts.
             options: as for `lock`.
@@ -240,8 +241,8 @@ class LockFactory:
     async def locks(self, *names: Name) -> list[ListedLock]:
         """Return who holds these locks and who waits for them, also for locks of redis-py.
 
-        Without names, return all locks of redislock that are held or waited for. This reads the names of all
-        keys on the server, in small steps.
+        Without names, return all locks with the client's `prefix` that are held or waited for. This reads the
+        names of all keys on the server, in small steps.
         """
         keys = [to_key(each, self._encoding) for each in names] or None
         listing = await self._run(self._locks.list(keys))

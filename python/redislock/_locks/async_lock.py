@@ -31,7 +31,7 @@ class Lock(BaseDropIn):
 
     Args:
         redis: a redis-py client, whose connection settings are used, a `redislock.asyncio.Client`, or a URL.
-        name: the key at which the lock is stored.
+        name: the key at which the lock is stored. The `prefix` of a redislock client is ignored.
         timeout: the lease in seconds, after which a lock that was not released expires. None: no lease.
         sleep: seconds between two attempts. Only for subclasses that override `do_acquire`.
         blocking: whether `acquire` waits.

@@ -63,6 +63,7 @@ class ListedLock(NamedTuple):
     """One lock at the time of a listing."""
 
     key: bytes
+    """The name as bytes, without the client's prefix."""
     now: float
     """The server's clock, in seconds since 1970."""
     holders: tuple[LockHolder, ...]

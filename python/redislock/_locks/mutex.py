@@ -40,11 +40,20 @@ class BaseLock(NotPicklable):
     _takes_several: ClassVar[bool] = False  # whether one owner may hold several permits
 
     def __init__(
-        self, client: Any, names: tuple[Name, ...], options: LockOptions, *, limit: int = 1, run: Any = None
+        self,
+        client: Any,
+        names: tuple[Name, ...],
+        options: LockOptions,
+        *,
+        limit: int = 1,
+        locks: Any = None,
+        run: Any = None,
     ) -> None:
-        self._target = target = Target(client, names, self._kind, options, limit=limit, run=run)
+        self._target = target = Target(client, names, self._kind, options, limit=limit, locks=locks, run=run)
         self._owner = find_owner if options.thread_local else whole_process
-        self._states = states_for(client, self._kind, target.keys, reentrant=options.reentrant)
+        self._states = states_for(
+            client, (target.locks, self._kind, target.keys), reentrant=options.reentrant
+        )
 
     @property
     def name(self) -> Any:

@@ -9,6 +9,8 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from collections.abc import Hashable
+
     from redislock._locks.scope import Owner
 
 _CLEANUP_SIZE = 64  # owners of one lock; beyond this number, owners that have ended are removed
@@ -97,9 +99,9 @@ class States(dict["weakref.ref[Owner]", State]):
         return None
 
 
-def states_for(client: Any, kind: str, keys: tuple[bytes, ...], *, reentrant: bool) -> States:
-    """Return the `States` for a new lock. Reentrant locks with the same name and client share them."""
+def states_for(client: Any, identity: Hashable, *, reentrant: bool) -> States:
+    """Return the `States` for a new lock. Reentrant locks of a client with equal `identity` share them."""
     if not reentrant:
         return States()
     registry: weakref.WeakValueDictionary[Any, States] = client._reentrant
-    return registry.get((kind, keys)) or registry.setdefault((kind, keys), States())
+    return registry.get(identity) or registry.setdefault(identity, States())

@@ -117,6 +117,7 @@ class Target:
         kind: "m" for a mutex, "p" for permits of a semaphore, "r" for readers, "w" for writers.
         options: the options of the lock.
         limit: the number of permits.
+        locks: creates the operations. Default: that of the client, which adds its prefix to the names.
         run: the function that runs an operation. Default: that of the client.
     """
 
@@ -141,6 +142,7 @@ class Target:
         options: LockOptions,
         *,
         limit: int = 1,
+        locks: Locks | None = None,
         run: Callable[[Operation], Any] | None = None,
     ) -> None:
         self.names = names
@@ -148,7 +150,7 @@ class Target:
         self.kind = kind
         self.limit = limit
         self.options = options
-        self.locks: Locks = client._locks
+        self.locks: Locks = locks or client._locks
         self.run = run or client._run
         self.waiter = client._waiter
         self._client_name: str = client._client_name

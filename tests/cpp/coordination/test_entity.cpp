@@ -27,10 +27,11 @@ public:
 
 private:
     engine::task<result<std::string>> body(engine::context& ctx) override {
-        auto found = co_await read_entity(ctx, key_);
+        auto found = co_await read_entity(ctx, space_, key_);
         if (!found) co_return std::move(found.error());
         co_return to_text(*found);
     }
+    key_space space_;
     std::string key_ = "k";
 };
 

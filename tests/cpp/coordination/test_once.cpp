@@ -26,11 +26,12 @@ public:
 
 private:
     engine::task<result<std::string>> body(engine::context& ctx) override {
-        auto found = co_await read_once(ctx, key_, 0);
+        auto found = co_await read_once(ctx, space_, key_, 0);
         if (!found) co_return std::move(found.error());
         if (!*found) co_return std::string("no record");
         co_return "done: " + (*found)->value.value_or("no value");
     }
+    key_space space_;
     std::string key_ = "k";
 };
 
@@ -53,10 +54,11 @@ public:
 
 private:
     engine::task<result<std::string>> body(engine::context& ctx) override {
-        auto deleted = co_await forget_once(ctx, key_);
+        auto deleted = co_await forget_once(ctx, space_, key_);
         if (!deleted) co_return std::move(deleted.error());
         co_return std::string(yes_or_no(*deleted));
     }
+    key_space space_;
     std::string key_ = "k";
 };
 

@@ -35,11 +35,11 @@ TEST(target, sorts_names_and_packs_them_with_their_lengths) {
     const auto both = target::make({"stock", "a b"}, kind::mutex);
     ASSERT_TRUE(both);
     EXPECT_EQ(both->locks[0].name, "a b");
-    EXPECT_EQ(both->packed_names, "3:a b5:stock");
+    EXPECT_EQ(both->packed_keys, "3:a b5:stock");
     EXPECT_EQ(both->words(), "'a b' and 'stock'");
     const auto one = target::make({"stock"}, kind::permit, 3);
     ASSERT_TRUE(one);
-    EXPECT_EQ(one->packed_names, "");
+    EXPECT_EQ(one->packed_keys, "");
 }
 
 TEST(target, rejects_invalid_names_and_kinds) {

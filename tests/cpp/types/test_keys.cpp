@@ -316,5 +316,25 @@ TEST(keys, side_key_is_in_the_slot_of_its_key) {
     EXPECT_EQ(side_key("a{}{b}", "x"), "{a{}{b}}:redislock:x");
 }
 
+TEST(key_space, keeps_the_slot_of_a_name_and_finds_the_name_again) {
+    const key_space shop("shop");
+    EXPECT_EQ(shop.key_of("x"), "shop:redislock:{x}");
+    EXPECT_EQ(shop.key_of("{eu}:x"), "shop:redislock:[{eu}:x]");
+    for (const char* name : {"x", "{eu}:x", "a{b", "a}b", "{}", "{a}]", "%", "[x]"}) {
+        EXPECT_EQ(shop.name_of(shop.key_of(name)), name);
+        EXPECT_EQ(shop.name_of(shop.key_of(name) + ":redislock:t:fence"), std::nullopt);
+        EXPECT_EQ(key_space("shop:eu").name_of(shop.key_of(name)), std::nullopt);
+        EXPECT_EQ(key_space().name_of(shop.key_of(name)), std::nullopt);
+    }
+}
+
+TEST(key_space, changes_no_name_without_a_prefix) {
+    for (const auto& space :
+         {key_space(""), key_space("redislock"), key_space("shop").with_names_as_keys()}) {
+        EXPECT_EQ(space.key_of("{eu}:x"), "{eu}:x");
+        EXPECT_EQ(space.name_of("{eu}:x"), "{eu}:x");
+    }
+}
+
 }  // namespace
 }  // namespace redislock

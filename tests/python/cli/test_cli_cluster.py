@@ -95,7 +95,7 @@ def test_compare_with_acks(cli, url, cluster):
 
 def test_locks_and_unlock(cli, url, user):
     names = [f"{user}-{number}" for number in range(10)]  # on all nodes
-    with redislock.Client(url) as client:
+    with redislock.Client(url, prefix=user) as client:
         locks = [client.lock(each, lease=30) for each in names]
         for each in locks:
             assert each.acquire()

@@ -48,6 +48,11 @@ def server(module_server):
     return module_server
 
 
+@pytest.fixture(autouse=True)
+def default_prefix(clean_environment, monkeypatch):
+    monkeypatch.delenv("REDISLOCK_PREFIX")
+
+
 @pytest.fixture
 def worker(server):
     return LockWorker(server.url)
@@ -74,6 +79,20 @@ def list_locks(cli):
 
 def waiting(name, count):
     return lambda locks: locks[name]["waiting"] == count
+
+
+def test_both_commands_follow_the_prefix(cli, server, list_locks):
+    with redislock.Client(server.url, prefix="shop") as client:
+        held = client.lock("orders:17").acquire()
+        assert list_locks()["locks"] == {}
+        assert list_locks("--prefix", "shop")["locks"].keys() == {"orders:17"}
+        assert "orders:17" in cli("locks", REDISLOCK_PREFIX="shop").stdout
+        cli("unlock", "orders:17", "--force", code=REFUSED)
+        assert cli("unlock", "orders:17", "--force", "--prefix", "shop").stdout.startswith(
+            "orders:17: released"
+        )
+        with pytest.raises(redislock.LockLostError):
+            held.release()
 
 
 # --- locks

@@ -21,6 +21,7 @@ import redislock
 from redislock._base.text import printable
 from redislock.cli._common import (
     Json,
+    Prefix,
     Timeout,
     Url,
     invalid,
@@ -69,7 +70,7 @@ def locks(
         list[str] | None,
         typer.Argument(
             metavar="NAME",
-            help="Names of locks, including those of redis-py. Default: all locks of redislock.",
+            help="Names of locks. Default: all locks of redislock with this --prefix.",
             show_default=False,
         ),
     ] = None,
@@ -86,12 +87,14 @@ def locks(
         int, number("Approximate maximum number of rows.", 1, 1_000_000, names=("--limit", "-n"))
     ] = 100,
     url: Url = None,
+    prefix: Prefix = None,
     timeout: Timeout = DEFAULT_TIMEOUT,
     as_json: Json = False,
 ) -> None:
     """List the locks that are held or waited for, with owners, leases, queues and deadlocks.
 
-    With --json and --watch, each listing is one line of JSON.
+    The locks of redis-py and of redislock.Lock need the default prefix. With --json and --watch, each
+    listing is one line of JSON.
 
     Examples:
         redislock locks
@@ -101,7 +104,7 @@ def locks(
         redislock locks --json
     """
     keys = [lock_name(each) for each in names or ()]
-    with open_lock_client(url, timeout) as client:
+    with open_lock_client(url, prefix, timeout) as client:
         if watch is not None and as_json:
             _watch_as_json(client, keys, watch)
         elif watch is not None:
@@ -118,9 +121,9 @@ def lock_name(argument: str) -> bytes:
     return os.fsencode(argument) or invalid("NAME", "must not be empty")
 
 
-def open_lock_client(url: str | None, timeout: float) -> redislock.Client:
+def open_lock_client(url: str | None, prefix: str | None, timeout: float) -> redislock.Client:
     """Return a client. End the command if the URL is invalid, or leads to no server."""
-    client = open_client(url, None, timeout)
+    client = open_client(url, prefix, timeout)
     if client.url.startswith("memory:"):
         invalid("--url", "memory:// exists only inside one process; use the address of a server")
     return client

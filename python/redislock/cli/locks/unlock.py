@@ -15,6 +15,7 @@ from redislock._locks.holders import readable
 from redislock._locks.listing import choose_held
 from redislock.cli._common import (
     Json,
+    Prefix,
     Timeout,
     Url,
     argument,
@@ -49,6 +50,7 @@ def unlock(
         ),
     ] = None,
     url: Url = None,
+    prefix: Prefix = None,
     timeout: Timeout = DEFAULT_TIMEOUT,
     as_json: Json = False,
 ) -> None:
@@ -68,7 +70,7 @@ def unlock(
     if token is not None and not token:
         invalid("--token", "must not be empty")
     key = lock_name(name)
-    with open_lock_client(url, timeout) as client:
+    with open_lock_client(url, prefix, timeout) as client:
         lock = choose_held(*client.locks(key, _core.Coordination.once_lock_name(key)))
         shown = lock.name
         holders = _chosen(lock, None if token is None else os.fsencode(token))
