@@ -40,7 +40,7 @@ def redislock_command(*arguments):
 
 def environment(**variables):
     """Return the environment of a program."""
-    found = os.environ | dict.fromkeys((*VARIABLES, *SHORT_NAMES)) | variables
+    found = os.environ | dict.fromkeys((*VARIABLES, *SHORT_NAMES, "PYTEST_ADDOPTS")) | variables
     found["ASAN_OPTIONS"] = f"{found.get('ASAN_OPTIONS', '')}:detect_leaks=0"  # killed programs always leak
     return {name: str(value) for name, value in found.items() if value is not None}
 

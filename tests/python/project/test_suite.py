@@ -1,4 +1,4 @@
-"""The test suite itself: which cases run, which are repeated, and signals for its programs."""
+"""The test suite itself: which cases run, which are repeated, warnings, and signals for its programs."""
 
 import re
 import shutil
@@ -27,6 +27,85 @@ def test_it(request, kind, pause):
         hooks._watchdog._process.send_signal(signal.SIGCONT)
         assert False
 """
+
+OTHER_PACKAGE = """
+import threading, warnings
+
+class Broken:
+    def __del__(self):
+        raise ValueError
+
+def warn(category, level):
+    warnings.warn("something new", category, stacklevel=level)
+
+def leak():
+    open(__file__)
+
+def fail_in_thread():
+    thread = threading.Thread(target=lambda: 1 / 0)
+    thread.start()
+    thread.join()
+"""
+
+WARNING_TESTS = """
+import asyncio, threading, warnings, other, pytest, redislock
+
+@pytest.mark.parametrize("level", [1, 2])
+@pytest.mark.parametrize("category", [DeprecationWarning, RuntimeWarning, UserWarning])
+def test_other_warning(category, level):
+    other.warn(category, level)
+
+def test_other_leak():
+    other.leak()
+
+def test_other_finalizer():
+    other.Broken()
+
+def test_other_thread():
+    other.fail_in_thread()
+
+def test_own_warning():
+    async def block():
+        redislock.Client("memory://").balance("ann")
+    asyncio.run(block())
+
+def test_own_coroutine():
+    asyncio.sleep(0)
+
+def test_own_leak():
+    open(__file__)
+
+def test_own_finalizer():
+    type("Broken", (), {"__del__": lambda _: 1 / 0})()
+
+def test_own_thread():
+    thread = threading.Thread(target=lambda: 1 / 0)
+    thread.start()
+    thread.join()
+
+def test_ignored():
+    warnings.warn("Using `httpx` with `starlette.testclient` is deprecated")
+"""
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("command", "passing"), [("README", ("other", "ignored")), ("CI", ("ignored",))])
+def test_warnings_of_other_packages_fail_only_in_ci(tmp_path, command, passing):
+    clone = tmp_path / "redislock"
+    packages, tests = clone / ".venv/site-packages", clone / "tests"
+    for folder, file, text in (packages, "other.py", OTHER_PACKAGE), (tests, "test_it.py", WARNING_TESTS):
+        folder.mkdir(parents=True)
+        (folder / file).write_text(text, encoding="utf-8")
+    shutil.copy(TESTS.parent / "pyproject.toml", clone)
+    setup = ""
+    if command == "CI":
+        script = (TESTS.parent / ".ci/run").read_text(encoding="utf-8")
+        [setup] = re.findall(r"^ *(?:export )?PYTEST_ADDOPTS=.*", script, re.MULTILINE)
+    options = ("-rpfE", "-o", f"pythonpath={packages}")
+    output = run(["bash", "-c", f'{setup}\n"$@"', "bash", *PYTEST, *options], 1, cwd=clone).stdout
+    results = re.findall(r"^(PASSED|FAILED|ERROR) \S+::test_([a-z]+)", output, re.MULTILINE)
+    assert len(results) == 15, output
+    assert all((result == "PASSED") == (kind in passing) for result, kind in results), output
 
 
 @pytest.mark.ci
