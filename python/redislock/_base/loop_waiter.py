@@ -8,11 +8,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import sys
 import weakref
 from typing import TYPE_CHECKING, Any
 
 from redislock import _core
-from redislock._base.waiters import Anchor, closed_error, on_ready, require_acks
+from redislock._base.waiters import Anchor, Closer, closed_error, find_unpatched, on_ready, require_acks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -40,7 +41,9 @@ class LoopWaiter:
         # The loop must not keep the waiter of a deleted client alive, nor the context of its first caller.
         context = contextvars.Context()
         context.run(loop.add_reader, self._core.fileno(), on_ready, weakref.ref(self), anchor)
-        weakref.finalize(self, _close_driver, loop, self._core).atexit = False
+        self._closer = Closer()
+        self._thread: int = find_unpatched("get_ident")()
+        weakref.finalize(self, _close_driver, loop, self._thread, self._core, self._closer).atexit = False
 
     def pump(self) -> None:
         """Read the replies that have arrived, and continue the tasks that wait for them."""
@@ -48,10 +51,11 @@ class LoopWaiter:
 
     def close(self) -> None:
         """End all operations in progress and close the connections, in the loop's thread."""
-        _close_driver(self.loop, self._core)
+        _close_driver(self.loop, self._thread, self._core, self._closer)
 
     def abandon_after_fork(self) -> None:
         # The loop and its registrations belong to the parent, and must not be changed here.
+        self._closer.refuse_all()
         self._core.abandon_after_fork()
 
 
@@ -89,6 +93,9 @@ class AsyncWaiter:
                 self.credentials.start()
             waiter = self._loops[loop] = LoopWaiter(self._options, loop)
         self._latest = waiter
+        if self._closed:  # by another thread, which may have missed this waiter
+            self.close()  # type: ignore[unreachable]
+            raise closed_error()
         return waiter
 
     @property
@@ -140,8 +147,7 @@ class AsyncWaiter:
 
     def _take_all(self) -> Iterable[LoopWaiter]:
         self._latest = None
-        waiters, self._loops = self._loops, {}
-        return waiters.values()
+        return [waiter for loop in list(self._loops) if (waiter := self._loops.pop(loop, None)) is not None]
 
 
 def _end_if_closed(
@@ -157,20 +163,27 @@ def _end_if_closed(
             waiter.close()
 
 
-def _close_driver(loop: asyncio.AbstractEventLoop, driver: _core.AsyncioDriver) -> None:
-    if driver.fileno() < 0:  # already closed, or abandoned after a fork
-        return
+def _close_driver(
+    loop: asyncio.AbstractEventLoop, thread: int, driver: _core.AsyncioDriver, closer: Closer
+) -> None:
+    """Close a driver, from any thread. `thread` is the one in which it was created."""
     if loop.is_closed():
-        driver.close()
-    elif asyncio._get_running_loop() is loop or not loop.is_running():  # noqa: SLF001
-        _close_in_loop(loop, driver)
-    else:
+        if closer.claim():
+            driver.close()
+    elif asyncio._get_running_loop() is loop or not (loop.is_running() or _is_other_thread(thread)):  # noqa: SLF001
+        _close_in_loop(loop, driver, closer)
+    elif not closer:  # a loop that has stopped in another thread can continue at any moment
         with contextlib.suppress(RuntimeError):  # the loop was closed meanwhile, so no caller waits
-            loop.call_soon_threadsafe(_close_in_loop, loop, driver)
+            loop.call_soon_threadsafe(_close_in_loop, loop, driver, closer)
 
 
-def _close_in_loop(loop: asyncio.AbstractEventLoop, driver: _core.AsyncioDriver) -> None:
-    if driver.fileno() >= 0:
+def _is_other_thread(thread: int) -> bool:
+    """Return whether this thread still runs, and is not the current one."""
+    return thread != find_unpatched("get_ident")() and thread in sys._current_frames()  # noqa: SLF001
+
+
+def _close_in_loop(loop: asyncio.AbstractEventLoop, driver: _core.AsyncioDriver, closer: Closer) -> None:
+    if closer.claim() and driver.fileno() >= 0:
         loop.remove_reader(driver.fileno())
         driver.close()
 

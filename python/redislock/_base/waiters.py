@@ -73,8 +73,8 @@ def hub_of_this_thread() -> Any:
 
 def find_unpatched(name: str) -> Any:
     """Return a function of the module `_thread`. It uses real threads, even if gevent has patched it."""
-    monkey = _modules.get("gevent.monkey")
-    return getattr(_thread, name) if monkey is None else monkey.get_original("_thread", name)
+    find = getattr(_modules.get("gevent.monkey"), "get_original", None)  # another thread may be importing it
+    return getattr(_thread, name) if find is None else find("_thread", name)
 
 
 def give_back(result: object) -> None:
@@ -96,6 +96,23 @@ class Anchor:
     __slots__ = ("__weakref__",)
 
 
+class Closer(dict[str, int | None]):
+    """Chooses the only thread that may close a driver, which is not thread-safe. Empty until one is chosen.
+
+    Not a lock, which a forked child could inherit while it is held. If a signal handler interrupts the chosen
+    thread, this thread can try again.
+    """
+
+    def claim(self) -> bool:
+        """Return whether the current thread is the first one that has called this."""
+        thread = find_unpatched("get_ident")()
+        return bool(self.setdefault("thread", thread) == thread)
+
+    def refuse_all(self) -> None:
+        """Let no thread close the driver."""
+        self["thread"] = None
+
+
 class GeventWaiter:
     """Runs operations for the greenlets of one hub. Closes its connections when it is garbage-collected."""
 
@@ -113,7 +130,8 @@ class GeventWaiter:
         self._io.ref = False
         # A weak reference: the loop must not keep the waiter of a deleted client alive.
         self._io.start(on_ready, weakref.ref(self))
-        weakref.finalize(self, _close_driver, hub, self._io, self._core).atexit = False
+        self._closer = Closer()
+        weakref.finalize(self, _close_driver, hub, self._io, self._core, self._closer).atexit = False
 
     def run(self, operation: _core.Operation) -> Any:
         record = [self._getcurrent(), None, False]  # greenlet, result, whether the result is an exception
@@ -160,9 +178,10 @@ class GeventWaiter:
         The connections are closed in the hub's thread. The hub resumes the waiting greenlets later, so that
         this call does not run their code.
         """
-        _close_driver(self.hub, self._io, self._core)
+        _close_driver(self.hub, self._io, self._core, self._closer)
 
     def abandon_after_fork(self) -> None:
+        self._closer.refuse_all()
         if self.hub.loop is not None:
             self._io.stop()  # before gevent recreates its loop, which would use a closed descriptor
             self._io.close()
@@ -189,20 +208,19 @@ def _deliver(hub: Any, finished: list[tuple[list[Any], Any, bool]]) -> None:
             hub.handle_error(greenlet, *sys.exc_info())
 
 
-def _close_driver(hub: Any, io: Any, driver: _core.LoopDriver) -> None:
-    if driver.fileno() < 0:  # already closed, or abandoned after a fork
-        return
+def _close_driver(hub: Any, io: Any, driver: _core.LoopDriver, closer: Closer) -> None:
     loop = hub.loop
     if loop is None or hub.dead:
-        driver.close()
+        if closer.claim():
+            driver.close()
     elif hub_of_this_thread() is hub:
-        _close_in_hub(hub, io, driver)
-    else:
-        loop.run_callback_threadsafe(_close_in_hub, hub, io, driver)
+        _close_in_hub(hub, io, driver, closer)
+    elif not closer:
+        loop.run_callback_threadsafe(_close_in_hub, hub, io, driver, closer)
 
 
-def _close_in_hub(hub: Any, io: Any, driver: _core.LoopDriver) -> None:
-    if driver.fileno() < 0:
+def _close_in_hub(hub: Any, io: Any, driver: _core.LoopDriver, closer: Closer) -> None:
+    if not closer.claim() or driver.fileno() < 0:
         return
     io.stop()
     io.close()
