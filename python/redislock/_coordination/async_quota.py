@@ -68,8 +68,11 @@ class Quota(BaseQuota):
 
     async def _count(self, cost: int, timeout: Seconds | None, *, only_peeks: bool) -> QuotaResult:
         for _ in range(ATTEMPTS):
+            source = self._source  # other callers can replace it with that of the next period
             operation = self._accounts.quota(self, cost, only_peeks, timeout)
-            result = self._to_result(await self._run(operation))
+            if source != self._source:  # the operation may have either period
+                continue
+            result = self._to_result(await self._run(operation), source.end)
             if result is not None:
                 return result
         raise ServerError("the server's clock keeps changing to another period; nothing was counted")

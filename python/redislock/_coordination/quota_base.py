@@ -163,9 +163,12 @@ class BaseQuota(OnlyCopyable, BudgetName):
             period = find_period(self._per, self._zone, seconds, self._start)
             self._source = self._source._replace(begin=period.begin, end=period.end)
 
-    def _to_result(self, reply: BudgetReply) -> QuotaResult | None:
-        """Return the result. If the quota has another period now, return None; the next request uses it."""
-        now, allowed, end = reply.server_ms // 1000, reply.status == "ok", self._source.end
+    def _to_result(self, reply: BudgetReply, end: int) -> QuotaResult | None:
+        """Return the result of a request for the period with this end.
+
+        If the quota has another period now, return None; the next request uses it.
+        """
+        now, allowed = reply.server_ms // 1000, reply.status == "ok"
         if reply.has_other_period:
             self._set_time(now)
             return None

@@ -1,6 +1,7 @@
 """Quotas in every API and on every backend: limits per period, clocks and errors."""
 
 import enum
+import functools
 import time
 import types
 from datetime import UTC, date, datetime, timedelta
@@ -10,6 +11,7 @@ import pytest
 from client_adapters import call, on_server
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from interleavings import switch_points
 from matrix import LONG
 from programs import run_python
 
@@ -47,6 +49,16 @@ def test_result_says_when_the_next_period_begins(make_quota, per):
     assert refused.reset_at.tzinfo == BERLIN
     assert refused.reset_at.strftime("%H:%M:%S.%f") == "00:00:00.000000"
     assert per == "day" or refused.reset_at.day == 1
+
+
+@pytest.mark.threads
+def test_result_has_its_own_period_if_another_thread_finds_the_next_one(user):
+    with redislock.Client("memory://", timeout=30) as client:
+        for race in switch_points():
+            quota = client.quota(user, 1, per="month")
+            next_month = int(time.time()) + 32 * 86400
+            result, _ = race(quota.peek, functools.partial(quota._set_time, next_month))
+            assert result.reset_after <= 31 * 86400
 
 
 def test_changed_limit_takes_effect_immediately(make_quota):
