@@ -185,7 +185,8 @@ class BaseOnce(OnlyCopyable, Generic[T]):
 
     def _latest_turn(self, owner: Owner) -> OnceTurn[T]:
         """Return the owner's innermost turn, or the latest if another owner closes a generator."""
-        return ([each for each in self._open if each._owner_id == owner.id] or self._open)[-1]
+        turns = self._open.copy()  # if another thread removed its turn meanwhile, the loop would skip one
+        return ([each for each in turns if each._owner_id == owner.id] or turns)[-1]
 
     def _lock_to_release(self, turn: OnceTurn[T], kind: type[BaseException] | None) -> _core.HeldLock | None:
         """Return the lock to release at the end of a turn; None in a forked child, which does not own it."""

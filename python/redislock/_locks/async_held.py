@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from redislock._base.durations import to_seconds
 from redislock._base.errors import ClosedError, LockError, LockNotOwnedError
 from redislock._base.pickling import NotPicklable
+from redislock._base.state_lock import state_lock
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
 from redislock._locks.holders import describe_holders
 from redislock._locks.scope import lifetime_of
@@ -102,6 +103,7 @@ class HeldLock(NotPicklable):
         "_released",
         "_state",
         "_target",
+        "_unclaimed",
     )
 
     _instead_of_pickling = "it belongs to this process; pass its fence to the other process"
@@ -113,6 +115,7 @@ class HeldLock(NotPicklable):
         self._released = False
         self._explains = True  # whether errors of `release` say who holds the lock
         self._release_unknown = False  # a release was sent without a reply: another owner may hold the lock
+        self._unclaimed = [True]  # empty while `release` of the lock object has chosen this permit
         self._listener: Any = None
         self._references: Any = None  # objects that must live until the lock is released
         self._process = os.getpid()
@@ -222,13 +225,12 @@ class HeldLock(NotPicklable):
             raise self._target.not_owned("release", self._native)
 
     async def _release_by(self, send: Callable[[bytes], Awaitable[None]]) -> None:
-        if self._released or self._process != os.getpid():
+        inherited = self._process != os.getpid()
+        if self._target.options.reentrant and not inherited and self._end_unless_last():
+            return
+        if self._released or inherited:
             error = self._target.not_held()
             raise await explained(self._target, error) if self._explains else error
-        if self._target.options.reentrant and self._native.uses > 1:
-            self._native.uses -= 1
-            self._forget()
-            return
         try:
             await send(self._native.token)
         except LockNotOwnedError as error:
@@ -243,6 +245,32 @@ class HeldLock(NotPicklable):
             self._release_unknown = True
             raise
         self._forget()
+
+    def _begin_again(self, state: State) -> bool:
+        """Count this as another acquisition of a reentrant lock. Return False if the last one is ending."""
+        try:
+            with state_lock:
+                if self._native.uses == 0:
+                    return False
+                self._native.uses += 1
+                state[self] = ""
+        except BaseException:  # a signal handler can raise when the `with` block ends
+            if self in state and not self._end_unless_last():
+                self._abandon()
+            raise
+        return True
+
+    def _end_unless_last(self) -> bool:
+        """End this acquisition of a reentrant lock. Return False if it has ended, or is the last one."""
+        with state_lock:
+            if self._released:
+                return False
+            if self._native.uses <= 1:
+                self._native.uses = 0
+                return False
+            self._native.uses -= 1
+            self._forget()
+            return True
 
     def _forget(self) -> None:
         self._released = True

@@ -37,7 +37,7 @@ class BaseLock(NotPicklable):
     _instead_of_pickling = "create a lock with the same name in the other process"
 
     _kind: ClassVar[str] = "m"  # see `Target`
-    _takes_several: ClassVar[bool] = False  # whether one owner may hold several permits
+    _takes_several: ClassVar[bool] = False  # whether one owner may hold several permits or read locks
 
     def __init__(
         self,
@@ -112,6 +112,10 @@ class BaseLock(NotPicklable):
         """Return the party of the caller."""
         return party_of(self._owner())
 
+    def _caller_id(self) -> str:
+        """Return what distinguishes the caller from others with the same owner."""
+        return "" if self._target.options.thread_local else find_owner().id
+
     def _for_block(self, state: State) -> bool:
         """Return whether the caller acquires the lock for a `with` block. `state` is that of the owner."""
         return (state if self._target.options.thread_local else self._states.of(find_owner())).in_block
@@ -133,11 +137,14 @@ class BaseLock(NotPicklable):
             held._renew_during(None)
         if not for_block:
             held._renew_during(owner)
+        caller_id = self._caller_id() if self._takes_several else ""
         if not self._takes_several:
             state.clear()  # removes locks that were lost and never released
+        elif state and self._kind == "r":  # the same, but other readers may still hold theirs
+            state.remove_lost(caller_id)
         if target.options.thread_local:
             party_of(owner).remember(held, target.keys)
-        state[held] = None
+        state[held] = caller_id
         return held
 
     async def _check_own_locks(
@@ -177,9 +184,7 @@ class BaseLock(NotPicklable):
         if self._for_block(state) or lender is not None:  # the lender may end first
             held._renew_during(None)
         party.remember(held, self._target.keys)
-        held._native.uses += 1
-        state[held] = None  # last, because a signal handler could raise in a later call
-        return held
+        return held if held._begin_again(state) else None  # last, because of signal handlers
 
     @for_caller
     async def release(self) -> None:
@@ -189,7 +194,19 @@ class BaseLock(NotPicklable):
             LockLostError: the lock was lost before.
             LockError: the caller does not hold it.
         """
-        held = self._states.of(self._owner()).latest()
+        state = self._states.of(self._owner())
+        while self._takes_several and (permit := state.next_to_release(self._caller_id())) is not None:
+            try:
+                del permit._unclaimed[0]  # atomic, and not a call, after which a signal handler could raise
+            except IndexError:  # another thread was faster
+                continue
+            try:
+                await permit.release()
+            finally:
+                if not permit._released:  # the call can be repeated
+                    permit._unclaimed = [True]
+            return
+        held = state.latest()
         if held is None:
             raise await explained(self._target, self._target.not_held())
         await held.release()
@@ -255,7 +272,8 @@ class Semaphore(BaseLock):
     """A lock with at most `limit` holders at the same time. Made by `Client.semaphore`.
 
     Each acquisition takes a permit with its own lease, so that the permits of a crashed process become free
-    again. One owner may take several permits; `release` returns the latest one.
+    again. One owner may take several permits; `release` returns the latest one. With
+    ``thread_local=False``, it prefers those that the calling thread or task has acquired.
     """
 
     __slots__ = ()
@@ -275,6 +293,7 @@ class ReadLock(BaseLock):
     __slots__ = ()
 
     _kind = "r"
+    _takes_several = True
 
 
 class WriteLock(BaseLock):

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from redislock import _core
 from redislock._base.log import log_loss, logger
 from redislock._base.process_end import at_end_of_child
+from redislock._base.state_lock import state_lock
 from redislock._base.waiters import find_unpatched, hub_of_this_thread
 
 if TYPE_CHECKING:
@@ -123,13 +124,15 @@ def _start_thread() -> None:
     global _thread_running  # noqa: PLW0603  # one thread per process
     running = find_unpatched("allocate_lock")()
     running.acquire()
-    if _thread_running is None:
-        _thread_running = running
-        try:
-            find_unpatched("start_new_thread")(_receive_losses, (running,))
-        except RuntimeError:
-            _thread_running = None
-            raise
+    start = find_unpatched("start_new_thread")
+    with state_lock:
+        if _thread_running is None:
+            _thread_running = running
+            try:
+                start(_receive_losses, (running,))
+            except RuntimeError:
+                _thread_running = None
+                raise
 
 
 def _receive_losses(running: Any) -> None:

@@ -10,6 +10,7 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import Error, as_of_redis_py
+from redislock._base.state_lock import state_lock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, MutableMapping
@@ -20,6 +21,7 @@ _classes: dict[str, Any] = {}  # "blocking" and "asyncio"
 # The clients that were created for redis-py clients, by their connection pool, or by the client of a cluster.
 # Each comes with the settings from which it was created.
 _by_pool: MutableMapping[Any, dict[str, Any]] = weakref.WeakKeyDictionary()
+_by_url: MutableMapping[tuple[str, str], Any] = weakref.WeakValueDictionary()
 
 
 def register(api: str, client_class: type[Any]) -> None:
@@ -29,7 +31,9 @@ def register(api: str, client_class: type[Any]) -> None:
 
 @functools.lru_cache(maxsize=64)
 def _client_of_url(api: str, url: str) -> Any:
-    return _classes[api](url)
+    client = _classes[api](url)
+    with state_lock:  # `lru_cache` lets several threads call this at once, but they need the same client
+        return _by_url.setdefault((api, url), client)
 
 
 def client_for(api: str, given: Any) -> Any:
@@ -51,8 +55,12 @@ def client_for(api: str, given: Any) -> Any:
     clients = _by_pool.setdefault(pool, {})
     settings = getattr(pool, "connection_kwargs", {})  # programs change them, for example the password
     server = [settings.get(each) for each in ("host", "port", "path", "db", "username", "password")]
-    if api not in clients or clients[api][0] != server:
-        clients[api] = server, client_class.from_redis(given)
+    known = clients.get(api)
+    if known is None or known[0] != server:
+        client = client_class.from_redis(given)  # may wait for a cluster
+        with state_lock:
+            if clients.get(api) is known:
+                clients[api] = server, client
     return clients[api][1]
 
 

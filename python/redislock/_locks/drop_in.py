@@ -49,7 +49,7 @@ class Local:
     def token(self, token: str | bytes | None) -> None:
         lock, state = self._lock, self._lock._state()
         lock._assigned_token = token
-        for held in list(state):
+        for held in state.copy():
             leave_to_others(held._native)
         state.clear()
         if token is not None:  # another lock object has acquired the lock
@@ -182,7 +182,7 @@ class BaseDropIn(NotPicklable):
     def _native_of(self, token: bytes) -> _core.HeldLock | TokenLock:
         """Return the lock that was acquired through this object with this token, or a `TokenLock`."""
         for state in list(self._mutex._states.values()):
-            for held in list(state):
+            for held in state.copy():
                 if held.token == token:
                     native: _core.HeldLock | TokenLock = held._native
                     return native

@@ -8,6 +8,8 @@ import sys
 import weakref
 from typing import TYPE_CHECKING, Any
 
+from redislock._base.state_lock import state_lock
+
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
@@ -31,8 +33,11 @@ def block_here() -> Block:
     return id(frame), id(frame and frame.f_code), next(_numbers)
 
 
-class State(dict[Any, None]):
-    """The `HeldLock` objects that one owner has not released, the latest last. A dict used as an ordered set.
+class State(dict[Any, str]):
+    """The `HeldLock` objects that one owner has not released, the latest last.
+
+    For permits and read locks of the process, the value is the id of the thread, greenlet or task that has
+    acquired them. Other threads can change this dict at any time, so iterate over a `copy`, which is atomic.
 
     `blocks` contains what the owner's open `with` blocks have acquired, the innermost last. `in_block` is
     true while the owner acquires the lock for a new block.
@@ -49,7 +54,23 @@ class State(dict[Any, None]):
 
     def latest(self) -> Any:
         """Return the latest `HeldLock`, or None."""
-        return list(self)[-1] if self else None
+        return next(reversed(self.copy()), None)
+
+    def remove_lost(self, caller_id: str) -> None:
+        """Forget what this caller has acquired and no longer holds."""
+        for held, each in self.copy().items():
+            if each == caller_id and held.remaining == 0.0:
+                self.pop(held, None)
+
+    def next_to_release(self, caller_id: str) -> Any:
+        """Return the latest permit that nobody is releasing, if possible one of the caller; or None."""
+        of_other = None
+        for held, each in reversed(self.copy().items()):
+            if held._unclaimed:
+                if each == caller_id:
+                    return held
+                of_other = of_other or held
+        return of_other
 
 
 class States(dict["weakref.ref[Owner]", State]):
@@ -70,8 +91,8 @@ class States(dict["weakref.ref[Owner]", State]):
         if len(self) >= self.cleanup_size:
             # Keep the states of living owners, even if empty: an owner may be waiting for the lock. Of
             # owners that have ended, keep only locks that are still held, and those of open blocks.
-            for key, state in list(self.items()):
-                if key() is None and not state.blocks and all(each.remaining == 0.0 for each in list(state)):
+            for key, state in self.copy().items():
+                if key() is None and not state.blocks and all(each.remaining == 0.0 for each in state.copy()):
                     self.pop(key, None)
             self.cleanup_size = max(_CLEANUP_SIZE, 2 * len(self))
         return self.setdefault(owner.key, State())
@@ -84,10 +105,9 @@ class States(dict["weakref.ref[Owner]", State]):
         if the caller has no open block, of the latest owner that has one.
         """
         own = self.of(caller)
-        if own.blocks and own.process == os.getpid():  # nearly always, this is the latest block
-            latest = next(reversed(own.blocks))
-            if latest[:2] == block[:2]:
-                return own.blocks.pop(latest)
+        blocks = list(own.blocks)  # a copy, because another thread may end one of them
+        if blocks and blocks[-1][:2] == block[:2] and own.process == os.getpid():  # nearly always
+            return own.blocks.pop(blocks[-1], None)
         for frame in (block[:2], None):
             for state in (own, *reversed(list(self.values()))):
                 if not state.blocks or state.process != os.getpid():
@@ -104,4 +124,8 @@ def states_for(client: Any, identity: Hashable, *, reentrant: bool) -> States:
     if not reentrant:
         return States()
     registry: weakref.WeakValueDictionary[Any, States] = client._reentrant
-    return registry.get(identity) or registry.setdefault(identity, States())
+    states = registry.get(identity)
+    if states is not None:
+        return states
+    with state_lock:  # `setdefault` of this class is not atomic
+        return registry.setdefault(identity, States())

@@ -1,5 +1,6 @@
 """Threads that run Python code at the same time, without a GIL, share one client."""
 
+import asyncio
 import pickle
 import subprocess
 import sys
@@ -11,6 +12,7 @@ import pytest
 from programs import run_python
 
 import redislock
+import redislock.asyncio
 
 if not sysconfig.get_config_var("Py_GIL_DISABLED"):
     pytest.skip("needs free-threaded Python", allow_module_level=True)
@@ -105,3 +107,27 @@ def test_close_during_calls(client, user):
 
     with pytest.raises((redislock.ClosedError, redislock.OutcomeUnknownError)):
         run_in_threads(work)
+
+
+def test_threads_run_one_event_loop_after_another_with_the_same_client(user):
+    client = redislock.asyncio.Client(f"memory://{user}", timeout=30)
+    asyncio.run(client.init(user, 1))
+
+    def work(_):
+        for _ in range(400):
+            assert asyncio.run(client.balance(user)) == 1
+
+    run_in_threads(work)
+    asyncio.run(client.aclose())
+
+
+def test_threads_share_the_permits_of_a_semaphore(client, user):
+    semaphore = client.semaphore(user, THREADS // 2, thread_local=False, wait=30)
+
+    def work(_):
+        for _ in range(50):
+            assert semaphore.acquire()
+            semaphore.release()
+
+    run_in_threads(work)
+    assert [each.holders for each in client.locks(user)] == [()]

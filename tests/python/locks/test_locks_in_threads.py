@@ -1,0 +1,199 @@
+"""Threads that share a lock object or a client, and are switched at any instruction."""
+
+import asyncio
+import contextlib
+import functools
+
+import pytest
+import redis
+from interleavings import switch_points
+from waiting import in_background, wait_until
+
+import redislock
+import redislock.asyncio
+from redislock._locks import callbacks, clients
+
+pytestmark = pytest.mark.threads
+
+
+@pytest.fixture
+def client(name):
+    with redislock.Client(f"memory://{name}", timeout=30) as client:
+        yield client
+
+
+def in_thread(call):
+    return in_background(call).result(60)
+
+
+# ---- permits
+
+
+@pytest.fixture(params=["semaphore", "read lock"])
+def shared(request, client, name):
+    """A lock that the process can hold several times."""
+    if request.param == "semaphore":
+        return client.semaphore(name, 4, thread_local=False)
+    return client.rw_lock(name, thread_local=False).read()
+
+
+def test_threads_release_different_permits(client, shared):
+    for race in switch_points():
+        permits = [in_thread(shared.acquire) for _ in range(2)]
+        race(shared.release, shared.release)
+        assert [each.remaining for each in permits] == [0, 0]
+    assert client.locks() == []
+
+
+def test_permit_is_acquired_and_released_during_a_release(client, shared):
+    for race in switch_points():
+        shared.acquire()
+        race(shared.release, lambda: shared.acquire() and shared.release())
+    assert client.locks() == []
+
+
+def test_thread_releases_its_own_permit_and_not_that_of_a_block(shared):
+    own = shared.acquire()
+    in_block = in_thread(shared.__enter__)
+    shared.release()
+    assert own.remaining == 0
+    in_block.raise_if_lost()
+    shared.__exit__(None, None, None)
+
+
+def test_interrupted_release_is_repeated_with_the_same_permit(shared, monkeypatch):
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    first, second = shared.acquire(), shared.acquire()
+    with monkeypatch.context() as patch:
+        patch.setattr(shared._target, "run", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            shared.release()
+    shared.release()
+    assert second._native.released
+    first.release()
+
+
+def test_read_locks_that_were_lost_and_never_released_are_forgotten(client, name):
+    lock = client.rw_lock(name).read()
+    lock.acquire()._native.give_back()
+    wait_until(lambda: not lock.locked())
+    lock.acquire()
+    lock.release()
+    assert "not held" in repr(lock)
+
+
+async def test_tasks_release_different_permits(name):
+    async with redislock.asyncio.Client(f"memory://{name}", timeout=30) as client:
+        semaphore = client.semaphore(name, 2)
+        assert await semaphore.acquire()
+        assert await semaphore.acquire()
+        await asyncio.gather(semaphore.release(), semaphore.release())
+        assert await client.locks() == []
+
+
+def test_lock_is_read_while_another_thread_releases_it(client, name):
+    lock = redislock.Lock(client, name, thread_local=False)
+    for race in switch_points():
+        assert lock.acquire()
+        assert race(lambda: lock.remaining, lock.release)[0] in (None, 0)
+
+
+# ---- reentrant locks
+
+
+def test_reentrant_locks_that_are_created_at_the_same_time(client, name):
+    for number, race in enumerate(switch_points(("redislock._locks.states", "weakref"))):
+        create = functools.partial(client.lock, f"{name}-{number}", reentrant=True)
+        first, second = race(create, create)
+        with first:
+            inner = second.acquire(wait=0)
+            assert inner
+            inner.release()
+
+
+@pytest.mark.parametrize("given", ["url", "redis-py"])
+def test_drop_in_locks_that_are_created_at_the_same_time_share_a_client(given, name):
+    """Otherwise they would not be reentrant."""
+    for number, race in enumerate(switch_points("redislock._locks.clients")):
+        server = f"redis://{name}-{number}" if given == "url" else redis.Redis()
+        find = functools.partial(clients.client_for, "blocking", server)
+        first, second = race(find, find)
+        assert first is second is find()
+
+
+def test_two_threads_end_the_two_acquisitions_of_a_reentrant_lock(client, name):
+    lock = client.lock(name, reentrant=True)
+    for race in switch_points():
+        outer, inner = lock.acquire(), lock.acquire()
+        race(inner.release, outer.release)
+        assert not lock.locked()
+
+
+def test_two_threads_end_the_same_acquisition_of_a_reentrant_lock(client, name):
+    def release(held):
+        with contextlib.suppress(redislock.LockError):
+            held.release()
+            return True
+        return False
+
+    lock = client.lock(name, reentrant=True)
+    for race in switch_points():
+        with lock:
+            release_inner = functools.partial(release, lock.acquire())
+            assert sorted(race(release_inner, release_inner)) == [False, True]
+            assert lock.owned()
+
+
+def test_reentrant_lock_is_acquired_again_while_another_thread_releases_it(client, name):
+    lock = client.lock(name, reentrant=True, wait=30)
+    for race in switch_points():
+        again, _ = race(lock.acquire, lock.acquire().release)
+        assert lock.locked()
+        again.release()
+        assert not lock.locked()
+
+
+def test_signal_at_the_end_of_a_second_acquisition_undoes_it(client, name, monkeypatch):
+    @contextlib.contextmanager
+    def interrupted():
+        yield
+        monkeypatch.undo()
+        raise KeyboardInterrupt
+
+    lock = client.lock(name, reentrant=True)
+    with lock:
+        monkeypatch.setattr("redislock._locks.held.state_lock", interrupted())
+        with pytest.raises(KeyboardInterrupt):
+            lock.acquire()
+        assert lock.owned()
+    assert not lock.locked()
+
+
+# ---- others
+
+
+def test_threads_end_their_own_turns_of_a_shared_once(client, name):
+    once = client.once(name, ttl=600)
+    once.run(int)
+    for race in switch_points():
+        in_thread(once.__enter__)
+        once.__enter__()
+        last = in_thread(once.__enter__)
+        race(lambda: once.__exit__(None), lambda: once._open.pop(0))  # the first thread ends its block
+        assert once._open.pop() is last
+
+
+def test_only_one_thread_for_lost_locks_is_started(monkeypatch):
+    started, find_unpatched = [], callbacks.find_unpatched
+
+    def find(name):
+        return (lambda *_: started.append(1)) if name == "start_new_thread" else find_unpatched(name)
+
+    monkeypatch.setattr(callbacks, "find_unpatched", find)
+    for race in switch_points():
+        monkeypatch.setattr(callbacks, "_thread_running", None)
+        started.clear()
+        race(callbacks.log_losses, callbacks.log_losses)
+        assert started == [1]
