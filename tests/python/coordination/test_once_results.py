@@ -14,12 +14,13 @@ import pathlib
 import typing
 import uuid
 
-import pydantic
 import pytest
 
 import redislock
 import redislock.asyncio
 from redislock import WrongTypeError
+
+pydantic = pytest.importorskip("pydantic")
 
 BERLIN = dt.timezone(dt.timedelta(hours=1))
 
