@@ -13,8 +13,6 @@ import redislock
 import redislock.asyncio
 from redislock import _core
 
-pytestmark = pytest.mark.threads
-
 
 @pytest.fixture
 def drivers(monkeypatch):
@@ -42,6 +40,7 @@ def new_client(user):
     return lambda: redislock.asyncio.Client(f"memory://{user}", timeout=30)
 
 
+@pytest.mark.threads
 def test_loop_closes_while_another_thread_begins_to_use_the_client(new_client, drivers):
     client = new_client()
     for race in switch_points():
@@ -54,6 +53,7 @@ def test_loop_closes_while_another_thread_begins_to_use_the_client(new_client, d
         assert driver.fileno() == -1
 
 
+@pytest.mark.threads
 def test_client_is_closed_during_the_first_call_in_a_loop(new_client, drivers):
     async def use(race, client):
         def connect():
@@ -73,6 +73,7 @@ def test_client_is_closed_during_the_first_call_in_a_loop(new_client, drivers):
     asyncio.run(main())
 
 
+@pytest.mark.threads
 def test_loop_that_pauses_in_another_thread_closes_its_driver_itself(new_client, drivers):
     """`asyncio.run` stops and starts its loop several times."""
     client = new_client()
@@ -84,6 +85,7 @@ def test_loop_that_pauses_in_another_thread_closes_its_driver_itself(new_client,
         assert drivers[0].fileno() == -1
 
 
+@pytest.mark.threads
 def test_driver_of_a_stopped_loop_is_closed_at_once_if_its_thread_has_ended(new_client, drivers):
     client = new_client()
     with contextlib.closing(asyncio.new_event_loop()) as loop:
@@ -95,6 +97,7 @@ def test_driver_of_a_stopped_loop_is_closed_at_once_if_its_thread_has_ended(new_
 
 
 def test_hub_closes_its_driver_itself(user, drivers):
+    """Not marked `threads`, because ThreadSanitizer does not know the stacks of greenlets."""
     gevent = pytest.importorskip("gevent")
 
     def use():
