@@ -86,8 +86,8 @@ MODULES = (
     Module("_locks/async_factories.py", "_locks/factories.py"),
     Module("_locks/async_held.py", "_locks/held.py"),
     Module(
-        "_locks/async_lock.py",
-        "_locks/lock.py",
+        "_locks/async_drop_in.py",
+        "_locks/drop_in.py",
         words={
             "redis.asyncio": "redis",
             "only the task": "only the thread or greenlet",

@@ -87,10 +87,10 @@ from redislock._coordination.quota_base import QuotaResult
 from redislock._coordination.rate_limit import RateLimit
 from redislock._coordination.rate_limit_base import RateLimitResult
 from redislock._core import Health, HistoryEntry, build_info
+from redislock._locks.drop_in import Lock
 from redislock._locks.held import HeldLock
 from redislock._locks.holders import LockOwner
 from redislock._locks.listing import ListedLock, LockHolder, LockWaiter
-from redislock._locks.lock import Lock
 from redislock._locks.mutex import MultiLock, Mutex, ReadLock, RWLock, Semaphore, WriteLock
 
 __all__ = [

@@ -9,8 +9,8 @@ from redislock._coordination.async_entity import Entity
 from redislock._coordination.async_once import Once
 from redislock._coordination.async_quota import Quota
 from redislock._coordination.async_rate_limit import RateLimit
+from redislock._locks.async_drop_in import Lock
 from redislock._locks.async_held import HeldLock
-from redislock._locks.async_lock import Lock
 from redislock._locks.async_mutex import MultiLock, Mutex, ReadLock, RWLock, Semaphore, WriteLock
 
 __all__ = [

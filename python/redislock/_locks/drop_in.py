@@ -1,250 +1,185 @@
-"""The common base of the drop-in replacements for redis-py's `Lock`: its arguments, attributes and messages.
-
-The replacements are adapters of `Mutex`.
-"""
+# Generated from async_drop_in.py by tools/make_sync.py. Do not edit.
+"""The drop-in replacement for redis-py's `Lock`, an adapter of `Mutex`."""
 
 from __future__ import annotations
 
-import uuid
-import weakref
-from typing import TYPE_CHECKING, Any
+import time
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from redislock._base.durations import to_seconds
 from redislock._base.errors import LockError
-from redislock._base.pickling import NotPicklable
-from redislock._locks.callbacks import leave_to_others, log_losses
-from redislock._locks.clients import client_for, runner_for
-from redislock._locks.target import LockOptions, TokenLock, to_wait
+from redislock._locks.caller import find_owner
+from redislock._locks.caller import sleep as sleep_here
+from redislock._locks.drop_in_base import BaseDropIn
+from redislock._locks.held import HeldLock, Lost, explained
+from redislock._locks.mutex import Mutex
+from redislock._locks.states import block_here
+from redislock._locks.target import NOT_ACQUIRED, TokenLock
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from redislock import _core
-    from redislock._locks.states import State
-    from redislock._locks.target import Name
+    from types import TracebackType
+    from typing import Self
 
 
-class Local:
-    """The attribute `lock.local` of redis-py, with the token of the caller."""
+class Lock(BaseDropIn):
+    """A drop-in replacement for redis-py's `redis.lock.Lock`.
 
-    __slots__ = ("_lock",)
+    New programs should use `redislock.Client.lock`. Callers get the lock first come, first served,
+    and do not poll for it.
 
-    def __init__(self, lock: BaseDropIn) -> None:
-        self._lock = lock
+        >>> r = redis.Redis()
+        >>> with r.lock("report", timeout=10, lock_class=redislock.Lock):
+        ...     write_report()
 
-    @property
-    def token(self) -> str | bytes | None:
-        """The token that the server stores while the caller holds the lock, else None.
+    Args:
+        redis: a redis-py client, whose connection settings are used, a `redislock.Client`, or a URL.
+        name: the key at which the lock is stored. The `prefix` of a redislock client is ignored.
+        timeout: the lease in seconds, after which a lock that was not released expires. None: no lease.
+        sleep: seconds between two attempts. Only for subclasses that override `do_acquire`.
+        blocking: whether `acquire` waits.
+        blocking_timeout: maximum seconds to wait. None: no limit.
+        thread_local: only the thread or greenlet that acquired the lock can release it.
+            False: any thread can.
+        raise_on_release_error: raise if the lock is no longer held when the `with` block ends. False: log it.
+        fair: first come, first served. False: a new caller may get the lock before those that wait.
+        auto_renew: renew the lease until the lock is released, or outside a `with` block until its owner
+            ends.
+        max_hold: seconds after which the lease is no longer renewed.
+        on_lost: called with this object when the lock is lost.
+        reentrant: let the holder acquire the lock again.
+        detect_deadlocks: raise `DeadlockError` if the wait would never end. The server then stores the host,
+            process and thread of the holder instead of a random UUID.
+    """
 
-        It has the type str only if it was assigned as one.
-        """
-        held, assigned = self._lock._held(), self._lock._assigned_token
-        if held is None:
-            return None
-        leave_to_others(held._native)
-        token: bytes = held.token
-        return assigned if assigned is not None and token == self._lock._encode(assigned) else token
+    _mutex: Mutex
+    _mutex_class = Mutex
+    _api = "blocking"
+    _polls: ClassVar[bool] = False  # whether a subclass has its own way to acquire the lock
 
-    @token.setter
-    def token(self, token: str | bytes | None) -> None:
-        lock, state = self._lock, self._lock._state()
-        lock._assigned_token = token
-        for held in state.copy():
-            leave_to_others(held._native)
-        state.clear()
-        if token is not None:  # another lock object has acquired the lock
-            log_losses()
-            native = lock._target.adopt(lock._encode(token))
-            lock._mutex._store(native, lock._mutex._owner(), state)
-            leave_to_others(native)
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        super().__init_subclass__(**kwargs)
+        cls._polls = cls.do_acquire is not Lock.do_acquire
 
-
-class BaseDropIn(NotPicklable):
-    """A lock with redis-py's arguments. See `redislock.Lock`."""
-
-    _instead_of_pickling = "create a lock with the same name in the other process"
-
-    # No __slots__: attributes may be added and methods replaced, as with redis-py's locks.
-
-    _mutex_class: Any
-    _api: str  # "blocking" or "asyncio"
-
-    def __init__(  # noqa: PLR0917  # redis-py's order
+    def acquire(
         self,
-        redis: Any,
-        name: Name,
-        timeout: float | None = None,
-        sleep: float = 0.1,
-        blocking: bool = True,
+        sleep: float | None = None,
+        blocking: bool | None = None,
         blocking_timeout: float | None = None,
-        thread_local: bool = True,
-        raise_on_release_error: bool = True,
-        *,
-        fair: bool = True,
-        auto_renew: bool = False,
-        max_hold: float | None = None,
-        on_lost: Callable[[Any], Any] | None = None,
-        reentrant: bool = False,
-        detect_deadlocks: bool = False,
-    ) -> None:
-        self.redis = redis
-        self.name = name
-        self.sleep = sleep
-        self.blocking = blocking
-        self.blocking_timeout = blocking_timeout
-        self.thread_local = bool(thread_local)
-        self.raise_on_release_error = raise_on_release_error
-        options = LockOptions(
-            lease=_to_lease(timeout),
-            wait=None,
-            auto_renew=auto_renew,
-            max_hold=max_hold,
-            fair=fair,
-            thread_local=self.thread_local,
-            detect_deadlocks=detect_deadlocks,
-            raise_on_release_error=raise_on_release_error,
-            on_lost=on_lost,
-            reentrant=reentrant,
-        ).checked()
-        client = client_for(self._api, redis)
-        run = runner_for(self._api, redis, client)
-        self._encoding: tuple[str, str] = client._encoding
-        self._mutex = self._mutex_class(client, (name,), options, locks=client._locks_without_prefix, run=run)
-        self._target = self._mutex._target
-        self._timeout = timeout
-        self._assigned_token: str | bytes | None = None
-        self.on_lost = on_lost
+        token: str | bytes | None = None,
+    ) -> bool:
+        """Acquire the lock, and return whether it is held. Arguments default to those of the constructor."""
+        wait = self._wait_seconds(blocking, blocking_timeout)
+        given = None if token is None else self._encode(token)
+        if self._polls:
+            return self._poll(given or self._make_token(), self.sleep if sleep is None else sleep, wait)
+        generated = self._make_token() if given is None else None
+        return self._mutex._acquire(wait, generated, given) is not None
 
-    @property
-    def timeout(self) -> float | None:
-        """The lease in seconds."""
-        return self._timeout
+    def _poll(self, token: bytes, sleep: float, wait: float | None) -> bool:
+        """Call `do_acquire` of the subclass until it succeeds or the time is over."""
+        state = self._state()
+        if state and self._mutex._acquire_again(self._mutex._party(), state) is not None:
+            return True
+        end = None if wait is None else time.monotonic() + wait
+        while not self.do_acquire(token):
+            self._forget(token)  # `super().do_acquire` may have acquired it
+            if end is not None and time.monotonic() + sleep > end:
+                return False
+            sleep_here(sleep)
+        if self.local.token != token:
+            self.local.token = token
+        return True
 
-    @timeout.setter
-    def timeout(self, timeout: float | None) -> None:
-        self._target.options = self._target.options._replace(lease=_to_lease(timeout))
-        self._timeout = timeout
+    def do_acquire(self, token: bytes) -> bool:
+        """Try once to acquire the lock. `acquire` polls if a subclass overrides this."""
+        return self._mutex._acquire(0, None, token) is not None
 
-    @property
-    def on_lost(self) -> Callable[[Any], Any] | None:
-        """The function that is called with this object when the lock is lost."""
-        return self._on_lost
-
-    @on_lost.setter
-    def on_lost(self, on_lost: Callable[[Any], Any] | None) -> None:
-        self._on_lost = on_lost
-        call = None if on_lost is None else _with_lock(on_lost, weakref.ref(self))
-        self._target.options = self._target.options._replace(on_lost=call)
-
-    @property
-    def local(self) -> Local:
-        """An object whose `token` is the token of the caller, as in redis-py."""
-        return Local(self)
-
-    # ---- attributes that redis-py does not have
-
-    @property
-    def fence(self) -> int | None:
-        """The fencing token; None while the caller does not hold the lock. See `HeldLock.fence`."""
+    def release(self) -> None:
+        """Release the lock."""
         held = self._held()
-        return None if held is None or not held._is_held() else held.fence or None
+        if held is None:
+            raise explained(self._target, self._target.not_held())
+        held._release_by(self.do_release)
 
-    @property
-    def remaining(self) -> float | None:
-        """Seconds for which the lock is certainly still held. 0.0 if it is not held, None without a lease."""
-        held = self._held()
-        left: float | None = 0.0 if held is None else held.remaining
-        return left
+    def do_release(self, expected_token: bytes) -> None:
+        """Release the lock that was acquired with this token."""
+        native = self._native_of(expected_token)
+        if not self._target.run(self._target.release(native)):
+            raise self._target.not_owned("release", native)
+
+    def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
+        """Add seconds to the lease, or replace it."""
+        self._check("extend")
+        return self.do_extend(additional_time, replace_ttl)
+
+    def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
+        """Extend the lease of the caller's lock."""
+        held = self._check("extend")
+        seconds, add = self._new_lease(held, additional_time, replace_ttl)
+        return self._extend("extend", held, seconds, add=add)
+
+    def reacquire(self) -> Literal[True]:
+        """Set the lease to the whole `timeout` again."""
+        self._check("reacquire")
+        return self.do_reacquire()
+
+    def do_reacquire(self) -> Literal[True]:
+        """Renew the lease of the caller's lock."""
+        return self._extend("reacquire", self._check("reacquire"), self.timeout or 0.0, add=False)
+
+    def _extend(self, verb: str, held: HeldLock, seconds: float, *, add: bool) -> Literal[True]:
+        target, native = self._target, held._native
+        if not self.timeout and verb == "extend":  # as in redis-py, for a lock that never expires
+            extended = False
+        else:
+            extended = target.run(target.extend(native, seconds, add=add)) if seconds else self.owned()
+        if not extended:
+            raise explained(target, target.not_owned(verb, native))
+        return True
+
+    def locked(self) -> bool:
+        """Return whether any caller holds the lock."""
+        return self._mutex.locked()
+
+    def owned(self) -> bool:
+        """Return whether the caller holds the lock, according to the server."""
+        return self._mutex.owned()
 
     def raise_if_lost(self) -> None:
-        """Raise `LockLostError` if the lock was lost, and `LockError` if the caller does not hold it.
+        """Raise `LockLostError` if the lock was lost, or `LockError` if it is not held."""
+        super().raise_if_lost()
+        # Nothing is known yet about a lock whose token was just assigned: ask the server.
+        if self.remaining == 0.0 and not self.owned():
+            raise self._target.lost()
 
-        After a token was assigned, the lock counts as held until the server has replied.
-        """
+    @property
+    def lost(self) -> Lost:
+        """An event that is set when the lock that the caller holds is lost."""
         held = self._held()
+        return Lost(TokenLock(b""), self._target) if held is None else held.lost
+
+    def __enter__(self) -> Self:
+        caller, state, block = self._mutex._states.of(find_owner()), self._state(), block_here()
+        caller.in_block = True
+        try:
+            acquired = self.acquire()
+        finally:
+            caller.in_block = False
+        if not acquired:
+            raise explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
+        caller.blocks[block] = state  # no call may follow: a signal handler could raise after it
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        state = self._mutex._states.leave_block(find_owner(), block_here())
+        held = None if state is None else state.latest()
         if held is None:
-            raise self._target.error(LockError, "The lock is not held")
-        held.raise_if_lost()
-
-    def __repr__(self) -> str:
-        held = "held" if self._held() else "not held"
-        return f"<{type(self).__module__}.{type(self).__qualname__} {self.name!r}, {held} here>"
-
-    # ---- for the subclasses
-
-    def _state(self) -> State:
-        state: State = self._mutex._states.of(self._mutex._owner())
-        return state
-
-    def _held(self) -> Any:
-        return self._state().latest()
-
-    def _native_of(self, token: bytes) -> _core.HeldLock | TokenLock:
-        """Return the lock that was acquired through this object with this token, or a `TokenLock`."""
-        for state in list(self._mutex._states.values()):
-            for held in state.copy():
-                if held.token == token:
-                    native: _core.HeldLock | TokenLock = held._native
-                    return native
-        return TokenLock(token)
-
-    def _forget(self, token: bytes) -> None:
-        """Forget that the caller holds the lock with this token."""
-        held = self._held()
-        if held is not None and held.token == token:
-            held._forget()
-
-    def _make_token(self) -> bytes:
-        """Return a random UUID, as redis-py does, or with `detect_deadlocks` a token that names the owner."""
-        if self._target.options.detect_deadlocks:
-            token: bytes = self._target.make_token(self._mutex._party().id)
-            return token
-        return uuid.uuid4().hex.encode()
-
-    def _encode(self, token: Any) -> bytes:
-        if isinstance(token, (bytes, memoryview)):
-            return bytes(token)
-        if isinstance(token, str):
-            return token.encode(*self._encoding)
-        raise TypeError(f"token must be str or bytes, not {type(token).__name__}")
-
-    def _wait_seconds(self, blocking: bool | None, blocking_timeout: float | None) -> float | None:
-        if not (self.blocking if blocking is None else blocking):
-            return 0
-        if blocking_timeout is None:
-            blocking_timeout = self.blocking_timeout
-        wait = to_wait("blocking_timeout", blocking_timeout)
-        return None if wait is None else max(wait, 0)
-
-    def _check(self, verb: str) -> Any:
-        """Return the `HeldLock` of the caller, or raise the same error as redis-py."""
-        held = self._held()
-        if held is None:
-            raise self._target.error(LockError, f"Cannot {verb} an unlocked lock")
-        if self.timeout is None:
-            raise self._target.error(LockError, f"Cannot {verb} a lock with no timeout")
-        return held
-
-    def _new_lease(self, held: Any, additional_time: float, replace_ttl: bool) -> tuple[float, bool]:
-        """Return seconds, and whether to add them to the lease. For 0, `_extend` only checks the owner."""
-        if additional_time > 0:
-            return additional_time, not replace_ttl
-        left = 0.0 if replace_ttl else held.remaining or 0.0
-        return max(left + additional_time, 0.0), False
-
-
-def _to_lease(timeout: float | None) -> float | None:
-    lease = to_seconds("timeout", timeout) or None  # 0 means no lease, as in redis-py
-    if lease is not None and not lease > 0:
-        raise ValueError("timeout must be greater than 0, or None for a lock that never expires")
-    return lease
-
-
-def _with_lock(on_lost: Callable[[Any], Any], lock: weakref.ref[Any]) -> Callable[[Any], Any]:
-    """Return an `on_lost` callback that calls the user's with the drop-in lock instead of the `HeldLock`."""
-
-    def call(_held: Any) -> Any:
-        found = lock()
-        return None if found is None else on_lost(found)
-
-    return call
+            failure = self._target.not_held()
+            if self._target.raises_at_exit(error):
+                explained(self._target, failure)
+            self._target.handle_exit_failure(failure, error)
+        elif state is self._state():
+            held._exit_by(self.release, error)
+        else:  # the block was entered in another thread or task
+            held._exit_by(lambda: held._release_by(self.do_release), error)

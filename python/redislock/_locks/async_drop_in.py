@@ -10,7 +10,7 @@ from redislock._locks.async_caller import find_owner, for_caller
 from redislock._locks.async_caller import sleep as sleep_here
 from redislock._locks.async_held import HeldLock, Lost, explained
 from redislock._locks.async_mutex import Mutex
-from redislock._locks.drop_in import BaseDropIn
+from redislock._locks.drop_in_base import BaseDropIn
 from redislock._locks.states import block_here
 from redislock._locks.target import NOT_ACQUIRED, TokenLock
 
