@@ -21,6 +21,11 @@ py::typing::Optional<py::float_> remaining_seconds(const python_held_lock& self)
     return py::float_(static_cast<double>(deadline - now) / 1e9);
 }
 
+std::optional<double> lease_seconds(const python_held_lock& self) {
+    const nanos lease = self.lock->lease();
+    return lease == locks::no_lease ? std::nullopt : std::optional(seconds(lease));
+}
+
 py::tuple names_of(const python_held_lock& self) {
     const auto& locks = self.lock->target.locks;
     py::tuple names(locks.size());
@@ -89,6 +94,7 @@ void register_held_lock(py::module_& m) {
         .def_property_readonly(
             "remaining", &remaining_seconds,
             "Seconds for which the lock is certainly held: 0.0 if lost or released, None without a lease.")
+        .def_property_readonly("lease", &lease_seconds, "Seconds of the latest lease; None without a lease.")
         .def_property_readonly(
             "lost", [](const python_held_lock& self) { return self.lock->lost(monotonic_now()); },
             "Whether the lease has ended, or the server has reported the loss.")

@@ -157,6 +157,15 @@ def test_shorter_lease_counts_before_the_reply_to_extend_arrives(direct, delayed
     assert held.lost
 
 
+def test_holder_that_enters_again_gets_a_longer_lease_but_no_shorter_one(direct, raw, name):
+    def lock(lease):
+        return direct.lock(name, lease=lease, reentrant=True, auto_renew=False)
+
+    with lock(20) as outer, lock(600), lock(10), lock(60):
+        assert 500 < outer.remaining <= 600
+        assert raw.pttl(name) > 500_000
+
+
 def length_before_last_reply_of_once(proxy, client, name):
     """Return the bytes before the reply which tells the holder of the lock that no result is stored."""
     grant = length_of_grant(proxy, client, name)

@@ -79,7 +79,7 @@ class Lock(BaseDropIn):
     async def _poll(self, token: bytes, sleep: float, wait: float | None) -> bool:
         """Call `do_acquire` of the subclass until it succeeds or the time is over."""
         state = self._state()
-        if state and self._mutex._acquire_again(self._mutex._party(), state) is not None:
+        if state and await self._mutex._acquire_again(self._mutex._party(), state) is not None:
             return True
         end = None if wait is None else time.monotonic() + wait
         while not await self.do_acquire(token):

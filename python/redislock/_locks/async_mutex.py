@@ -9,6 +9,7 @@ from __future__ import annotations
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from redislock._base.durations import to_seconds
 from redislock._base.errors import DeadlockError, Error, LockError, LockLostError
 from redislock._base.pickling import NotPicklable
 from redislock._base.waiters import in_ipython
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from redislock._locks.scope import Owner, Party
     from redislock._locks.states import State
     from redislock._locks.target import LockOptions, Name
+
+_ROUNDING = 0.001  # seconds; the server counts leases in milliseconds
 
 
 class BaseLock(NotPicklable):
@@ -86,7 +89,7 @@ class BaseLock(NotPicklable):
     ) -> HeldLock | None:
         owner, target = self._owner(), self._target
         state, party = self._states.of(owner), party_of(owner)
-        if (state or party.lender) and (held := self._acquire_again(party, state)) is not None:
+        if (state or party.lender) and (held := await self._acquire_again(party, state)) is not None:
             return held
         if wait is None and target.options.detect_deadlocks and target.options.thread_local:
             own = party.blocking_locks(target.keys, target.kind)
@@ -113,8 +116,8 @@ class BaseLock(NotPicklable):
         return party_of(self._owner())
 
     def _caller_id(self) -> str:
-        """Return what distinguishes the caller from others with the same owner."""
-        return "" if self._target.options.thread_local else find_owner().id
+        """Return what distinguishes the caller's permits from others of the same owner."""
+        return find_owner().id if self._takes_several and not self._target.options.thread_local else ""
 
     def _for_block(self, state: State) -> bool:
         """Return whether the caller acquires the lock for a `with` block. `state` is that of the owner."""
@@ -163,10 +166,11 @@ class BaseLock(NotPicklable):
                 held = f"permits of {name!r}" if target.kind == "p" else f"lock {name!r}"
                 raise stopped_loop_error(f"holds {held}", target.make_token(party.id), target.label)
 
-    def _acquire_again(self, party: Party, state: State) -> HeldLock | None:
+    async def _acquire_again(self, party: Party, state: State) -> HeldLock | None:
         """Acquire a lock again that its owner holds; return None if it is not held or not reentrant."""
         latest: HeldLock | None = state.latest()
-        if latest is not None and latest._release_unknown:
+        # The permit of another caller stays, so that this caller can repeat its release.
+        if latest is not None and latest._release_unknown and state.get(latest) == self._caller_id():
             latest._abandon()  # otherwise, the owner could wait for its own lock
             latest = state.latest()
         lender = party.lender if latest is None else None
@@ -179,6 +183,9 @@ class BaseLock(NotPicklable):
             return None  # this thread acquired it for another request or task
         if latest._native.lost:
             raise self._target.error(LockLostError, "Cannot acquire again a lock that was lost")
+        lease, granted = self._target.options.lease, latest._native.lease
+        if lease is not None and granted is not None and to_seconds("lease", lease) > granted + _ROUNDING:
+            await latest.extend(lease)  # the caller relies on the lease that it has asked for
         held = HeldLock(self._target, latest._native, state)
         held._references = self._states, latest  # `latest` has the on_lost callback
         if self._for_block(state) or lender is not None:  # the lender may end first

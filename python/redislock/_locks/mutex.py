@@ -10,6 +10,7 @@ from __future__ import annotations
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from redislock._base.durations import to_seconds
 from redislock._base.errors import DeadlockError, Error, LockError, LockLostError
 from redislock._base.pickling import NotPicklable
 from redislock._locks.callbacks import add_loss_listener, log_losses
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from redislock._locks.scope import Owner, Party
     from redislock._locks.states import State
     from redislock._locks.target import LockOptions, Name
+
+_ROUNDING = 0.001  # seconds; the server counts leases in milliseconds
 
 
 class BaseLock(NotPicklable):
@@ -110,8 +113,8 @@ class BaseLock(NotPicklable):
         return party_of(self._owner())
 
     def _caller_id(self) -> str:
-        """Return what distinguishes the caller from others with the same owner."""
-        return "" if self._target.options.thread_local else find_owner().id
+        """Return what distinguishes the caller's permits from others of the same owner."""
+        return find_owner().id if self._takes_several and not self._target.options.thread_local else ""
 
     def _for_block(self, state: State) -> bool:
         """Return whether the caller acquires the lock for a `with` block. `state` is that of the owner."""
@@ -160,7 +163,8 @@ class BaseLock(NotPicklable):
     def _acquire_again(self, party: Party, state: State) -> HeldLock | None:
         """Acquire a lock again that its owner holds; return None if it is not held or not reentrant."""
         latest: HeldLock | None = state.latest()
-        if latest is not None and latest._release_unknown:
+        # The permit of another caller stays, so that this caller can repeat its release.
+        if latest is not None and latest._release_unknown and state.get(latest) == self._caller_id():
             latest._abandon()  # otherwise, the owner could wait for its own lock
             latest = state.latest()
         lender = party.lender if latest is None else None
@@ -173,6 +177,9 @@ class BaseLock(NotPicklable):
             return None  # this thread acquired it for another request or task
         if latest._native.lost:
             raise self._target.error(LockLostError, "Cannot acquire again a lock that was lost")
+        lease, granted = self._target.options.lease, latest._native.lease
+        if lease is not None and granted is not None and to_seconds("lease", lease) > granted + _ROUNDING:
+            latest.extend(lease)  # the caller relies on the lease that it has asked for
         held = HeldLock(self._target, latest._native, state)
         held._references = self._states, latest  # `latest` has the on_lost callback
         if self._for_block(state) or lender is not None:  # the lender may end first

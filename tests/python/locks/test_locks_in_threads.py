@@ -61,7 +61,8 @@ def test_thread_releases_its_own_permit_and_not_that_of_a_block(shared):
     shared.__exit__(None, None, None)
 
 
-def test_interrupted_release_is_repeated_with_the_same_permit(shared, monkeypatch):
+@pytest.mark.parametrize("another_acquires", [False, True])
+def test_interrupted_release_is_repeated_with_the_same_permit(shared, monkeypatch, another_acquires):
     def interrupt(_):
         raise KeyboardInterrupt
 
@@ -70,8 +71,10 @@ def test_interrupted_release_is_repeated_with_the_same_permit(shared, monkeypatc
         patch.setattr(shared._target, "run", interrupt)
         with pytest.raises(KeyboardInterrupt):
             shared.release()
+    other = in_thread(shared.acquire) if another_acquires else first
     shared.release()
     assert second._native.released
+    other.raise_if_lost()
     first.release()
 
 
