@@ -1,4 +1,4 @@
-# redislock_layer(<name> [USES <layer>...]) defines the static library redislock_<name> from src/<name>/*.cpp
+# redislock_layer(<name> [USES <layer>...]) defines the static library redislock_<name> from the .cpp files in src/<name>
 # and links the layers that it may use. A layer without .cpp files becomes an interface target. *.lua files
 # are embedded as constants, see embed_lua.cmake.
 #
@@ -29,7 +29,7 @@ function(redislock_layer name)
   cmake_parse_arguments(arg "" "" "USES" ${ARGN})
   set(target redislock_${name})
   list(TRANSFORM arg_USES PREPEND redislock_)
-  file(GLOB sources CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/src/${name}/*.cpp")
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/src/${name}/*.cpp")
   if(REDISLOCK_UNITY)
     target_sources(redislock_layers PRIVATE ${sources})
     add_library(${target} INTERFACE)

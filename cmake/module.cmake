@@ -21,7 +21,8 @@ endif()
 # NO_EXTRAS: no link-time optimization, and no stripping, which `install` does.
 pybind11_add_module(redislock_core MODULE NO_EXTRAS ${bindings})
 target_link_libraries(redislock_core PRIVATE
-  redislock_load redislock_coordination redislock_locks redislock_memory redislock_recovery redislock_settings)
+  redislock_load redislock_coordination redislock_locks redislock_memory redislock_probe redislock_recovery
+  redislock_settings)
 # Isolated builds of pip install pybind11 in a new folder each time. With this link, the headers have the same
 # path in all builds; otherwise ccache would find no earlier result.
 file(MAKE_DIRECTORY "${PROJECT_BINARY_DIR}/include")

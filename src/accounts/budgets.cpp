@@ -7,7 +7,7 @@
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/scripts.hpp"
-#include "protocols/undo_guard.hpp"
+#include "engine/undo_guard.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {
@@ -41,7 +41,7 @@ bool contains(const std::vector<budget>& budgets, const std::string& identity) {
 // If the caller gives up before it has the reply, cancels what may be reserved.
 engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const settings& settings,
                                                const request& request) {
-    protocols::undo_guard guard(ctx, request.hold, [&](engine::batch& batch) {
+    engine::undo_guard guard(ctx, request.hold, [&](engine::batch& batch) {
         add_call(ctx, batch, settings, request, reservation_call(scripts::cancel, settings, request));
         batch.policy = engine::resend::idempotent;
     });

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <array>
 
-#include "accounts/ledger.hpp"
-#include "protocols/masters.hpp"
+#include "accounts/operations.hpp"
+#include "engine/masters.hpp"
 
 namespace redislock::accounts {
 namespace {
@@ -144,7 +144,7 @@ void merge(health_report& report, const health_report& node, const std::string& 
 }  // namespace
 
 engine::task<result<health_report>> health(engine::context& ctx) {
-    auto masters = co_await protocols::find_masters(ctx);
+    auto masters = co_await engine::find_masters(ctx);
     if (!masters) {
         health_report report;
         report.error = masters.error().message;

@@ -3,8 +3,8 @@
 #include <string_view>
 #include <utility>
 
-#include "accounts/ledger.hpp"
-#include "protocols/masters.hpp"
+#include "accounts/operations.hpp"
+#include "engine/masters.hpp"
 #include "types/amount.hpp"
 #include "wire/server_error.hpp"
 
@@ -15,7 +15,7 @@ constexpr std::int64_t keys_per_scan = 1000;
 
 engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string pattern,
                                          const std::string& cursor) {
-    auto masters = co_await protocols::find_masters(ctx);
+    auto masters = co_await engine::find_masters(ctx);
     if (!masters) co_return std::move(masters.error());
     std::string_view rest =
         cursor.empty() ? "0 0" : std::string_view(cursor);  // number of the master, cursor

@@ -4,7 +4,7 @@
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
-#include "accounts/ledger.hpp"
+#include "accounts/operations.hpp"
 
 namespace redislock::accounts {
 

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "accounts/account.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "engine/context.hpp"
 #include "engine/task.hpp"
 #include "types/result.hpp"

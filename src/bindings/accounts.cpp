@@ -4,11 +4,10 @@
 #include <utility>
 
 #include "accounts/budgets.hpp"
-#include "accounts/ledger.hpp"
 #include "accounts/listing.hpp"
-#include "accounts/naive.hpp"
+#include "accounts/operations.hpp"
 #include "accounts/rule.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "bindings/budgets.hpp"
 #include "bindings/operation_factory.hpp"
 #include "bindings/value_type.hpp"

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "accounts/complete.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/strategies/strategies.hpp"
 
 namespace redislock::load {
 namespace {

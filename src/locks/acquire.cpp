@@ -4,10 +4,10 @@
 #include <optional>
 #include <utility>
 
+#include "engine/undo_guard.hpp"
 #include "locks/calls.hpp"
 #include "locks/listing.hpp"
 #include "locks/scripts.hpp"
-#include "protocols/undo_guard.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::locks {
@@ -114,7 +114,7 @@ private:
     bool finds_deadlocks_ = false;
     bool polls_ = false;
 
-    protocols::undo_guard<undo> undo_;
+    engine::undo_guard<undo> undo_;
     std::optional<queue_entry> queue_entry_;
     std::vector<blocked_owner> cycle_;
 };

@@ -5,10 +5,10 @@
 #include <span>
 #include <string_view>
 
+#include "engine/masters.hpp"
 #include "locks/calls.hpp"
 #include "locks/identity.hpp"
 #include "locks/scripts.hpp"
-#include "protocols/masters.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::locks {
@@ -54,7 +54,7 @@ lock_info decode(const std::string& name, const std::vector<wire::reply>& replie
 }
 
 engine::task<result<std::set<std::string>>> find_names(engine::context& ctx, const key_space& space) {
-    auto masters = co_await protocols::find_masters(ctx);
+    auto masters = co_await engine::find_masters(ctx);
     if (!masters) co_return std::move(masters.error());
     const std::string pattern = quote_pattern(space.start()) + "*:redislock:*";
     std::set<std::string> names;

@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "accounts/ledger.hpp"
+#include "accounts/operations.hpp"
 #include "engine/reactor.hpp"
 #include "long_limit.hpp"
 #include "memory/memory_backend.hpp"

@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "accounts/complete.hpp"
-#include "accounts/ledger.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/operations.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "fake_engine.hpp"
 #include "receipt_text.hpp"
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "accounts/ledger.hpp"
+#include "accounts/operations.hpp"
 #include "fake_engine.hpp"
 
 namespace redislock::accounts {

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "accounts/naive.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "strategy_fixture.hpp"
 
 namespace redislock::accounts {

@@ -14,8 +14,7 @@ LAYERS = [
     ["types"],
     ["wire"],
     ["engine"],
-    ["protocols"],
-    ["accounts", "coordination", "locks", "memory", "recovery", "stock"],
+    ["accounts", "coordination", "locks", "memory", "probe", "recovery"],
     ["load"],
     ["bindings"],
 ]
@@ -79,7 +78,7 @@ def test_layer_includes_only_lower_layers(layer):
         ("locks", '#include "accounts/account.hpp"'),
         ("accounts", '#include "memory/server.hpp"'),
         ("memory", '#include "accounts/scripts.hpp"'),
-        ("protocols", '#include "accounts/scripts.hpp"'),
+        ("probe", '#include "accounts/scripts.hpp"'),
         ("memory", '  #  include "load/draw.hpp"'),
         ("load", '#include "bindings/bindings.hpp"'),
         ("engine", "#include <hiredis/hiredis.h>"),

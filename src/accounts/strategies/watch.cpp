@@ -5,7 +5,7 @@
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "engine/acks.hpp"
 #include "wire/handshake.hpp"
 #include "wire/key_slot.hpp"

@@ -4,8 +4,8 @@
 #include <array>
 
 #include "accounts/scripts.hpp"
-#include "accounts/withdraw.hpp"
-#include "protocols/undo_guard.hpp"
+#include "accounts/strategies/strategies.hpp"
+#include "engine/undo_guard.hpp"
 #include "types/random.hpp"
 #include "wire/server_error.hpp"
 
@@ -45,7 +45,7 @@ engine::task<result<std::optional<receipt>>> withdraw_under_lock(engine::context
     constexpr std::size_t holder = 1;  // index of the reply to GET
     const std::string lock = change.keys.lock();
     const std::string token = random_token();
-    protocols::undo_guard guard(ctx, settings.lock_lease, [&lock, &token](engine::batch& batch) {
+    engine::undo_guard guard(ctx, settings.lock_lease, [&lock, &token](engine::batch& batch) {
         batch.policy = engine::resend::idempotent;
         batch.evalsha(scripts::unlock, std::array<std::string_view, 1>{lock}, token);
     });

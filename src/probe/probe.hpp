@@ -9,7 +9,7 @@
 #include "types/result.hpp"
 #include "wire/reply.hpp"
 
-namespace redislock::protocols {
+namespace redislock::probe {
 
 /// Sends a command that may run twice. An error reply is an error.
 engine::task<result<wire::reply>> try_command(engine::context& ctx, const std::vector<std::string>& command);
@@ -20,4 +20,4 @@ engine::task<result<wire::reply>> try_watch(engine::context& ctx, const std::str
 /// Subscribes to the channel. The result is always true.
 engine::task<result<bool>> try_subscribe(engine::context& ctx, const std::string& channel);
 
-}  // namespace redislock::protocols
+}  // namespace redislock::probe

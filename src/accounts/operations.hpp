@@ -1,4 +1,4 @@
-// Operations on one account or stock, except withdrawals (withdraw.hpp).
+// Operations on one account or stock, except withdrawals (strategies/).
 //
 // Arguments passed by reference must outlive the task.
 #pragma once
@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "accounts/request.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/strategies/strategies.hpp"
 
 namespace redislock::accounts {
 

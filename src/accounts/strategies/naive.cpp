@@ -1,8 +1,9 @@
-#include "accounts/naive.hpp"
-
+// A deliberate race condition: read, compute, write. If two callers read the same balance, both write their
+// own result, and one update is lost. For comparison only.
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
-#include "accounts/ledger.hpp"
+#include "accounts/operations.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "wire/numbers.hpp"
 #include "wire/server_error.hpp"
 

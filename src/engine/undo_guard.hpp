@@ -5,18 +5,18 @@
 
 #include "engine/context.hpp"
 
-namespace redislock::protocols {
+namespace redislock::engine {
 
 /// Sends an undo request when a coroutine ends without `disarm`, whatever the reason: an error, a timeout, a
 /// cancellation or an exception. The undo request is sent after the request that it undoes, and nobody waits
 /// for its reply. Lives in the coroutine's frame and is used only in the reactor's thread.
 ///
-/// `Undo` is called as `undo(engine::batch& batch)` and adds one script call that may be repeated.
+/// `Undo` is called as `undo(batch& batch)` and adds one script call that may be repeated.
 template <class Undo>
 class undo_guard {
 public:
     /// `timeout` applies to the undo request.
-    undo_guard(engine::context& ctx, nanos timeout, Undo undo)
+    undo_guard(context& ctx, nanos timeout, Undo undo)
         : ctx_(ctx), timeout_(timeout), undo_(std::move(undo)) {}
     undo_guard(const undo_guard&) = delete;
     undo_guard& operator=(const undo_guard&) = delete;
@@ -29,15 +29,15 @@ public:
     }
 
     /// Sets the request to undo. Call this before it is sent.
-    void arm(engine::request_ptr request) noexcept { request_ = std::move(request); }
+    void arm(request_ptr request) noexcept { request_ = std::move(request); }
     /// There is nothing to undo any more.
     void disarm() noexcept { request_ = {}; }
 
 private:
-    engine::context& ctx_;
+    context& ctx_;
     nanos timeout_;
     Undo undo_;
-    engine::request_ptr request_;
+    request_ptr request_;
 };
 
-}  // namespace redislock::protocols
+}  // namespace redislock::engine

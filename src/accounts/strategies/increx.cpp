@@ -2,8 +2,8 @@
 // https://redis.io/docs/latest/commands/increx/
 #include "accounts/call.hpp"
 #include "accounts/complete.hpp"
-#include "accounts/ledger.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/operations.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {

@@ -1,4 +1,4 @@
-#include "accounts/ledger.hpp"
+#include "accounts/operations.hpp"
 
 #include <algorithm>
 

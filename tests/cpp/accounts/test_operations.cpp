@@ -1,6 +1,6 @@
 // Operations on accounts except withdrawals, and how `settle` treats every result, with and without a lost
 // reply.
-#include "accounts/ledger.hpp"
+#include "accounts/operations.hpp"
 
 #include <gtest/gtest.h>
 

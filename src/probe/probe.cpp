@@ -1,4 +1,4 @@
-#include "protocols/probe.hpp"
+#include "probe/probe.hpp"
 
 #include <memory>
 #include <optional>
@@ -6,7 +6,7 @@
 
 #include "wire/server_error.hpp"
 
-namespace redislock::protocols {
+namespace redislock::probe {
 namespace {
 
 // Posts a message when the attempt to subscribe has ended.
@@ -49,4 +49,4 @@ engine::task<result<bool>> try_subscribe(engine::context& ctx, const std::string
     co_return true;
 }
 
-}  // namespace redislock::protocols
+}  // namespace redislock::probe

@@ -34,6 +34,7 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
 
 /// Reads, computes and writes: loses updates under contention. For comparison only.
 outcome withdraw_naive(engine::context& ctx, const settings& settings, const change& change);
+outcome deposit_naive(engine::context& ctx, const settings& settings, const change& change);
 
 using withdraw_function = outcome (*)(engine::context&, const settings&, const change&);
 /// The function that implements a strategy.

@@ -6,14 +6,14 @@
 #include "engine/context.hpp"
 #include "engine/task.hpp"
 
-namespace redislock::protocols {
+namespace redislock::engine {
 
 /// The servers that hold the keys: one, or the masters of a cluster.
-inline engine::task<result<std::vector<engine::backend*>>> find_masters(engine::context& ctx) {
+inline task<result<std::vector<backend*>>> find_masters(context& ctx) {
     // A client finds the nodes of a cluster before its first reply.
-    auto pong = co_await ctx.execute(engine::resend::read, "PING");
+    auto pong = co_await ctx.execute(resend::read, "PING");
     if (!pong) co_return std::move(pong.error());
     co_return ctx.server().masters();
 }
 
-}  // namespace redislock::protocols
+}  // namespace redislock::engine

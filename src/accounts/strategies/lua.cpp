@@ -1,7 +1,7 @@
 // The lua strategy for withdrawals: one script checks the balance, withdraws, and writes history and record.
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
-#include "accounts/withdraw.hpp"
+#include "accounts/strategies/strategies.hpp"
 
 namespace redislock::accounts {
 
