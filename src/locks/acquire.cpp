@@ -317,9 +317,12 @@ engine::task<result<done>> attempt::claim() {
     const nanos sent_at = ctx_.loop().now();
     undo_.arm(request);
     auto reply = co_await ctx_.execute(request);
-    if (!reply) co_return std::move(reply.error());
-    if (reply->text.starts_with("held ")) co_return on_held(std::string_view(reply->text).substr(5), sent_at);
-    if (reply->text != "lost") co_return wire::unexpected_reply(reply->text);
+    if (reply && reply->text.starts_with("held "))
+        co_return on_held(std::string_view(reply->text).substr(5), sent_at);
+    if (reply && reply->text != "lost") co_return wire::unexpected_reply(reply->text);
+    if (!reply && (reply.error().code != errc::timed_out || time_left() <= 0))
+        co_return std::move(reply.error());
+    ctx_.restart_timeout(options_.round_trip);
     request_again();  // too late; the caller returns to the queue with its ticket
     co_return done{};
 }

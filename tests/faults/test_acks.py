@@ -173,6 +173,13 @@ def test_caller_that_has_waited_for_a_lock_needs_the_replicas_too(servers, make_
             wait_until(lambda: not client.locks(name)[0].holders, 10)
 
 
+def test_extension_of_a_lock_needs_its_acks(servers, name):
+    with redislock.Client(servers[0].url, acks_timeout=2) as client:
+        held = client.lock(name, acks=1).acquire()
+        with stopped_replica(servers), pytest.raises(redislock.NotReplicatedError):
+            held.extend(60)
+
+
 def test_reads(servers, client, request):
     prepare(servers, [request.node.name])
     with stopped_replica(servers):

@@ -95,6 +95,7 @@ class HeldLock(NotPicklable):
     __slots__ = (
         "__weakref__",
         "_explains",
+        "_first",
         "_listener",
         "_native",
         "_process",
@@ -116,6 +117,7 @@ class HeldLock(NotPicklable):
         self._explains = True  # whether errors of `release` say who holds the lock
         self._release_unknown = False  # a release was sent without a reply: another owner may hold the lock
         self._unclaimed = [True]  # empty while `release` of the lock object has chosen this permit
+        self._first: Target | None = None  # if a reentrant lock was acquired again: its first acquisition
         self._listener: Any = None
         self._references: Any = None  # objects that must live until the lock is released
         self._process = os.getpid()

@@ -77,8 +77,8 @@ class LockFactory:
                 ends. Default: True unless `lease` is None.
             max_hold: seconds after which the lease is no longer renewed. None: no limit.
             reentrant: let the holder acquire it again, also through another lock object of this client with
-                the same name. A longer `lease` then replaces the first one. The first acquisition decides
-                about the renewal and `acks`, and whether the lock has a lease at all.
+                the same name. The holder then gets the whole `lease` again. Only the first acquisition can
+                ask for renewal, `acks` or ``lease=None``.
             fair: first come, first served. False: a new caller may get the lock before those that wait.
             thread_local: the owner is the thread, greenlet or asyncio task that acquires the lock. False: the
                 owner is the process, so that any thread may call `release`.

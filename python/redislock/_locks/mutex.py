@@ -175,17 +175,31 @@ class BaseLock(NotPicklable):
             return None
         if latest not in party.acquired(self._target.keys[0]):
             return None  # this thread acquired it for another request or task
-        if latest._native.lost:
-            raise self._target.error(LockLostError, "Cannot acquire again a lock that was lost")
-        lease, granted = self._target.options.lease, latest._native.lease
-        if lease is not None and granted is not None and to_seconds("lease", lease) > granted + _ROUNDING:
-            latest.extend(lease)  # the caller relies on the lease that it has asked for
+        first = latest._first or latest._target
+        self._ensure_lease(latest, first)
         held = HeldLock(self._target, latest._native, state)
+        held._first = first
         held._references = self._states, latest  # `latest` has the on_lost callback
         if self._for_block(state) or lender is not None:  # the lender may end first
             held._renew_during(None)
         party.remember(held, self._target.keys)
         return held if held._begin_again(state) else None  # last, because of signal handlers
+
+    def _ensure_lease(self, held: HeldLock, first: Target) -> None:
+        """Give a holder that enters again the lease that it asks for. `first` has acquired the lock."""
+        target, native = self._target, held._native
+        lease, granted = to_seconds("lease", target.options.lease), native.lease
+        if (lease is None and granted is not None) or (target.options.acks or 0) > (first.options.acks or 0):
+            raise target.error(
+                LockError,
+                "Cannot acquire a lock again with lease=None or more acks: ask for them the first time",
+            )
+        if lease is not None and granted is not None and not native.lost:
+            certain = granted if first.options.auto_renew else native.remaining or 0.0
+            if lease > certain + _ROUNDING and not first.run(first.extend(native, lease, add=False)):
+                raise first.not_owned("acquire again", native)
+        if native.lost:
+            raise target.error(LockLostError, "Cannot acquire again a lock that was lost")
 
     def release(self) -> None:
         """Release the lock. If the caller has acquired it several times, this ends the latest acquisition.

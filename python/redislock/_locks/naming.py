@@ -13,7 +13,7 @@ import string
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import _AsyncGeneratorContextManager, _GeneratorContextManager
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redislock._base.durations import to_seconds
@@ -115,7 +115,9 @@ def _is_unordered(value: object, outer: tuple[int, ...] = ()) -> bool:
     """Return whether a value is or contains a dict or set. `outer` has the ids of the lists around it."""
     if isinstance(value, (list, tuple)):
         return id(value) not in outer and any(_is_unordered(each, (*outer, id(value))) for each in value)
-    return isinstance(value, (Mapping, AbstractSet))
+    if isinstance(value, (dict, set, frozenset, MappingProxyType)):
+        return True
+    return isinstance(value, (Mapping, AbstractSet)) and type(value).__str__ is object.__str__
 
 
 def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:

@@ -194,10 +194,7 @@ class Target:
                 more["max_hold"] = options.max_hold
         if options.on_lost is not None:
             more["watched"] = True
-        operation = self.locks.acquire(self.keys, self.kind, token, options.lease, wait, **more)
-        if options.acks is not None:
-            require_acks(operation, options.acks, self._client_options)
-        return operation
+        return self._with_acks(self.locks.acquire(self.keys, self.kind, token, options.lease, wait, **more))
 
     def adopt(self, token: bytes) -> _core.HeldLock:
         """Return a mutex that was acquired elsewhere with this token.
@@ -219,8 +216,15 @@ class Target:
     def extend(self, native: _core.HeldLock | TokenLock, seconds: float, *, add: bool) -> Operation:
         """Return the operation that sets the lease to `seconds` from now, or with `add` extends it."""
         if isinstance(native, TokenLock):
-            return self.locks.extend_token(self.keys, self.kind, native.token, seconds, add)
-        return self.locks.extend(native, seconds, add)
+            operation = self.locks.extend_token(self.keys, self.kind, native.token, seconds, add)
+        else:
+            operation = self.locks.extend(native, seconds, add)
+        return self._with_acks(operation)
+
+    def _with_acks(self, operation: Operation) -> Operation:
+        if self.options.acks is not None:
+            require_acks(operation, self.options.acks, self._client_options)
+        return operation
 
     # ---- errors
 

@@ -21,8 +21,8 @@ def test_lock_is_renewed_after_its_first_object_was_deleted(server, raw, name, k
     with redislock.Client(server.url) as client:
         kept = keep(client.lock(name, lease=2.4, reentrant=True))
         gc.collect()
-        raw.pexpire(name, 600_000)
-        wait_until(lambda: raw.pttl(name) <= 2400, 10)  # renewed
+        raw.persist(name)
+        wait_until(lambda: raw.pttl(name) > 0, 10)  # renewed
         del kept
 
 

@@ -32,6 +32,11 @@ class Box:
     content: object
 
 
+class Document(collections.UserDict):
+    def __str__(self):
+        return "document 7"
+
+
 def containing_itself():
     items = [1]
     items.append(items)
@@ -58,6 +63,7 @@ def client():
         ("{order}", {"id": 17}, "{order[id]}"),
         ("{order}", {1, 2}, "sorted"),
         ("{order}", frozenset(), "sorted"),
+        ("{order}", collections.UserDict(id=7), "sorted"),
         ("{order}", types.MappingProxyType({}), "sorted"),
         ("{order}", [1, (2, collections.OrderedDict())], "sorted"),
     ],
@@ -85,6 +91,7 @@ def test_value_whose_text_does_not_identify_it_is_refused(client, decorator, pla
         ("{order}", (1, ["a", None])),
         ("{order}", containing_itself()),
         ("{order}", Box(3)),
+        ("{order}", Document(id=7)),
         ("{order}", uuid.UUID(int=17)),
         ("{order}", decimal.Decimal("1.50")),
         ("{order:%Y-%m}", dt.date(2026, 11, 1)),
