@@ -21,7 +21,7 @@ from fastapi import HTTPException, Query
 from fastapi.responses import JSONResponse
 from fastapi_app import Amount, AppClient, Key, Text, User, app, field, to_response
 
-from redislock.scenarios.bank.run import create_accounts
+from redislock.demos.bank.run import create_accounts
 
 MAX_LEVEL = 10**15 - 1
 

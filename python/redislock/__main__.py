@@ -1,6 +1,6 @@
 """The entry point of the command `redislock` and of ``python -m redislock``.
 
-It checks whether the extra `cli` is installed, and then runs `redislock.cli`, which contains the commands.
+It checks whether the extra `cli` is installed, and then runs `redislock._commands`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ def main() -> int:
     """Run the command line and return its exit code."""
     try:
         return _main()
-    except KeyboardInterrupt:  # during the import; later, `redislock.cli` handles it
+    except KeyboardInterrupt:  # during the import; later, `redislock._commands` handles it
         return 130
 
 
@@ -25,7 +25,7 @@ def _main() -> int:
             "install it with: pip install 'redislock[cli]'\n"
         )
         return 2
-    from redislock.cli import main as run
+    from redislock._commands import main as run
 
     return run()
 

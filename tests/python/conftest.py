@@ -4,12 +4,15 @@ import importlib.util
 import itertools
 import os
 
+import fork_server
 import pytest
 import redis
 from client_adapters import ADAPTERS, APIS_AND_BACKENDS
 from lock_scripts import LockScripts
 from programs import VARIABLES
 from runtimes import make_runtime
+
+from redislock._servers import redis as redis_server
 
 _numbers = itertools.count(1)
 
@@ -109,3 +112,21 @@ def packer_of_hiredis():
     from redis.connection import Encoder, PythonRespSerializer
 
     return PythonRespSerializer(6000, Encoder("utf-8", "strict", decode_responses=False).encode)
+
+
+@pytest.fixture
+def no_installed_server(monkeypatch):
+    def find_no_server():
+        raise redis_server.ServerNotFoundError("redis")
+
+    monkeypatch.setattr(redis_server, "find_server", find_no_server)
+
+
+@pytest.fixture
+def locust_processes(monkeypatch):
+    """Choose a free port for Locust's master, because several tests run at once. Kill Locust at the end."""
+    port = str(redis_server.check_port(0))
+    monkeypatch.setenv("LOCUST_MASTER_BIND_PORT", port)  # read by the master
+    monkeypatch.setenv("LOCUST_MASTER_NODE_PORT", port)  # read by its workers
+    yield
+    fork_server.kill_all()

@@ -21,7 +21,7 @@ def invoke(*arguments, code=None, **variables):
 
     Fails if the exit code is not `code`. None allows every code.
     """
-    from redislock.cli import app
+    from redislock._commands import app
 
     env = dict.fromkeys(VARIABLES) | variables
     result = _runner().invoke(app, [str(each) for each in arguments], env=env, prog_name="redislock")

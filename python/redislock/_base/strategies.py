@@ -125,6 +125,8 @@ SCHEMES: Final[dict[str, Backend]] = {
     "sqlite": "sqlite",
 }
 
+BACKEND_TITLES: Final = {"redis": "Redis", "memory": "Redis", "postgresql": "PostgreSQL", "sqlite": "SQLite"}
+
 
 def backend_of(url: str) -> Backend | None:
     """Return the kind of server of a URL, or None if its scheme is unknown.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import functools
 import inspect
@@ -10,21 +9,20 @@ import json
 import os
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn, Protocol
+from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn
 
 import typer
 from rich.console import Console
 from rich.measure import Measurement
 
 import redislock
+from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_RETRIES
-from redislock._base.strategies import UNSAFE, is_sql_url, or_list
 from redislock._base.text import printable
 from redislock.cli._group import OK, REFUSED, print_error, print_text
-from redislock.scenarios.backends import InvalidOptionError, check_strategy, is_sql, require_sql
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rich.table import Table
 
@@ -39,15 +37,6 @@ TIME_UNITS: Final = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 def invalid(name: str, reason: object) -> NoReturn:
     """End the command, because the value of an option or argument is invalid."""
     raise typer.BadParameter(str(reason), param_hint=f"'{name}'")
-
-
-@contextlib.contextmanager
-def report_invalid_options(**names: str) -> Iterator[None]:
-    """End the command if a scenario refuses an option. `names` contains options with another name."""
-    try:
-        yield
-    except InvalidOptionError as error:
-        invalid(names.get(error.option, f"--{error.option.replace('_', '-')}"), error.reason)
 
 
 def integer(smallest: int, largest: int = _MAX_INTEGER) -> Callable[[object], int]:
@@ -123,15 +112,6 @@ Url = Annotated[
         "Default: REDISLOCK_URL, REDIS_CONN or REDIS_URL, else localhost:6379.",
     ),
 ]
-UrlOfScenario = Annotated[
-    str | None,
-    option(
-        "URL",
-        "Redis server, or a database: postgresql://... or sqlite:///file. Existing accounts and stock "
-        "with the same names are overwritten. Default for lua, lock, watch and naive: REDISLOCK_URL or "
-        "REDIS_CONN, else a temporary server; for the others: a temporary PostgreSQL.",
-    ),
-]
 Prefix = Annotated[
     str | None, option("TEXT", "Prefix of all keys. Default: REDISLOCK_PREFIX, else redislock.")
 ]
@@ -144,14 +124,6 @@ Stream = Annotated[
 ]
 Timeout = Annotated[float, duration("Total timeout of each request in seconds, including retries.")]
 Json = Annotated[bool, flag("Print JSON.", "--json")]
-StrategyOfScenario = Annotated[
-    str | None,
-    option(
-        "NAME",
-        f"Strategy: {or_list()}. Default: naive, then lua, or atomic in a database.",
-        names=("--strategy", "-s"),
-    ),
-]
 MaxRetries = Annotated[
     int | None,
     number("For watch: retries after a conflict. Default: REDISLOCK_MAX_RETRIES, else 10.", 0, MAX_RETRIES),
@@ -225,18 +197,6 @@ def check_environment(prefix: str | None = None) -> None:
     open_client("memory://", prefix, DEFAULT_TIMEOUT).close()
 
 
-def runs_on_sql(strategy: str, url: str | None, name: str = "--strategy") -> bool:
-    """Return whether a strategy uses a SQL database. End the command if it does not run on the server.
-
-    `name` is the name of the option with the strategy.
-    """
-    with report_invalid_options(strategy=name):
-        check_strategy(strategy, url)
-    if on_sql := is_sql(strategy, url):
-        check_sql_url("--url", url)
-    return on_sql
-
-
 def check_sql_url(name: str, url: str | None) -> None:
     """End the command if the extra `sql` is missing, or the URL of the option `name` is invalid."""
     try:
@@ -275,51 +235,7 @@ def write_file(name: str, write: Callable[[], object]) -> bool:
     return True
 
 
-# ---- strategies
-
-
-def chosen_strategies(strategy: str | None, url: str | None) -> tuple[str, ...]:
-    """Return the strategies to run: without a choice, `naive` to show the fault, then a correct one."""
-    if strategy is not None:
-        return (strategy,)
-    return "naive", "atomic" if is_sql_url(url) else "lua"
-
-
-def is_fault_expected(strategy: str, chosen: str | None) -> bool:
-    """Return whether a fault does not change the exit code: `naive` runs only to show it."""
-    return chosen is None and strategy in UNSAFE
-
-
 # ---- printing
-
-
-class Report(Protocol):
-    """What a command has found out."""
-
-    def as_dict(self) -> dict[str, Any]: ...
-    def lines(self) -> Iterable[str]: ...
-
-
-@contextlib.contextmanager
-def print_reports(*, as_json: bool, several: bool) -> Iterator[Callable[..., None]]:
-    """Print the reports that the `with` block passes to the function: as text, or at the end as JSON.
-
-    The JSON is a list if there can be several reports. It also contains the other arguments of the function.
-    """
-    reports: list[dict[str, Any]] = []
-
-    def add(report: Report, **facts: Any) -> None:
-        if as_json:
-            reports.append({**facts, **report.as_dict()})
-            return
-        for line in report.lines():
-            print_text(line)
-
-    try:
-        yield add
-    finally:
-        if reports:
-            print_json(reports if several else reports[0])
 
 
 def print_json(value: Mapping[str, Any] | Sequence[Any]) -> None:

@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 import redislock
+from redislock._base.extras import require_sql
 from redislock._base.options import read_default
 from redislock._servers.folder import PrivateFolder
 from redislock._servers.process import ServerError, ServerNotFoundError
 from redislock._servers.redis import TemporaryServer
 from redislock.cli._common import fail, flag, open_client, option
 from redislock.cli._group import FAULT, print_error, with_advice
-from redislock.scenarios.backends import require_sql
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 import redislock
+from redislock._base.extras import require_sql
 from redislock.cli._common import (
     DEFAULT_TIMEOUT,
     Json,
@@ -40,7 +41,6 @@ from redislock.cli._group import (
     print_text,
     print_warnings,
 )
-from redislock.scenarios.backends import require_sql
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

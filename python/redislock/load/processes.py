@@ -2,7 +2,7 @@
 
 The parent starts the workers and sends a job to each. When all are ready, it lets them begin at the same
 time. The workers send messages as lines of JSON, and a report at the end. A worker ends when its parent has
-ended. The load generator (`multi_process`) and the flash sale (`scenarios.sale`) use this module.
+ended. The load generator (`multi_process`) and the flash sale use this module.
 """
 
 from __future__ import annotations

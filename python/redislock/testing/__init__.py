@@ -19,9 +19,6 @@ if TYPE_CHECKING:
     from redislock._servers.postgres import TemporaryPostgres
     from redislock._servers.redis import TemporaryServer
     from redislock._servers.sentinel import TemporarySentinel
-    from redislock.scenarios.bank.plan import Batch, Plan, PlannedUser, read_plan
-    from redislock.scenarios.bank.report import BankReport
-    from redislock.testing._bank import BankFailedError, check_bank, check_bank_async
     from redislock.testing._check import check_strategy, check_strategy_async
     from redislock.testing._race.race import Race
     from redislock.testing._report import LostMoneyError, StrategyReport
@@ -30,12 +27,7 @@ if TYPE_CHECKING:
 __all__ = [
     "AsyncStrategyCheck",
     "Bank",
-    "BankFailedError",
-    "BankReport",
-    "Batch",
     "LostMoneyError",
-    "Plan",
-    "PlannedUser",
     "Race",
     "StrategyCheck",
     "StrategyReport",
@@ -43,11 +35,8 @@ __all__ = [
     "TemporaryPostgres",
     "TemporarySentinel",
     "TemporaryServer",
-    "check_bank",
-    "check_bank_async",
     "check_strategy",
     "check_strategy_async",
-    "read_plan",
 ]
 
 _NAMES: Final = {
@@ -55,9 +44,6 @@ _NAMES: Final = {
     "redislock._servers.postgres": ["TemporaryPostgres"],
     "redislock._servers.redis": ["TemporaryServer"],
     "redislock._servers.sentinel": ["TemporarySentinel"],
-    "redislock.scenarios.bank.plan": ["Batch", "Plan", "PlannedUser", "read_plan"],
-    "redislock.scenarios.bank.report": ["BankReport"],
-    "redislock.testing._bank": ["BankFailedError", "check_bank", "check_bank_async"],
     "redislock.testing._check": ["check_strategy", "check_strategy_async"],
     "redislock.testing._race.race": ["Race"],
     "redislock.testing._report": ["LostMoneyError", "StrategyReport"],

@@ -12,7 +12,6 @@ from command_line import OK, invoke
 from programs import finish, redislock_command, start
 
 from redislock import load
-from redislock._servers import redis as redis_server
 
 
 @pytest.fixture
@@ -51,14 +50,6 @@ def on_progress(monkeypatch):
 
     monkeypatch.setattr(load, "execute", lambda url, settings, _: execute(url, settings, call_all))
     return callbacks
-
-
-@pytest.fixture
-def no_installed_server(monkeypatch):
-    def find_no_server():
-        raise redis_server.ServerNotFoundError("redis")
-
-    monkeypatch.setattr(redis_server, "find_server", find_no_server)
 
 
 @pytest.fixture

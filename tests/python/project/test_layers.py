@@ -159,7 +159,7 @@ def test_environment_is_read_in_few_files():
 
 
 def test_library_does_not_import_what_is_built_on_it():
-    upper_modules = {"__main__", "cli", "locust", "testing", "scenarios", "race", "load", "_servers"}
+    upper_modules = {"__main__", "_commands", "demos", "cli", "locust", "testing", "load", "_servers"}
     library_files = [
         each
         for each in PACKAGE.rglob("*.py")

@@ -24,7 +24,7 @@ from waiting import in_background, wait_until
 import redislock
 from redislock import Client, load
 from redislock._servers.redis import TemporaryServer
-from redislock.scenarios.race import redis as redis_race
+from redislock.demos.race import redis as redis_race
 
 TOP = Path(__file__).parents[3]
 README = (TOP / "README.md").read_text(encoding="utf-8")

@@ -6,9 +6,8 @@ from collections import Counter, defaultdict
 from statistics import geometric_mean
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from redislock._base.strategies import STRATEGIES, UNSAFE, backend_of
+from redislock._base.strategies import BACKEND_TITLES, STRATEGIES, UNSAFE, backend_of
 from redislock.load.sweep import varying
-from redislock.scenarios.backends import SHOWN
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -107,7 +106,7 @@ def _group(cells: Sequence[Cell]) -> dict[str, _Rates]:
         report = each.report
         # In an open loop, --rate limits the throughput. Refused withdrawals are cheaper than others.
         if report.throughput and not report.settings.rate and not each.refused_statuses():
-            servers[SHOWN[backend_of(report.url) or "redis"]][each.strategy][each.point] = each
+            servers[BACKEND_TITLES[backend_of(report.url) or "redis"]][each.strategy][each.point] = each
     return servers
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 
 import redislock
+from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import ON_SQL_ONLY, STRATEGIES, UNSAFE
 from redislock.cli._common import (
@@ -25,7 +26,6 @@ from redislock.load import plots
 from redislock.load.metrics import METRICS
 from redislock.load.settings import FASTEST, MAX_ACCOUNTS, MAX_PROCESSES, SLOWEST, AccountChoice
 from redislock.load.sweep import GridPoint
-from redislock.scenarios.backends import require_sql
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

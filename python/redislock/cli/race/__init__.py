@@ -1,1 +1,0 @@
-"""The command `race`: its output and its diagram."""

@@ -1,1 +1,0 @@
-"""The commands `flash-sale` and `relay`."""
