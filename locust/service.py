@@ -38,8 +38,8 @@ from locust.runners import WorkerRunner
 
 import redislock
 from redislock.locust import Workload
+from redislock.locust.checked_accounts import AccountSet, Balances
 from redislock.locust.events import follow_runs
-from redislock.locust.ledger import AccountSet, Balances
 from redislock.locust.run import run_of
 from redislock.locust.workload import AMOUNT_JITTER, INIT_BALANCE, USER_ID, WITHDRAW_AMOUNT, Argument
 

@@ -13,8 +13,8 @@ from locust.stats import console_logger
 
 import redislock
 from redislock.locust import web
+from redislock.locust.checked_accounts import DEFAULT_HISTORY, AccountSet
 from redislock.locust.hosts import check_host, default_url, hide_passwords_in_reports
-from redislock.locust.ledger import DEFAULT_HISTORY, AccountSet
 from redislock.locust.ramp_up import start_no_users_after_stop
 from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser

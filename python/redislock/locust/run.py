@@ -21,7 +21,7 @@ from locust.stats import StatsError, console_logger
 import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.text import align
-from redislock.locust.ledger import Ledger
+from redislock.locust.checked_accounts import CheckedAccounts
 from redislock.locust.meter import CONTENTION, REQUEST_TYPE, StoppedError, refused_error
 from redislock.locust.outcomes import ERROR, UNKNOWN, Recorder, Totals
 from redislock.locust.summary import NOTE, tabulate
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from locust.env import Environment
     from locust.rpc import Message
 
-    from redislock.locust.ledger import AccountSet
+    from redislock.locust.checked_accounts import AccountSet
 
 
 logger = logging.getLogger("redislock.locust")
@@ -59,7 +59,7 @@ class Run:
         self._failed = False  # any run of this process
         self.recorder = Recorder()
         self.totals = Totals()
-        self.ledger = Ledger()
+        self.accounts = CheckedAccounts()
         self.passed = False
         """Whether the run has ended and passed the consistency check."""
         self.conclusion = ""
@@ -92,7 +92,7 @@ class Run:
             return ""
         seconds, user = empty[0]
         others = f", and {len(empty) - 1:,} more later" if len(empty) > 1 else ""
-        used = max(max(self.ledger.start_of(each), self.totals.withdrawn(each)) for _, each in empty)
+        used = max(max(self.accounts.start_of(each), self.totals.withdrawn(each)) for _, each in empty)
         return (
             f"the balance of {user} was too low after {seconds:.1f} s{others}, so withdrawals were refused; "
             f"use an initial balance of {min(max(10 * used, DEFAULT_BALANCE), MAX_BALANCE):,}"
@@ -117,15 +117,15 @@ class Run:
         self._stop_ticker()
         if self._started_at:
             self.recorder.take()  # discards what the previous run has left
-        self.totals, self.ledger = Totals(), Ledger()
+        self.totals, self.accounts = Totals(), CheckedAccounts()
         self.passed, self.conclusion = False, ""
         self._closed_workers.clear()
         self._workers.clear()
         self._open_resets.clear()
         self._started_at = self._counted_since = time.monotonic()
         if not isinstance(self._environment.runner, WorkerRunner):
-            self.ledger.open(account_sets)
-            if self.ledger.error:
+            self.accounts.open(account_sets)
+            if self.accounts.error:
                 self._environment.process_exit_code = 1
         self._stopped_at = None
         self.recorder.restart_clock()
@@ -230,7 +230,7 @@ class Run:
     def _check(self) -> None:
         missing = self._workers - self._closed_workers
         try:
-            check = self.ledger.check(self.totals)
+            check = self.accounts.check(self.totals)
         except redislock.Error as error:
             self.conclusion = f"not possible: the balances cannot be read: {error}"
         else:

@@ -107,7 +107,7 @@ def _adapt(response: flask.Response, environment: Environment) -> flask.Response
 
 
 def _data(run: Run) -> dict[str, Any]:
-    waiting = "at the end of the run" if run.running and run.ledger.is_open else ""
+    waiting = "at the end of the run" if run.running and run.accounts.is_open else ""
     return {
         "running": run.running,
         "passed": run.passed,

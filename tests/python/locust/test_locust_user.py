@@ -145,17 +145,17 @@ print(json.dumps([[event["name"], str(event["exception"] or "")] for event in ev
 
 def test_consistency_check_counts_orders_and_refunds(run_with_buyer, own_server, user):
     run_with_buyer(f"""
-from redislock.locust.ledger import AccountSet, Ledger
+from redislock.locust.checked_accounts import AccountSet, CheckedAccounts
 
 ann, bob = {user!r}, {user!r} + "-bob"
-ledger, totals, buyer = Ledger(), Totals(), Buyer(environment)
-ledger.open([AccountSet("Buyer", {{ann: 100, bob: 10}}, redislock.Client, 1000)])
+accounts, totals, buyer = CheckedAccounts(), Totals(), Buyer(environment)
+accounts.open([AccountSet("Buyer", {{ann: 100, bob: 10}}, redislock.Client, 1000)])
 measured, plain = buyer.client, redislock.Client()
 stock = measured.stock(ann)
 
 def check():
     totals.merge(recorder.take())
-    return ledger.check(totals)
+    return accounts.check(totals)
 
 assert stock.set(5) and measured.withdraw(ann, 7, idempotency_key=0)
 assert measured.move({{(bob, ann): -15}}, idempotency_key="m")
@@ -215,7 +215,7 @@ buyer.on_stop()
 
 def test_reservation_that_expires_during_the_consistency_check_is_counted_once(run_with_buyer, user):
     run_with_buyer(f"""
-from redislock.locust.ledger import AccountSet, Ledger
+from redislock.locust.checked_accounts import AccountSet, CheckedAccounts
 
 class SlowClient(redislock.Client):
     def reservations(self, user):
@@ -227,9 +227,9 @@ class SlowClient(redislock.Client):
 with SlowClient() as client:
     client.init({user!r}, 100)
     client.reserve({user!r}, 40, "r-1", hold=0.3)
-ledger = Ledger()
-ledger.open([AccountSet("Buyer", {{{user!r}: None}}, SlowClient, 1000)])
-found = ledger.check(Totals())
+accounts = CheckedAccounts()
+accounts.open([AccountSet("Buyer", {{{user!r}: None}}, SlowClient, 1000)])
+found = accounts.check(Totals())
 assert found and not found.unknown, found
 """)
 

@@ -64,8 +64,8 @@ class _Account:
     had_reservations: bool
 
 
-class Ledger:
-    """All accounts of one run."""
+class CheckedAccounts:
+    """The accounts that one run creates and checks."""
 
     def __init__(self) -> None:
         self._accounts: dict[tuple[str, str], _Account] = {}
