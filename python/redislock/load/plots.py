@@ -12,7 +12,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock._base.strategies import STRATEGIES, UNSAFE
+from redislock._base.strategies import UNSAFE
+from redislock.load.chart_styles import STYLES
 from redislock.load.metrics import CHARTS
 from redislock.load.sweep import group, tick, varying
 
@@ -87,7 +88,7 @@ def as_svg(cells: Sequence[Cell], dimension: str | None, metric: Metric) -> str:
     start = rf'<svg \1 role="img" aria-label="{escape(metric.label)}">'
     svg = re.sub(r'(?s)\A.*?(viewBox=".*?").*?</metadata>', start, file.getvalue())
     svg = re.sub(r'<g id=".*?"', "<g", svg)
-    for name, colour in (COLOURS | {each.name: each.colour for each in STRATEGIES.values()}).items():
+    for name, colour in (COLOURS | {key: each.colour for key, each in STYLES.items()}).items():
         svg = svg.replace(f": {colour}", f": var(--{name})")
     return svg
 
@@ -112,7 +113,7 @@ def _bars(axes: Any, cells: Sequence[Cell], metric: Metric) -> None:
     show = metric.unit.column(filter(None, values))
     for cell, value in zip(cells, values, strict=True):
         name = f"{cell.strategy}\nlost money" if cell.lost else cell.strategy
-        colour = STRATEGIES[cell.strategy].colour
+        colour = STYLES[cell.strategy].colour
         opacity = 0.25 if cell.strategy in UNSAFE else 1
         bar = axes.barh(name, value or 0.0, height=0.7, color=(colour, opacity), edgecolor=colour)
         axes.bar_label(bar, [show(value)], padding=4, color=COLOURS["soft"])
@@ -124,15 +125,16 @@ def _bars(axes: Any, cells: Sequence[Cell], metric: Metric) -> None:
 
 def _line(axes: Any, cells: Sequence[Cell], metric: str) -> None:
     """Draw the cells of one strategy, which are in the order of the x axis."""
-    strategy = STRATEGIES[cells[0].strategy]
-    label = f"{strategy.name} (lost money)" if any(each.lost for each in cells) else strategy.name
+    strategy = cells[0].strategy
+    style = STYLES[strategy]
+    label = f"{strategy} (lost money)" if any(each.lost for each in cells) else strategy
     values = [each.value(metric) for each in cells]  # matplotlib leaves a gap for None
-    [line] = axes.plot(values, label=label, color=strategy.colour, marker=strategy.marker, markersize=5)
-    line.set_linestyle(":" if strategy.name in UNSAFE else "-")
+    [line] = axes.plot(values, label=label, color=style.colour, marker=style.marker, markersize=5)
+    line.set_linestyle(":" if strategy in UNSAFE else "-")
     line.set(clip_on=False, in_layout=False, zorder=3)  # do not cut off markers at 0
     for position, cell in enumerate(cells):
         if spread := cell.spread(metric):
-            axes.vlines(position, *spread, color=strategy.colour)
+            axes.vlines(position, *spread, color=style.colour)
 
 
 def _scale(axes: Any, metric: Metric, values: Sequence[float | None]) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import flask
 
-from redislock._base.strategies import STRATEGIES
+from redislock.load.chart_styles import STYLES
 from redislock.locust.hosts import accept_shown_hosts, connect_url, hide_passwords
 from redislock.locust.summary import NOTE
 
@@ -86,11 +86,9 @@ def extend(
 
 def _page() -> str:
     """Return the page, with colours and markers of the strategies."""
-    strategies = STRATEGIES.values()
-    colours = " ".join(
-        f"--{each.name}: light-dark({each.colour}, {each.dark_colour});" for each in strategies
-    )
-    markers = json.dumps({each.name: each.marker_path for each in strategies})
+    styles = STYLES.items()
+    colours = " ".join(f"--{name}: light-dark({each.colour}, {each.dark_colour});" for name, each in styles)
+    markers = json.dumps({name: each.marker_path for name, each in styles})
     text = files("redislock.locust").joinpath("withdrawals.html").read_text(encoding="utf-8")
     return text.replace("/* colours */", colours).replace("{/* markers */}", markers).replace("NOTE", NOTE)
 

@@ -7,6 +7,7 @@ import pytest
 import redislock
 from redislock import sql
 from redislock._base import strategies
+from redislock.load.chart_styles import STYLES
 
 
 def test_strategies_match_the_type_hints():
@@ -34,7 +35,8 @@ def test_sql_clients_run_the_strategies_of_their_database(tmp_path):
 
 
 def test_chart_styles_are_unique():
-    table = strategies.STRATEGIES.values()
+    assert STYLES.keys() == strategies.STRATEGIES.keys()
+    table = STYLES.values()
     for style in ("colour", "dark_colour", "marker", "marker_path"):
         assert len({getattr(each, style) for each in table}) == len(table)
 

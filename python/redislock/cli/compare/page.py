@@ -8,11 +8,11 @@ from __future__ import annotations
 from html import escape
 from typing import TYPE_CHECKING, Any, Final
 
-from redislock._base.strategies import STRATEGIES
 from redislock._base.text import show_duration
 from redislock.cli.compare.conclusion import conclude, notes
 from redislock.cli.compare.table import columns, tables
 from redislock.load import plots
+from redislock.load.chart_styles import STYLES
 from redislock.load.metrics import CHARTS
 
 if TYPE_CHECKING:
@@ -78,8 +78,8 @@ def page(results: Results, facts: Mapping[str, Any]) -> str:
 
 def _colours(names: Sequence[str]) -> str:
     """Return the rules that give each strategy its colour, in light and dark mode."""
-    light = " ".join(f"--{each}: {STRATEGIES[each].colour};" for each in names)
-    dark = " ".join(f"--{each}: {STRATEGIES[each].dark_colour};" for each in names)
+    light = " ".join(f"--{each}: {STYLES[each].colour};" for each in names)
+    dark = " ".join(f"--{each}: {STYLES[each].dark_colour};" for each in names)
     return f":root {{ {light} }}\n@media (prefers-color-scheme: dark) {{ :root {{ {dark} }} }}\n"
 
 
@@ -121,7 +121,7 @@ def _charts(cells: Sequence[Cell]) -> Iterator[str]:
 
 
 def _legend(name: str, has_loss: bool) -> str:
-    marker = f'<path style="fill: var(--{name})" d="{STRATEGIES[name].marker_path}"/>'
+    marker = f'<path style="fill: var(--{name})" d="{STYLES[name].marker_path}"/>'
     loss = ' <b class="lost">lost money</b>' if has_loss else ""
     return f'<span><svg viewBox="-6 -6 12 12" aria-hidden="true">{marker}</svg>{escape(name)}{loss}</span>'
 

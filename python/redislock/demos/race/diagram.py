@@ -6,9 +6,9 @@ import textwrap
 from html import escape
 from typing import TYPE_CHECKING, Final
 
-from redislock._base.strategies import STRATEGIES
 from redislock.demos.race.model import NO_REPLY
 from redislock.demos.race.timeline import describe_interruption, show_balance
+from redislock.load.chart_styles import STYLES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -73,8 +73,8 @@ class _Diagram:
     def svg(self) -> str:
         race, width = self._race, self.width
         title = escape(f"{race.title}: {len(race.buyers)} buyers, {race.balance:,} in stock", quote=False)
-        strategy = STRATEGIES[race.strategy]
-        style = _STYLE.replace("LIGHT", strategy.colour).replace("DARK", strategy.dark_colour)
+        colours = STYLES[race.strategy]
+        style = _STYLE.replace("LIGHT", colours.colour).replace("DARK", colours.dark_colour)
         steps = [line for step in race.steps for line in self._round_trip(step)]
         heads = list(self._heads(title))  # before the conclusion, because the lifelines end at the current _y
         steps += self._conclusion()
@@ -90,7 +90,7 @@ class _Diagram:
         return "\n".join(lines) + "\n"
 
     def _heads(self, title: str) -> Iterator[str]:
-        marker = STRATEGIES[self._race.strategy].marker_path
+        marker = STYLES[self._race.strategy].marker_path
         yield f'<path class="strategy" transform="translate(32 26.5) scale(1.4)" d="{marker}"/>'
         yield _text(46, 32, title, "ink title")
         for name, x in self._x.items():

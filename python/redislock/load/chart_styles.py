@@ -1,0 +1,46 @@
+"""The colour and marker of each strategy, which are the same in all charts and diagrams."""
+
+from typing import Final, NamedTuple
+
+
+class ChartStyle(NamedTuple):
+    """How one strategy is drawn."""
+
+    colour: str
+    """Colour on a light background."""
+    dark_colour: str
+    """Colour on a dark background."""
+    marker: str
+    """matplotlib's name of the marker, which distinguishes strategies without colour."""
+
+    @property
+    def marker_path(self) -> str:
+        """The same marker as an SVG path around the origin, about ten units wide."""
+        return _PATHS[self.marker]
+
+
+_PATHS: Final = {
+    "o": "M-4.5 0a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0z",
+    "s": "M-4-4h8v8h-8z",
+    "^": "M0-5L5 4H-5z",
+    "v": "M0 5L5-4H-5z",
+    "D": "M0-5.5L5.5 0 0 5.5-5.5 0z",
+    "P": "M-2-5h4v3h3v4h-3v3h-4v-3h-3v-4h3z",
+    "h": "M0-5L4.5-2.5v5L0 5-4.5 2.5v-5z",
+    "p": "M0-5L4.8-1.5 2.9 4h-5.8L-4.8-1.5z",
+    "d": "M0-5.5L3.3 0 0 5.5-3.3 0z",
+    "X": "M-5-3l2-2 3 3 3-3 2 2-3 3 3 3-2 2-3-3-3 3-2-2 3-3z",
+}
+
+STYLES: Final = {
+    "lua": ChartStyle("#1b66b0", "#6db3f2", "o"),
+    "lock": ChartStyle("#b8500a", "#f39a55", "s"),
+    "watch": ChartStyle("#1f8a50", "#63cf92", "^"),
+    "lua_no_history": ChartStyle("#4b8fa8", "#8fd0e6", "d"),
+    "increx": ChartStyle("#c0392b", "#f0877b", "p"),
+    "for_update": ChartStyle("#7a3db8", "#c79bf2", "D"),
+    "version": ChartStyle("#a8326e", "#f08fbd", "v"),
+    "atomic": ChartStyle("#0b7a83", "#5cc9d1", "P"),
+    "serializable": ChartStyle("#806000", "#dcb94a", "h"),
+    "naive": ChartStyle("#6f767e", "#a9b0b8", "X"),
+}
