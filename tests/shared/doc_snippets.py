@@ -4,6 +4,7 @@ import contextlib
 import io
 import re
 import signal
+from pathlib import Path
 
 from redislock._client import default
 
@@ -18,6 +19,12 @@ def snippets(text):
     """Return the Python snippets of a page that can be run one after the other."""
     found = re.findall(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
     return [each for each in found if not OTHER_PROGRAMS.search(each)]
+
+
+def last_snippet(page, language="python"):
+    """Return the last snippet of a how-to guide."""
+    text = (Path(__file__).parents[2] / "docs" / "how-to" / page).read_text("utf-8")
+    return re.findall(rf"(?ms)^```{language}\n(.*?)^```$", text)[-1]
 
 
 def run_snippets(text):

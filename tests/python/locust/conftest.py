@@ -1,8 +1,68 @@
 """Fixtures for all tests with Locust."""
 
+import sys
+from pathlib import Path
+
 import pytest
+from fork_server import LOCUST, Child
+from locust_runs import LOCUSTFILES, run_program
+from locust_site import START, LocustSite, wait_for_workers, wait_until
+
+from redislock._servers.redis import check_port
 
 
 @pytest.fixture(autouse=True)
 def use_locust_processes(locust_processes):
     """Every test in this folder starts Locust."""
+
+
+PROGRAM = f"""
+import json, os, signal, sys, time
+from locust.env import Environment
+import gevent
+import redislock
+from redislock.locust import RedisLockUser
+from redislock.locust.outcomes import Recorder, Totals
+from redislock.locust.run import run_of
+
+sys.path.append({str(Path(__file__).parents[2] / "faults")!r})
+from waiting import wait_until
+
+class Buyer(RedisLockUser):
+    def context(self):
+        return dict(api="buyer")
+
+events = []
+environment = Environment(user_classes=[Buyer])
+environment.events.request.add_listener(lambda **event: events.append(event))
+recorder = run_of(environment).recorder
+"""
+
+
+@pytest.fixture
+def run_with_buyer(request):
+    """Run PROGRAM and more code. Its default server is `own_server` if the test has one, else `server`."""
+    server = request.getfixturevalue("own_server" if "own_server" in request.fixturenames else "server")
+    return lambda source: run_program(PROGRAM + source, REDIS_CONN=server.url)
+
+
+@pytest.fixture
+def start(server, user, tmp_path):
+    """Start Locust with the given arguments and any number of workers."""
+    log = tmp_path / "locust.log"
+    log.touch()
+
+    def start(*arguments, workers=0, host=server.url, locustfile=LOCUSTFILES / "locustfile.py", **variables):
+        port, command = check_port(0), ["-m", "locust", "-f", locustfile]
+        options = ["--web-host", "127.0.0.1", "--web-port", str(port), *(("--host", host) if host else ())]
+        options += ["--user-id", user, "--init-balance", str(START), *(("--master",) if workers else ())]
+        site = LocustSite(Child(LOCUST, [*command, *options, *arguments], [log, log], **variables), log, port)
+        # Workers ignore their own environment and use the master's settings.
+        ignored = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody"}
+        site.workers = [Child(LOCUST, [*command, "--worker"], [log, log], **ignored) for _ in range(workers)]
+        wait_until(site.is_up)
+        wait_for_workers(site, workers)
+        return site
+
+    yield start
+    sys.stderr.write(log.read_text())  # pytest shows it if the test fails

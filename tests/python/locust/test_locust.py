@@ -4,7 +4,6 @@ import re
 import shlex
 
 import pytest
-from command_line import invoke
 from locust_runs import (
     LOCUSTFILES,
     after_first_withdrawals,
@@ -12,7 +11,6 @@ from locust_runs import (
     in_one_and_two_processes,
     needs_locust,
     run_locust,
-    run_program,
 )
 
 import redislock
@@ -194,23 +192,6 @@ def test_prefix_amount_and_jitter_are_used(server, user, processes):
     assert withdrawn == {1, 2, 3, 4, 5, 6}  # 2 ± 4, at least 1
 
 
-def test_argument_takes_precedence_over_its_environment_variable(server, user):
-    arguments = (
-        "--host",
-        server.url,
-        "--user-id",
-        user,
-        "--withdraw-amount",
-        "7",
-        "--init-balance",
-        "100000",
-    )
-    variables = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody", "WITHDRAW_AMOUNT": 1}
-    run = run_locust("LuaUser", *arguments, INIT_BALANCE=1, **variables)
-    assert balance_of(server, user) == 100_000 - 7 * run.ok("withdraw_lua") < 100_000
-    assert balance_of(server, "nobody") is None
-
-
 @in_one_and_two_processes
 def test_lost_money_fails_the_run(server, user, processes):
     task = f"self.client.withdraw_naive({user!r}, 3)"
@@ -231,72 +212,6 @@ def test_without_init_balance_the_balance_is_kept_and_may_be_insufficient(server
     assert "no withdrawal succeeded" in run.log
     assert run.ok("withdraw_lua") > 0  # for Locust, a refusal is not an error
     assert balance_of(server, user) == 2  # less than a withdrawal of 3
-
-
-@pytest.mark.parametrize(
-    ("name", "value"),
-    [
-        ("INIT_BALANCE", "-1"),
-        ("INIT_BALANCE", str(2**53)),
-        ("INIT_BALANCE", "a lot"),
-        ("WITHDRAW_AMOUNT", "0"),
-        ("WITHDRAW_AMOUNT", "2.5"),
-        ("WITHDRAW_AMOUNT", str(10**15)),
-        ("AMOUNT_JITTER", "±1"),
-        ("MAX_RETRIES", "often"),
-        ("MAX_RETRIES", "0" * 20 + "2000000"),
-        ("REDIS_CONN", "redis://localhost:port"),
-        ("REDIS_CONN", "http://localhost"),
-    ],
-)
-def test_invalid_environment_variable_is_reported(name, value):
-    assert name in run_locust(code=2, **{name: value}).message()
-
-
-@pytest.mark.parametrize(
-    ("command", "expected"),
-    [
-        ("locustfile.py --host http://localhost:8089", "--host: .*locust/service.py"),
-        ("locustfile.py --host redis://:s3same@localhost:port", "--host: "),
-        ("bank.py --strategy sql", "--strategy .* lua, lock, watch or naive, not 'sql'"),
-        ("bank.py --plan /nowhere", "--plan .*/nowhere: No such file"),
-        ("flash_sale.py --strategy lock --per-user-limit 1", "--per-user-limit .* strategy lua"),
-        ("flash_sale.py --orders 0", "--orders .* integer from 1"),
-        ("service.py --host redis://localhost", "--host .* like http://localhost:8000"),
-        ("service.py --host http://x --refused-codes no", "--refused-codes .* status codes like"),
-        ("service.py --host http://x --send-as xml", r"--send-as \(SEND_AS\) .* json or query, not 'xml'"),
-        ("service.py --host http://x --withdraw-amount 0", "--withdraw-amount .* an integer"),
-    ],
-)
-def test_invalid_argument_is_reported(command, expected):
-    file, *arguments = command.split()
-    run = run_locust(*arguments, file=file, code=2)
-    assert re.match(f"redislock: {expected}", run.message())
-    assert "s3same" not in run.log
-
-
-@pytest.mark.parametrize(
-    ("base", "body", "expected"),
-    [
-        ("User", 'accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
-        ("User", 'accounts = lambda *_: {"a": "5"}', "not '5'"),
-        ("User", 'accounts = lambda *_: {"": 5}', "user must not be empty"),
-        ("User", 'accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
-        ("User", 'failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
-        ("SwarmUser", 'strategy = "sql"', "strategy must be one of"),
-        ("SwarmUser", 'keys = "cold"', "keys must be one of"),
-        ("SwarmUser", "accounts = lambda *_: {}", "accounts .* at least 1"),
-    ],
-)
-def test_invalid_user_class_is_reported_before_anything_starts(base, body, expected):
-    source = f"""
-        from redislock.locust import RedisLock{base}
-
-        class Wrong(RedisLock{base}):
-            tasks = [print]
-            {body}
-    """
-    assert re.search(expected, run_locust(file=None, source=source, code=2).message())
 
 
 @in_one_and_two_processes
@@ -403,39 +318,3 @@ def test_reservations_and_transfers_pass_the_consistency_check(server, user, pro
     run = run_locust(*processes, file=None, source=source, until=until, REDIS_CONN=server.url)
     assert "consistency check: passed\n" in run.log
     assert set(run.requests) == {"reserve", "confirm", "cancel", "reservations", "move", "transfer", "change"}
-
-
-# --- examples --------------------------------------------------------------------------------
-
-GUIDE = (LOCUSTFILES.parent / "docs" / "how-to" / "locust.md").read_text(encoding="utf-8")
-
-
-def test_example_in_the_docstring_works(server, user):
-    text = run_program("import json, redislock.locust; print(json.dumps(redislock.locust.__doc__))")
-    example = re.search(r"(?ms)^    from locust.*?\n\n(?=\S)", text)[0]
-    with redislock.Client(server.url, prefix=user) as client:
-        client.init("alice", 10**9)
-    run = run_locust(file=None, source=example, REDIS_CONN=server.url, REDISLOCK_PREFIX=user)
-    assert run.ok("withdraw_lua") > 0
-
-
-def run_user_of_the_guide(name, **options):
-    """Run a user class of the guide with the guide's first command."""
-    (code,) = (each for each in re.findall(r"(?ms)^```python\n(.*?)^```$", GUIDE) if f"class {name}(" in each)
-    arguments = shlex.split(re.search(r"(?m)^locust -f buyer\.py (.*)$", GUIDE)[1])
-    return run_locust(*arguments, file=None, source=code, users=None, **options)
-
-
-def test_first_example_of_the_guide_works(server, user):
-    variables = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user}
-    init = shlex.split(re.search(r"(?m)&& redislock (init .*)$", GUIDE)[1])
-    assert invoke(*init, **variables).exit_code == 0
-    run = run_user_of_the_guide("Buyer", **variables)
-    assert run.failures == {"withdraw_lua": 0}
-    assert balance_of(server, "gina", prefix=user) == 10**9 - 3 * run.ok("withdraw_lua") < 10**9
-
-
-@pytest.mark.ci
-def test_careless_user_of_the_guide_loses_money(server, user):
-    run = run_user_of_the_guide("CarelessBuyer", code=1, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
-    assert "consistency check: lost " in run.log

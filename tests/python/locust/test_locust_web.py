@@ -1,12 +1,9 @@
 """Locust's web UI in a browser, with the tab "Withdrawals", for one or several processes."""
 
 import json
-import os
 import re
 import shutil
 import signal
-import sys
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -15,88 +12,13 @@ from itertools import pairwise
 
 import pytest
 import redis
-import waiting
-from fork_server import LOCUST, Child
-from locust_runs import LATE_INIT, LOCUSTFILES, needs_locust
+from locust_runs import LOCUSTFILES, needs_locust
+from locust_site import START, TIMEOUT, wait_for_workers, wait_until
 from web_application import serve
 
 import redislock
-from redislock._servers.redis import check_port
 
 pytestmark = needs_locust
-
-TIMEOUT = 60
-START = 100_000_000
-
-
-def wait_until(condition):
-    """Look less often than usual, because each look is a request."""
-    return waiting.wait_until(lambda: condition() or time.sleep(0.05), TIMEOUT)
-
-
-class LocustSite:
-    """A running Locust with a web UI."""
-
-    def __init__(self, process, log, port):
-        self.process = process
-        self.log = log
-        self.url = f"http://127.0.0.1:{port}"
-
-    def get(self, path):
-        with urllib.request.urlopen(self.url + path, timeout=TIMEOUT) as response:
-            return json.loads(response.read())
-
-    def fetch(self, path):
-        """Return the headers and the text of a page."""
-        with urllib.request.urlopen(self.url + path, timeout=TIMEOUT) as response:
-            return f"{response.headers}{response.read().decode()}"
-
-    def post(self, path, **form):
-        body = urllib.parse.urlencode(form).encode()
-        with urllib.request.urlopen(self.url + path, body, timeout=TIMEOUT) as response:
-            return json.loads(response.read())
-
-    def press_reset(self):
-        urllib.request.urlopen(f"{self.url}/stats/reset", b"", timeout=TIMEOUT).close()
-
-    def is_up(self):
-        assert self.process.poll() is None, self.log.read_text()
-        try:
-            return self.get("/stats/requests")
-        except (urllib.error.URLError, ConnectionError):
-            return None
-
-    def ok(self, name):
-        """Return the number of successful requests that the table shows."""
-        header, *rows = self.get("/withdrawals/data")["table"] or [()]
-        counts = {row[0]: dict(zip(header, row, strict=True)).get("ok", "0") for row in rows}
-        return int(counts.get(name, "0").replace(",", ""))
-
-    def stop(self, number=signal.SIGTERM):
-        os.kill(self.process.pid, number)
-        return self.process.wait(), self.log.read_text()
-
-
-@pytest.fixture
-def start(server, user, tmp_path):
-    """Start Locust with the given arguments and any number of workers."""
-    log = tmp_path / "locust.log"
-    log.touch()
-
-    def start(*arguments, workers=0, host=server.url, locustfile=LOCUSTFILES / "locustfile.py", **variables):
-        port, command = check_port(0), ["-m", "locust", "-f", locustfile]
-        options = ["--web-host", "127.0.0.1", "--web-port", str(port), *(("--host", host) if host else ())]
-        options += ["--user-id", user, "--init-balance", str(START), *(("--master",) if workers else ())]
-        site = LocustSite(Child(LOCUST, [*command, *options, *arguments], [log, log], **variables), log, port)
-        # Workers ignore their own environment and use the master's settings.
-        ignored = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody"}
-        site.workers = [Child(LOCUST, [*command, "--worker"], [log, log], **ignored) for _ in range(workers)]
-        wait_until(site.is_up)
-        wait_for_workers(site, workers)
-        return site
-
-    yield start
-    sys.stderr.write(log.read_text())  # pytest shows it if the test fails
 
 
 @pytest.fixture(scope="module")
@@ -121,11 +43,6 @@ def browser(tmp_path_factory):
     with webdriver.Chrome(options, service) as driver:
         driver.set_page_load_timeout(TIMEOUT)
         yield driver
-
-
-def wait_for_workers(site, workers):
-    if workers:
-        wait_until(lambda: site.get("/stats/requests").get("worker_count") == workers)
 
 
 def count_in_table(browser, name):
@@ -292,91 +209,6 @@ def test_every_start_counts_from_zero(start, server, user, workers):
     assert log.count("consistency check: passed") == 2
 
 
-def stop_and_check(site, client, user):
-    """Stop the run after its first withdrawals, and check that all of them were counted."""
-    wait_until(lambda: site.get("/withdrawals/data")["running"] and site.ok("withdraw_lua"))
-    site.post("/stop")
-    assert site.get("/withdrawals/data")["consistency"] == "passed"
-    assert client.balance(user) == START - 3 * site.ok("withdraw_lua")
-
-
-@pytest.fixture
-def locustfile_with(tmp_path):
-    """Return the argument for two locustfiles: the usual one, and one with the given code."""
-
-    def locustfile_with(source):
-        (tmp_path / "more.py").write_text(source, encoding="utf-8")
-        return f"{LOCUSTFILES / 'locustfile.py'},{tmp_path / 'more.py'}"
-
-    return locustfile_with
-
-
-@pytest.mark.ci
-def test_worker_that_misses_the_start_is_counted(start, locustfile_with, blocking_client, user):
-    site = start("LuaUser", workers=1, locustfile=locustfile_with(LATE_INIT))
-    site.post("/swarm", user_count=2, spawn_rate=2)
-    stop_and_check(site, blocking_client, user)
-
-
-@pytest.mark.ci
-def test_stop_during_the_ramp_up(start):
-    """Locust continues the ramp-up of --autostart after a stop."""
-    site = start("LuaUser", "--autostart", "-u", "4", "-r", "1", "--reset-stats", workers=1)
-    wait_until(lambda: site.ok("withdraw_lua"))
-    site.post("/stop")
-    wait_until(lambda: re.search("Spawning is complete|All users spawned", site.log.read_text()))
-    assert site.get("/stats/requests")["user_count"] == 0
-    assert site.get("/withdrawals/data")["consistency"] == "passed"
-    assert site.ok("withdraw_lua")
-    site.post("/swarm", user_count=1, spawn_rate=1)
-    wait_until(lambda: site.get("/stats/requests")["user_count"])
-
-
-@pytest.mark.ci
-def test_worker_that_reads_start_and_stop_together(start, blocking_client, user):
-    site = start("LuaUser", "--loglevel", "DEBUG", workers=1)
-    site.post("/swarm", user_count=2, spawn_rate=2)
-    stop_and_check(site, blocking_client, user)
-    os.kill(site.workers[0].pid, signal.SIGSTOP)
-    site.post("/swarm", user_count=2, spawn_rate=2)
-    wait_until(lambda: site.log.read_text().count("Currently spawned users") == 2)
-    stopping = waiting.in_background(lambda: site.post("/stop"))
-    wait_until(lambda: site.log.read_text().count("Sending stop message") == 2)
-    os.kill(site.workers[0].pid, signal.SIGCONT)
-    stopping.result()
-    withdrawn = 3 * site.ok("withdraw_lua")  # usually nothing
-    expected = "passed" if withdrawn else "not possible: no withdrawal succeeded"
-    assert site.get("/withdrawals/data")["consistency"] == expected
-    assert blocking_client.balance(user) == START - withdrawn
-    site.post("/swarm", user_count=2, spawn_rate=2)
-    stop_and_check(site, blocking_client, user)
-
-
-SLOW_STOP = """
-import gevent
-from locust import events
-from redislock.locust import RedisLockUser
-
-RedisLockUser.on_stop = lambda _: gevent.sleep(1.5)  # longer than a step of the ramp-up
-
-@events.init.add_listener
-def send_all_messages_before_exit(runner, **_):  # children of the fork server end too quickly for that
-    events.quit.add_listener(lambda **_: runner.client.socket.context.destroy(linger=30_000))
-"""
-
-
-@pytest.mark.ci
-def test_worker_that_quits_during_the_ramp_up(start, locustfile_with, blocking_client, user):
-    site = start("LuaUser", workers=1, locustfile=locustfile_with(SLOW_STOP))
-    site.post("/swarm", user_count=1000, spawn_rate=8)
-    wait_until(lambda: site.ok("withdraw_lua"))
-    os.kill(site.workers[0].pid, signal.SIGTERM)
-    site.workers[0].wait()
-    wait_until(lambda: "consistency check: " in site.log.read_text())
-    assert site.get("/withdrawals/data")["consistency"] == "passed"
-    assert blocking_client.balance(user) == START - 3 * site.ok("withdraw_lua")
-
-
 @pytest.mark.ci
 def test_invalid_form_input_starts_nothing(start):
     site = start()
@@ -407,17 +239,6 @@ def test_lost_money_fails_the_run(start, user, blocking_client):
     code, log = site.stop()
     assert code == 1, log
     assert "consistency check: lost " in log
-
-
-@pytest.mark.ci
-def test_dead_worker_makes_the_check_impossible(start):
-    site = start("LuaUser", workers=2)
-    assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
-    wait_until(lambda: site.ok("withdraw_lua") > 50)
-    os.kill(site.workers[0].pid, signal.SIGKILL)
-    code, log = site.stop()
-    assert code == 1, log
-    assert "not possible: 1 of 2 workers" in log
 
 
 OTHER_CLIENTS = """

@@ -1,0 +1,52 @@
+"""The examples of Locust users in the docstring and in the guide."""
+
+import re
+import shlex
+
+import pytest
+from command_line import invoke
+from locust_runs import (
+    LOCUSTFILES,
+    balance_of,
+    needs_locust,
+    run_locust,
+    run_program,
+)
+
+import redislock
+
+pytestmark = needs_locust
+
+
+GUIDE = (LOCUSTFILES.parent / "docs" / "how-to" / "locust.md").read_text(encoding="utf-8")
+
+
+def test_example_in_the_docstring_works(server, user):
+    text = run_program("import json, redislock.locust; print(json.dumps(redislock.locust.__doc__))")
+    example = re.search(r"(?ms)^    from locust.*?\n\n(?=\S)", text)[0]
+    with redislock.Client(server.url, prefix=user) as client:
+        client.init("alice", 10**9)
+    run = run_locust(file=None, source=example, REDIS_CONN=server.url, REDISLOCK_PREFIX=user)
+    assert run.ok("withdraw_lua") > 0
+
+
+def run_user_of_the_guide(name, **options):
+    """Run a user class of the guide with the guide's first command."""
+    (code,) = (each for each in re.findall(r"(?ms)^```python\n(.*?)^```$", GUIDE) if f"class {name}(" in each)
+    arguments = shlex.split(re.search(r"(?m)^locust -f buyer\.py (.*)$", GUIDE)[1])
+    return run_locust(*arguments, file=None, source=code, users=None, **options)
+
+
+def test_first_example_of_the_guide_works(server, user):
+    variables = {"REDISLOCK_URL": server.url, "REDISLOCK_PREFIX": user}
+    init = shlex.split(re.search(r"(?m)&& redislock (init .*)$", GUIDE)[1])
+    assert invoke(*init, **variables).exit_code == 0
+    run = run_user_of_the_guide("Buyer", **variables)
+    assert run.failures == {"withdraw_lua": 0}
+    assert balance_of(server, "gina", prefix=user) == 10**9 - 3 * run.ok("withdraw_lua") < 10**9
+
+
+@pytest.mark.ci
+def test_careless_user_of_the_guide_loses_money(server, user):
+    run = run_user_of_the_guide("CarelessBuyer", code=1, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
+    assert "consistency check: lost " in run.log

@@ -1,0 +1,95 @@
+"""Arguments and environment variables of Locust runs: their precedence, and invalid values."""
+
+import re
+
+import pytest
+from locust_runs import (
+    balance_of,
+    needs_locust,
+    run_locust,
+)
+
+pytestmark = needs_locust
+
+
+def test_argument_takes_precedence_over_its_environment_variable(server, user):
+    arguments = (
+        "--host",
+        server.url,
+        "--user-id",
+        user,
+        "--withdraw-amount",
+        "7",
+        "--init-balance",
+        "100000",
+    )
+    variables = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody", "WITHDRAW_AMOUNT": 1}
+    run = run_locust("LuaUser", *arguments, INIT_BALANCE=1, **variables)
+    assert balance_of(server, user) == 100_000 - 7 * run.ok("withdraw_lua") < 100_000
+    assert balance_of(server, "nobody") is None
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("INIT_BALANCE", "-1"),
+        ("INIT_BALANCE", str(2**53)),
+        ("INIT_BALANCE", "a lot"),
+        ("WITHDRAW_AMOUNT", "0"),
+        ("WITHDRAW_AMOUNT", "2.5"),
+        ("WITHDRAW_AMOUNT", str(10**15)),
+        ("AMOUNT_JITTER", "±1"),
+        ("MAX_RETRIES", "often"),
+        ("MAX_RETRIES", "0" * 20 + "2000000"),
+        ("REDIS_CONN", "redis://localhost:port"),
+        ("REDIS_CONN", "http://localhost"),
+    ],
+)
+def test_invalid_environment_variable_is_reported(name, value):
+    assert name in run_locust(code=2, **{name: value}).message()
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("locustfile.py --host http://localhost:8089", "--host: .*locust/service.py"),
+        ("locustfile.py --host redis://:s3same@localhost:port", "--host: "),
+        ("bank.py --strategy sql", "--strategy .* lua, lock, watch or naive, not 'sql'"),
+        ("bank.py --plan /nowhere", "--plan .*/nowhere: No such file"),
+        ("flash_sale.py --strategy lock --per-user-limit 1", "--per-user-limit .* strategy lua"),
+        ("flash_sale.py --orders 0", "--orders .* integer from 1"),
+        ("service.py --host redis://localhost", "--host .* like http://localhost:8000"),
+        ("service.py --host http://x --refused-codes no", "--refused-codes .* status codes like"),
+        ("service.py --host http://x --send-as xml", r"--send-as \(SEND_AS\) .* json or query, not 'xml'"),
+        ("service.py --host http://x --withdraw-amount 0", "--withdraw-amount .* an integer"),
+    ],
+)
+def test_invalid_argument_is_reported(command, expected):
+    file, *arguments = command.split()
+    run = run_locust(*arguments, file=file, code=2)
+    assert re.match(f"redislock: {expected}", run.message())
+    assert "s3same" not in run.log
+
+
+@pytest.mark.parametrize(
+    ("base", "body", "expected"),
+    [
+        ("User", 'accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
+        ("User", 'accounts = lambda *_: {"a": "5"}', "not '5'"),
+        ("User", 'accounts = lambda *_: {"": 5}', "user must not be empty"),
+        ("User", 'accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
+        ("User", 'failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
+        ("SwarmUser", 'strategy = "sql"', "strategy must be one of"),
+        ("SwarmUser", 'keys = "cold"', "keys must be one of"),
+        ("SwarmUser", "accounts = lambda *_: {}", "accounts .* at least 1"),
+    ],
+)
+def test_invalid_user_class_is_reported_before_anything_starts(base, body, expected):
+    source = f"""
+        from redislock.locust import RedisLock{base}
+
+        class Wrong(RedisLock{base}):
+            tasks = [print]
+            {body}
+    """
+    assert re.search(expected, run_locust(file=None, source=source, code=2).message())
