@@ -28,7 +28,6 @@ from redislock.cli._common import (
 from redislock.cli._group import REFUSED, USAGE, print_warnings
 from redislock.cli._target import Url, open_target, server_from_environment
 from redislock.demos._cli import chosen_strategies, print_reports, runs_on_sql
-from redislock.demos.race import redis as redis_race
 from redislock.demos.race.diagram import draw
 from redislock.demos.race.model import MAX_BUYERS, logger
 from redislock.demos.race.timeline import TimelinePrinter
@@ -124,6 +123,8 @@ def race(
 
                 finish(sql_race.run(target.url, strategy=name, **options))
             else:
+                from redislock.demos.race import redis as redis_race
+
                 for each in lost_replies:
                     finish(
                         redis_race.run(target.url, strategy=name, lost_reply=each, prefix=prefix, **options)
@@ -140,6 +141,8 @@ def _check_svg(svg: str | None, strategy: str | None) -> None:
 
 def _check_server(url: str | None, *, on_sql: bool) -> None:
     """Before connecting, end the command if a race cannot use the server of --url or the environment."""
+    from redislock.demos.race import redis as redis_race
+
     if not on_sql and (url is not None or server_from_environment() is not None):
         with open_client(url, None, DEFAULT_TIMEOUT) as client:
             redis_race.check_url(client.url)
