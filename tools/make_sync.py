@@ -3,9 +3,9 @@
     python tools/make_sync.py          write the generated modules
     python tools/make_sync.py --check  fail if one of them is not current
 
-Edit only the asyncio modules. This script removes `async`, `await` and `@for_caller`, replaces `Awaitable[T]`
-and `Coroutine[Any, Any, T]` by `T`, and renames the identifiers in `NAMES`. Ruff then removes unused imports
-and formats the code.
+`async_x.py` becomes `generated_x.py`. Edit only the asyncio modules. This script removes `async`, `await` and
+`@for_caller`, replaces `Awaitable[T]` and `Coroutine[Any, Any, T]` by `T`, and renames the identifiers in
+`NAMES`. Ruff then removes unused imports and formats the code.
 
 - A statement whose first line ends with the comment `# asyncio only` is omitted. So is a parameter that has
   this comment and a line of its own.
@@ -38,17 +38,20 @@ class Module:
     """An asyncio module, the blocking module that is generated from it, and their differences."""
 
     source: str
-    target: str
     names: dict[str, str] = dataclasses.field(default_factory=dict)
     """Identifiers to replace, in addition to `NAMES`."""
     words: dict[str, str] = dataclasses.field(default_factory=dict)
     """Text in comments and strings to replace, before `WORDS`."""
 
+    @property
+    def target(self) -> str:
+        """The path of the blocking module."""
+        return self.source.replace("async_", "generated_")
+
 
 MODULES = (
     Module(
         "_client/async_client.py",
-        "_client/client.py",
         names={"loop_waiter": "waiters", "AsyncWaiter": "BlockingWaiter"},
         words={
             "The asyncio client.": "The blocking client, for threads and gevent.",
@@ -69,25 +72,22 @@ MODULES = (
     ),
     Module(
         "_client/async_accounts.py",
-        "_client/accounts.py",
         words={' With the strategy "lock", it may be a coroutine function.': ""},
     ),
-    Module("_client/async_reservation.py", "_client/reservation.py"),
-    Module("_client/async_stock.py", "_client/stock.py"),
+    Module("_client/async_reservation.py"),
+    Module("_client/async_stock.py"),
     Module(
         "_coordination/async_entity.py",
-        "_coordination/entity.py",
         words={"\n                It may be a coroutine function.": ""},
     ),
-    Module("_coordination/async_factories.py", "_coordination/factories.py"),
-    Module("_coordination/async_once.py", "_coordination/once.py"),
-    Module("_coordination/async_quota.py", "_coordination/quota.py"),
-    Module("_coordination/async_rate_limit.py", "_coordination/rate_limit.py"),
-    Module("_locks/async_factories.py", "_locks/factories.py"),
-    Module("_locks/async_held.py", "_locks/held.py"),
+    Module("_coordination/async_factories.py"),
+    Module("_coordination/async_once.py"),
+    Module("_coordination/async_quota.py"),
+    Module("_coordination/async_rate_limit.py"),
+    Module("_locks/async_factories.py"),
+    Module("_locks/async_held.py"),
     Module(
         "_locks/async_drop_in.py",
-        "_locks/drop_in.py",
         words={
             "redis.asyncio": "redis",
             "only the task": "only the thread or greenlet",
@@ -96,10 +96,9 @@ MODULES = (
             '"asyncio"': '"blocking"',
         },
     ),
-    Module("_locks/async_mutex.py", "_locks/mutex.py"),
+    Module("_locks/async_mutex.py"),
     Module(
         "sql/_async_client.py",
-        "sql/_client.py",
         names={"_async_runner": "_runner"},
         words={
             "tasks of one event loop": "threads or greenlets",

@@ -10,7 +10,7 @@ import threading
 from typing import TYPE_CHECKING, Concatenate, ParamSpec, TypeVar
 
 from redislock._base.options import url_in_environment
-from redislock._client.client import Client
+from redislock._client.generated_client import Client
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

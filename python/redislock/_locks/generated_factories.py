@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from redislock import _core
 from redislock._base.errors import LockError
 from redislock._locks.caller import AWAITS, sleep
-from redislock._locks.held import explained
+from redislock._locks.generated_held import explained
+from redislock._locks.generated_mutex import MultiLock, Mutex, RWLock, Semaphore
 from redislock._locks.listing import choose_held, read_lock
-from redislock._locks.mutex import MultiLock, Mutex, RWLock, Semaphore
 from redislock._locks.naming import (
     check_attempts,
     check_function,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from redislock._base.durations import Seconds
-    from redislock._locks.held import HeldLock
+    from redislock._locks.generated_held import HeldLock
     from redislock._locks.listing import ListedLock, LockHolder
     from redislock._locks.target import LockArguments, Name, ReentrantLockArguments
 

@@ -25,7 +25,7 @@ from redislock._client.account_types import (
     seconds_until,
 )
 from redislock._client.budgets import check_payers, read_result, update_quotas
-from redislock._client.reservation import Reservation, run_reserve
+from redislock._client.generated_reservation import Reservation, run_reserve
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -13,12 +13,12 @@ from redislock._base.durations import from_milliseconds, to_milliseconds
 from redislock._base.errors import Error
 from redislock._base.options import list_options
 from redislock._base.waiters import BlockingWaiter
-from redislock._client.accounts import AccountMethods
 from redislock._client.base import BaseClient
-from redislock._client.stock import Stock
-from redislock._coordination.factories import CoordinationFactory
+from redislock._client.generated_accounts import AccountMethods
+from redislock._client.generated_stock import Stock
+from redislock._coordination.generated_factories import CoordinationFactory
 from redislock._locks.clients import register
-from redislock._locks.factories import LockFactory
+from redislock._locks.generated_factories import LockFactory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,7 +13,7 @@ from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.text import to_name
 from redislock._client.budgets import Buyer
-from redislock._coordination.quota import Quota
+from redislock._coordination.generated_quota import Quota
 
 if TYPE_CHECKING:
     from datetime import date
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.reservation import Reservation
+    from redislock._client.generated_reservation import Reservation
     from redislock._coordination.quota_base import PeriodUnit
 
 

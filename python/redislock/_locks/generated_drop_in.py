@@ -10,8 +10,8 @@ from redislock._base.errors import LockError
 from redislock._locks.caller import find_owner
 from redislock._locks.caller import sleep as sleep_here
 from redislock._locks.drop_in_base import BaseDropIn
-from redislock._locks.held import HeldLock, Lost, explained
-from redislock._locks.mutex import Mutex
+from redislock._locks.generated_held import HeldLock, Lost, explained
+from redislock._locks.generated_mutex import Mutex
 from redislock._locks.states import block_here
 from redislock._locks.target import NOT_ACQUIRED, TokenLock
 
