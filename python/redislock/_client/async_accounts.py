@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
-    from redislock._client.budgets import Budget, Holder
+    from redislock._client.budgets import AccountOrStock, Budget
 
 Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"  # asyncio only
 # blocking only: Rule: TypeAlias = "Callable[[Account], int]"
@@ -342,7 +342,7 @@ class AccountMethods:
         found = read_result(await self._run(operation), budgets)
         return found if found.replayed else None
 
-    async def reservations(self, user: Holder, *, timeout: Seconds | None = None) -> OpenReservations:
+    async def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
         """Return the open reservations of an account or a stock. Their `total` is not part of the balance."""
         found = await self._run(self._accounts.reservations(user, timeout))
         return OpenReservations(OpenReservation(*each) for each in found)
@@ -411,7 +411,7 @@ class AccountMethods:
 
     async def change(
         self,
-        user: Holder,
+        user: AccountOrStock,
         rule: Rule,
         *,
         strategy: Literal["watch", "lock"] = "watch",

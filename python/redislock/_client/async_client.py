@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from redislock._base.options import ClientOptions
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.budgets import Holder
+    from redislock._client.budgets import AccountOrStock
 
     # blocking only: from redislock._base.waiters import WaiterKind
     from redislock._core import Health, HistoryEntry
@@ -84,7 +84,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def init(
         self,
-        user: Holder,
+        user: AccountOrStock,
         balance: int,
         *,
         if_missing: bool = False,
@@ -114,13 +114,13 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         operation = self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, {"memo": memo})
         return await self._run(operation, acks)
 
-    async def balance(self, user: Holder, *, timeout: Seconds | None = None) -> int | None:
+    async def balance(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> int | None:
         """Return the balance without reserved money, or None if the account does not exist."""
         return await self._run(self._accounts.balance(user, timeout))
 
     async def deposit(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -151,7 +151,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def withdraw(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         strategy: Strategy = "lua",
@@ -208,7 +208,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def withdraw_lua(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -225,7 +225,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def withdraw_lock(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -263,7 +263,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def withdraw_watch(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -298,7 +298,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def withdraw_increx(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         floor: int | None = None,
@@ -319,18 +319,20 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         return await self._run(operation, acks)
 
     async def withdraw_naive(
-        self, user: Holder, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
+        self, user: AccountOrStock, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
     ) -> Result:
         """Read, compute and write. This loses updates under contention; it is for comparison only."""
         operation = self._accounts.withdraw("naive", user, amount, None, timeout, {"floor": floor})
         return await self._run(operation)
 
-    async def deposit_naive(self, user: Holder, amount: int, *, timeout: Seconds | None = None) -> Result:
+    async def deposit_naive(
+        self, user: AccountOrStock, amount: int, *, timeout: Seconds | None = None
+    ) -> Result:
         """Add to the balance without protection against lost updates; for comparison only."""
         return await self._run(self._accounts.deposit_naive(user, amount, timeout))
 
     async def history(
-        self, user: Holder, limit: int | None = None, *, timeout: Seconds | None = None
+        self, user: AccountOrStock, limit: int | None = None, *, timeout: Seconds | None = None
     ) -> list[HistoryEntry]:
         """Return the latest changes of the balance, newest first.
 
@@ -343,7 +345,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     async def expire(
         self,
-        user: Holder,
+        user: AccountOrStock,
         at: datetime | None,
         *,
         memo: str | None = None,
@@ -366,14 +368,14 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         operation = self._accounts.expire(user, to_milliseconds(at, "at"), timeout, {"memo": memo})
         return await self._run(operation, acks)
 
-    async def expires_at(self, user: Holder, *, timeout: Seconds | None = None) -> datetime | None:
+    async def expires_at(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> datetime | None:
         """Return when an account expires, in UTC. None if it never does, or does not exist."""
         milliseconds = await self._run(self._accounts.expires_at(user, timeout))
         return None if milliseconds is None else from_milliseconds(milliseconds)
 
     async def delete(
         self,
-        user: Holder,
+        user: AccountOrStock,
         *,
         memo: str | None = None,
         acks: Acks | None = None,

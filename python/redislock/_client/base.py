@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from redislock._base.options import ClientOptions
     from redislock._base.statistics import Statistics
-    from redislock._client.budgets import Holder
+    from redislock._client.budgets import AccountOrStock
     from redislock._locks.states import States
 
 # The waiter of each client. Locks and other objects keep it alive after their client was deleted.
@@ -98,7 +98,7 @@ class BaseClient(OnlyCopyable):
         """
         return read_statistics(self._options)
 
-    def keys(self, user: Holder) -> dict[str, str]:
+    def keys(self, user: AccountOrStock) -> dict[str, str]:
         """Return the keys of an account or a stock. `once` is the prefix of its stored results."""
         return self._accounts.keys(user)
 

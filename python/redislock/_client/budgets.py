@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from redislock._core import BudgetReply
 
-Holder: TypeAlias = str | int | BudgetName
+AccountOrStock: TypeAlias = str | int | BudgetName
 """What has a balance and a history: an account or a stock."""
 Budget: TypeAlias = str | int | BudgetName | tuple[str | int | BaseQuota, ...]
 """What can pay: an account, a stock, a quota, or a tuple of accounts and quotas, which pay in this order."""

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
-    from redislock._client.budgets import Budget, Holder
+    from redislock._client.budgets import AccountOrStock, Budget
 Rule: TypeAlias = "Callable[[Account], int]"
 
 # Seconds between two attempts: the longest pause doubles each time.
@@ -337,7 +337,7 @@ class AccountMethods:
         found = read_result(self._run(operation), budgets)
         return found if found.replayed else None
 
-    def reservations(self, user: Holder, *, timeout: Seconds | None = None) -> OpenReservations:
+    def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
         """Return the open reservations of an account or a stock. Their `total` is not part of the balance."""
         found = self._run(self._accounts.reservations(user, timeout))
         return OpenReservations(OpenReservation(*each) for each in found)
@@ -406,7 +406,7 @@ class AccountMethods:
 
     def change(
         self,
-        user: Holder,
+        user: AccountOrStock,
         rule: Rule,
         *,
         strategy: Literal["watch", "lock"] = "watch",

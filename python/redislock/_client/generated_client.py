@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
     from redislock._base.waiters import WaiterKind
-    from redislock._client.budgets import Holder
+    from redislock._client.budgets import AccountOrStock
     from redislock._core import Health, HistoryEntry
 
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
@@ -83,7 +83,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def init(
         self,
-        user: Holder,
+        user: AccountOrStock,
         balance: int,
         *,
         if_missing: bool = False,
@@ -113,13 +113,13 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         operation = self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, {"memo": memo})
         return self._run(operation, acks)
 
-    def balance(self, user: Holder, *, timeout: Seconds | None = None) -> int | None:
+    def balance(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> int | None:
         """Return the balance without reserved money, or None if the account does not exist."""
         return self._run(self._accounts.balance(user, timeout))
 
     def deposit(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -150,7 +150,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def withdraw(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         strategy: Strategy = "lua",
@@ -207,7 +207,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def withdraw_lua(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -224,7 +224,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def withdraw_lock(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -262,7 +262,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def withdraw_watch(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         idempotency_key: str | int | None = None,
@@ -297,7 +297,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def withdraw_increx(
         self,
-        user: Holder,
+        user: AccountOrStock,
         amount: int,
         *,
         floor: int | None = None,
@@ -318,18 +318,18 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         return self._run(operation, acks)
 
     def withdraw_naive(
-        self, user: Holder, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
+        self, user: AccountOrStock, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
     ) -> Result:
         """Read, compute and write. This loses updates under contention; it is for comparison only."""
         operation = self._accounts.withdraw("naive", user, amount, None, timeout, {"floor": floor})
         return self._run(operation)
 
-    def deposit_naive(self, user: Holder, amount: int, *, timeout: Seconds | None = None) -> Result:
+    def deposit_naive(self, user: AccountOrStock, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Add to the balance without protection against lost updates; for comparison only."""
         return self._run(self._accounts.deposit_naive(user, amount, timeout))
 
     def history(
-        self, user: Holder, limit: int | None = None, *, timeout: Seconds | None = None
+        self, user: AccountOrStock, limit: int | None = None, *, timeout: Seconds | None = None
     ) -> list[HistoryEntry]:
         """Return the latest changes of the balance, newest first.
 
@@ -342,7 +342,7 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
 
     def expire(
         self,
-        user: Holder,
+        user: AccountOrStock,
         at: datetime | None,
         *,
         memo: str | None = None,
@@ -365,14 +365,14 @@ class Client(AccountMethods, CoordinationFactory, LockFactory, BaseClient):
         operation = self._accounts.expire(user, to_milliseconds(at, "at"), timeout, {"memo": memo})
         return self._run(operation, acks)
 
-    def expires_at(self, user: Holder, *, timeout: Seconds | None = None) -> datetime | None:
+    def expires_at(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> datetime | None:
         """Return when an account expires, in UTC. None if it never does, or does not exist."""
         milliseconds = self._run(self._accounts.expires_at(user, timeout))
         return None if milliseconds is None else from_milliseconds(milliseconds)
 
     def delete(
         self,
-        user: Holder,
+        user: AccountOrStock,
         *,
         memo: str | None = None,
         acks: Acks | None = None,

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from redislock._base.strategies import Strategy
     from redislock.locust.meter import Changes, Meter
 
-    Holder: TypeAlias = str | int | BudgetName
-    Budget: TypeAlias = Holder | tuple[Any, ...]
+    AccountOrStock: TypeAlias = str | int | BudgetName
+    Budget: TypeAlias = AccountOrStock | tuple[Any, ...]
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -30,11 +30,11 @@ R = TypeVar("R")
 # Each of these functions has the arguments of a request, and returns the changes of a successful one.
 
 
-def _withdrawal(user: Holder, amount: int, **_: Any) -> Changes:
+def _withdrawal(user: AccountOrStock, amount: int, **_: Any) -> Changes:
     return {user: -amount}
 
 
-def _deposit(user: Holder, amount: int, **_: Any) -> Changes:
+def _deposit(user: AccountOrStock, amount: int, **_: Any) -> Changes:
     return {user: amount}
 
 
@@ -46,11 +46,11 @@ def _move(changes: Changes, **_: Any) -> Changes:
     return changes
 
 
-def _reset(user: Holder, *_: Any, **__: Any) -> Changes:
+def _reset(user: AccountOrStock, *_: Any, **__: Any) -> Changes:
     return {user: None}
 
 
-def _expiry(user: Holder, at: datetime | None, **_: Any) -> Changes:
+def _expiry(user: AccountOrStock, at: datetime | None, **_: Any) -> Changes:
     return {} if at is None else {user: None}  # the account may be gone before the check
 
 
@@ -114,13 +114,13 @@ class MeasuredClient:
     expires_at = _measured(redislock.Client.expires_at)
 
     def withdraw(
-        self, user: Holder, amount: int, *, strategy: Strategy = "lua", **options: Any
+        self, user: AccountOrStock, amount: int, *, strategy: Strategy = "lua", **options: Any
     ) -> Result | None:
         """Withdraw with any strategy; the request is called ``withdraw_<strategy>``."""
         request = partial(self._target.withdraw, user, amount, strategy=strategy, **options)
         return self._meter.call(f"withdraw_{strategy}", request, lambda: {user: -amount}, **options)
 
-    def change(self, user: Holder, rule: Callable[[Any], int], **options: Any) -> Result | None:
+    def change(self, user: AccountOrStock, rule: Callable[[Any], int], **options: Any) -> Result | None:
         """Change a balance by the amount that `rule` returns, as `redislock.Client.change` does."""
         amounts: list[int] = []
 
@@ -176,7 +176,7 @@ class MeasuredClient:
         """Return the stock of an item, as `redislock.Client.stock` does."""
         return MeasuredStock(self._target.stock(sku), self._meter)
 
-    def keys(self, user: Holder) -> dict[str, str]:
+    def keys(self, user: AccountOrStock) -> dict[str, str]:
         """Return the keys of an account or a stock, without a request."""
         return self._target.keys(user)
 
