@@ -160,7 +160,7 @@ def functions() -> None:
     assert_type(redislock.withdraw_lua("alice", 3, idempotency_key="k"), Result)
     assert_type(redislock.balance("alice"), int | None)
     assert_type(redislock.history("alice", limit=3), list[HistoryEntry])
-    assert_type(redislock.outcome("alice", "k"), Result | None)
+    assert_type(redislock.default_client().outcome("alice", "k"), Result | None)
     assert_type(redislock.default_client(), Client)
     assert_type(redislock.__version__, str)
     redislock.withdraw_lua("alice", 1.5)  # type: ignore[arg-type]

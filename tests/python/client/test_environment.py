@@ -25,20 +25,20 @@ results["watch"] = redislock.withdraw_watch(user, amount=1).balance
 results["strategy as argument"] = redislock.withdraw(user, 1, strategy="lua").balance
 results["naive"] = redislock.withdraw_naive(user, 1).balance
 results["deposit"] = redislock.deposit(user, 2).balance
-results["deposit_naive"] = redislock.deposit_naive(user, 2).balance
+results["deposit_naive"] = redislock.default_client().deposit_naive(user, 2).balance
 results["balance"] = redislock.balance(user)
 results["history"] = len(redislock.history(user))
-results["outcome"] = redislock.outcome(user, "k").balance
+results["outcome"] = redislock.default_client().outcome(user, "k").balance
 results["reachable"] = bool(redislock.health())
 results["keys"] = redislock.default_client().keys(user)["balance"]
 results["same client"] = redislock.default_client() is redislock.default_client()
-results["delete"] = redislock.delete(user).status
+results["delete"] = redislock.default_client().delete(user).status
 results["balance after delete"] = redislock.balance(user)
 print(json.dumps(results))
 """
 
 
-def test_package_has_a_function_for_each_method(server):
+def test_functions_use_the_default_client(server):
     variables = {"REDIS_CONN": server.url, "REDISLOCK_PREFIX": "shop", "REDISLOCK_MAX_RETRIES": 3}
     assert json.loads(run_python(ALL_FUNCTIONS, stderr=subprocess.STDOUT, **variables)) == {
         "init": 100,
@@ -60,18 +60,32 @@ def test_package_has_a_function_for_each_method(server):
     }
 
 
+METHODS = {name for name, _ in inspect.getmembers(redislock.Client, inspect.isfunction) if name[0] != "_"}
+FUNCTIONS = {"init", "balance", "deposit", "history", "health", "withdraw"} | {
+    f"withdraw_{each}" for each in ("lua", "lock", "watch", "increx", "naive")
+}
+
+
+def test_only_the_most_common_methods_are_also_functions():
+    assert {name for name in METHODS if hasattr(redislock, name)} == FUNCTIONS
+
+
 def test_functions_have_the_signatures_and_docstrings_of_the_methods():
-    names = [name for name, each in vars(redislock.Client).items() if callable(each) and name[0] != "_"]
-    for name in sorted({*names} - {"close", "keys", "stock", "from_url", "from_redis"}):
+    for name in sorted(FUNCTIONS):
         function, method = getattr(redislock, name), getattr(redislock.Client, name)
         assert function.__doc__ == method.__doc__
         parameters = list(inspect.signature(method).parameters.values())[1:]
         assert list(inspect.signature(function).parameters.values()) == parameters
+
+
+def test_asyncio_client_has_these_methods_as_coroutines():
+    for name in sorted(FUNCTIONS | {"deposit_naive", "expire", "expires_at", "delete", "accounts"}):
         method = getattr(redislock.asyncio.Client, name)
         assert inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method)
-        signature = inspect.signature(method).replace(return_annotation=None)
-        async_signature = inspect.signature(getattr(redislock.asyncio.Client, name))
-        assert async_signature.replace(return_annotation=None) == signature
+        assert (
+            inspect.signature(method).parameters
+            == inspect.signature(getattr(redislock.Client, name)).parameters
+        )
 
 
 def test_address_without_a_scheme(monkeypatch, server):

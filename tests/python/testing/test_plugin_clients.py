@@ -100,13 +100,13 @@ def test_fixtures_of_the_user_begin_and_end_on_the_server_of_the_fixture(run_bes
         def shop(redislock_server):
             redislock.init("customer", 1)
             yield redislock.default_client()
-            redislock.delete("customer")  # after the last test, which uses no fixture
+            redislock.default_client().delete("customer")  # after the last test, which uses no fixture
 
         @pytest.fixture
         def account():
             redislock.init("customer", 2)
             yield "customer"
-            redislock.delete("customer")
+            redislock.default_client().delete("customer")
 
         @pytest.mark.parametrize("turn", range(2))
         def test_it(turn, account, shop):
