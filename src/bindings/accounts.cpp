@@ -294,6 +294,8 @@ public:
         return make(timeout, accounts::use_quota, std::move(settings), std::move(request), only_peeks);
     }
 
+    void check_quota(const py::object& quota) const { to_budget(client(), quota); }
+
     operation_ptr reset_quota(const py::object& quota, const py::object& timeout) const {
         return make(timeout, accounts::remove, settings_, accounts::request{{to_budget(client(), quota)}});
     }
@@ -517,6 +519,8 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Delete the next limits of buyers. The result is the next cursor, or ''.")
         .def("quota", &accounts_factory::quota, "quota"_a, "cost"_a = 1, "only_peeks"_a = false, timeout,
              "Add to the usage of a quota. The result is a BudgetReply.")
+        .def("check_quota", &accounts_factory::check_quota, "quota"_a,
+             "Raise an error if its name is invalid.")
         .def_static("check_order", &accounts_factory::check_order, "qty"_a, "order_id"_a,
                     "Only check these arguments.");
 

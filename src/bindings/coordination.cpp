@@ -76,6 +76,20 @@ condition to_condition(bool conditional, const py::object& if_match) {
 
 nanos to_ttl(const py::object& object) { return object.is_none() ? 0 : to_expiry(object, "ttl"); }
 
+nanos to_stale(const py::object& object) { return to_nanos(object, "stale", true); }
+
+std::int64_t to_max_wait_us(const py::object& wait) {
+    return wait.is_none() ? coordination::unlimited_wait_us : to_nanos(wait, "wait", true) / microsecond;
+}
+
+void check_key_and_durations(const py::object& key, const py::object& ttl, const py::object& stale,
+                             const py::object& wait) {
+    to_key(key);
+    to_ttl(ttl);
+    to_stale(stale);
+    to_max_wait_us(wait);
+}
+
 constexpr amount largest_number = 1'000'000'000;
 
 rate make_rate(const py::object& count, const py::object& per, const py::object& burst) {
@@ -130,8 +144,7 @@ public:
     }
 
     operation_ptr once_get(const py::object& key, const py::object& stale, const py::object& timeout) const {
-        return make<record_as_tuple>(timeout, coordination::read_once, space_, to_key(key),
-                                     to_nanos(stale, "stale", true));
+        return make<record_as_tuple>(timeout, coordination::read_once, space_, to_key(key), to_stale(stale));
     }
 
     operation_ptr once_put(const py::object& key, const py::object& value, const py::bytes& token,
@@ -164,7 +177,7 @@ private:
             throw py::value_error("cost must be at most burst + 1, here " +
                                   std::to_string(limit.burst() + 1) + "; more would never be allowed");
         }
-        if (!wait.is_none()) request.max_wait_us = to_nanos(wait, "wait", true) / microsecond;
+        request.max_wait_us = to_max_wait_us(wait);
         return request;
     }
 
@@ -232,6 +245,8 @@ void register_coordination(py::module_& m) {
         .def("once_forget", &coordination_factory::once_forget, "key"_a, "timeout"_a = none,
              "Delete a record. The result is whether it existed.")
         .def("count_retry", &coordination_factory::count_retry, "Add a retry to the statistics.")
+        .def_static("check", &check_key_and_durations, "key"_a, "ttl"_a = none, "stale"_a = 0,
+                    "wait"_a = none, "Raise the error that the operations would raise for these arguments.")
         .def_static("once_lock_name", &coordination_factory::once_lock_name, "key"_a,
                     "Return the name of the lock that a caller of `once` holds while it runs its function.")
         .def_static("sleep", &coordination_factory::sleep, "seconds"_a, "Wait without blocking the driver.");

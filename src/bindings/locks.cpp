@@ -1,6 +1,7 @@
 // _core.Locks: makes operations on locks. Arguments are checked before an operation is created.
 #include <utility>
 
+#include "bindings/acquire_operation.hpp"
 #include "bindings/drivers.hpp"
 #include "bindings/held_lock.hpp"
 #include "bindings/operation_factory.hpp"
@@ -16,62 +17,7 @@ namespace {
 using locks::acquire_options;
 using locks::target;
 
-using target_ptr = std::shared_ptr<const target>;
-
 // ---- operations
-
-[[noreturn]] void raise_deadlock(const std::vector<locks::blocked_owner>& cycle) {
-    std::string text = "deadlock: ";
-    py::list waiters;
-    for (std::size_t i = 0; i < cycle.size(); ++i) {
-        const auto& waiter = cycle[i];
-        text += (i > 0 ? ", " : "") + waiter.owner + " waits for '" + waiter.lock + "'";
-        waiters.append(py::make_tuple(decode(waiter.owner), decode(waiter.lock),
-                                      static_cast<double>(waiter.since_ms) / 1e3));
-    }
-    const auto type = py::module_::import("redislock._base.errors").attr("DeadlockError");
-    const py::object exception = type(decode(text), waiters);
-    PyErr_SetObject(py::type::handle_of(exception).ptr(), exception.ptr());
-    throw py::error_already_set();
-}
-
-// Owns the arguments of its coroutine, which only refers to them.
-class acquire_operation final : public engine::operation_of<locks::acquire_result, python_operation> {
-public:
-    acquire_operation(service_ptr service, target_ptr target, acquire_options options, std::string token)
-        : operation_of(options.round_trip),
-          service_(std::move(service)),
-          target_(std::move(target)),
-          options_(std::move(options)),
-          token_(std::move(token)) {}
-
-    // The caller was interrupted, but the lock may have been acquired: release it.
-    void discard() override {
-        if (!outcome() || !outcome()->held) return;
-        if (auto started = service_->start()) (*started)->release_unwanted(outcome()->held);
-    }
-
-    py::object take_result() override {
-        if (outcome() && !outcome()->cycle.empty()) count(statistics::deadlock);
-        else if (outcome() && !outcome()->held) count(static_cast<std::size_t>(status::lock_busy));
-        else count(outcome());
-        auto result = unwrap(std::move(outcome()));
-        if (!result.cycle.empty()) raise_deadlock(result.cycle);
-        if (!result.held) return py::none();
-        statistics->lock_waits.add(result.held->acquired_at - made_at_);
-        return py::cast(python_held_lock(std::move(result.held), service_, true));
-    }
-
-private:
-    task<result<locks::acquire_result>> body(context& ctx) override {
-        return locks::acquire(ctx, *service_, target_, options_, token_);
-    }
-    service_ptr service_;
-    target_ptr target_;
-    acquire_options options_;
-    std::string token_;
-    const nanos made_at_ = monotonic_now();
-};
 
 // The next three functions take a HeldLock, of which the operation then owns a copy. The copy keeps the lock
 // service running.
@@ -159,6 +105,17 @@ target to_target(const key_space& space, const py::object& names, const py::obje
     return unwrap(target::make(bytes, to_kind(kind), max_holders, space));
 }
 
+acquire_options to_acquire_options(const py::object& lease, const py::object& wait,
+                                   const py::object& max_hold) {
+    acquire_options options;
+    if (!lease.is_none()) options.lease = to_expiry(lease, "lease");
+    if (options.lease != locks::no_lease && options.lease < locks::min_lease)
+        throw py::value_error("lease must be at least 0.003 seconds; a shorter one ends before the reply");
+    options.wait = wait.is_none() ? never : to_nanos(wait, "wait", true);
+    if (!max_hold.is_none()) options.max_hold = to_nanos(max_hold, "max_hold", false);
+    return options;
+}
+
 // ---- operations of interrupted callers
 
 // Not written in Python, because a signal handler could raise at the beginning of `__del__`.
@@ -214,19 +171,13 @@ public:
                           bool detect, bool renew, const py::object& max_hold, bool watched,
                           const py::object& stored_as, const py::object& keep_fence, bool as_keys,
                           const py::object& timeout) const {
-        acquire_options options;
-        if (!lease.is_none()) options.lease = to_expiry(lease, "lease");
-        if (options.lease != locks::no_lease && options.lease < locks::min_lease)
-            throw py::value_error(
-                "lease must be at least 0.003 seconds; a shorter one ends before the reply");
-        options.wait = wait.is_none() ? never : to_nanos(wait, "wait", true);
+        auto options = to_acquire_options(lease, wait, max_hold);
         options.round_trip = timeout_of(timeout);
         if (warn_after_ > 0) options.warn_after = warn_after_;
         options.holds = {statistics(), &statistics()->lock_holds};
         options.barging = !fair;
         options.find_deadlocks = detect;
         options.renew = renew;
-        if (!max_hold.is_none()) options.max_hold = to_nanos(max_hold, "max_hold", false);
         options.report_loss = watched || renew;
         if (!stored_as.is_none()) {
             options.stored_as = to_bytes(stored_as, "token");
@@ -242,6 +193,10 @@ public:
         return std::make_shared<acquire_operation>(service_,
                                                    std::make_shared<const locks::target>(std::move(target)),
                                                    std::move(options), std::move(token_bytes));
+    }
+
+    static void check_durations(const py::object& lease, const py::object& wait, const py::object& max_hold) {
+        to_acquire_options(lease, wait, max_hold);
     }
 
     python_held_lock adopt(const py::object& name, const py::object& token, const py::object& lease,
@@ -384,6 +339,8 @@ void register_locks(py::module_& m) {
              "List holders and waiters of these locks; None: of all locks that are held or waited for.")
         .def("wait_lost", &locks_factory::wait_lost, "lock"_a, "seconds"_a,
              "Wait until a HeldLock is lost. The result is False after `seconds`, or if it was released.")
+        .def_static("check_durations", &locks_factory::check_durations, "lease"_a, "wait"_a, "max_hold"_a,
+                    "Raise the error that `acquire` would raise for these arguments.")
         .def_property_readonly(
             "start", [](const locks_factory& self) { return self.space().start(); },
             "The text before all keys and channels: the prefix and a colon, or nothing for the default "

@@ -111,22 +111,26 @@ void close_coroutine(const py::object& self) {
     wait->driver.attr("abandon")(self);
 }
 
-// The call's argument `acks`, a number or "database". None: as in the options of the client.
+// Checks a call's argument `acks`, a number or "database". Returns nothing for "database". `settings` is null
+// unless the call is for accounts.
+std::optional<std::uint32_t> to_replicas(const py::object& acks, const accounts::settings* settings) {
+    if (!py::isinstance<py::str>(acks)) return to_count(acks, "acks", 0, wire::max_acks);
+    if (acks.cast<std::string>() != "database")
+        throw py::type_error("acks must be a number of replicas, or 'database'");
+    if (settings == nullptr || !settings->client->has_recovery_option)
+        throw py::value_error(
+            "acks='database' is only for changes of accounts, stocks and quotas, by clients with "
+            "recovery=True");
+    return std::nullopt;
+}
+
+// None: as in the options of the client.
 py::object require_acks(py::object self, const py::object& acks) {
-    accounts::settings* settings = fields_of(self.ptr()).operation->account_settings;
-    if (py::isinstance<py::str>(acks)) {
-        if (acks.cast<std::string>() != "database")
-            throw py::type_error("acks must be a number of replicas, or 'database'");
-        if (settings == nullptr || !settings->client->has_recovery_option)
-            throw py::value_error(
-                "acks='database' is only for changes of accounts, stocks and quotas, by clients with "
-                "recovery=True");
-        settings->waits_for_database = true;
-    } else if (!acks.is_none()) {
-        if (settings != nullptr) settings->waits_for_database = false;
-        const auto count = to_count(acks, "acks", 0, wire::max_acks);
-        fields_of(self.ptr()).operation->acks = static_cast<std::uint32_t>(count);
-    }
+    if (acks.is_none()) return self;
+    auto& operation = *fields_of(self.ptr()).operation;
+    const auto replicas = to_replicas(acks, operation.account_settings);
+    if (operation.account_settings != nullptr) operation.account_settings->waits_for_database = !replicas;
+    if (replicas) operation.acks = *replicas;
     return self;
 }
 
@@ -181,6 +185,9 @@ py::handle operation_type;  // set during the import, and never destroyed
 void register_operation(py::module_& m) {
     operation_type = make_type();
     m.attr("Operation") = operation_type;
+    m.def(
+        "check_lock_acks", [](const py::object& acks) { to_replicas(acks, nullptr); }, "acks"_a,
+        "Raise the error that `with_acks` would raise for the operation of a lock.");
 }
 
 py::object wrap_operation(operation_ptr operation) {

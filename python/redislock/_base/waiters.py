@@ -83,10 +83,15 @@ def give_back(result: object) -> None:
         result.give_back()
 
 
-def require_acks(operation: _core.Operation, acks: Acks, options: _core.Options) -> None:
-    """Set who must acknowledge the changes of an operation, instead of the option `acks`."""
+def check_replicas(acks: Acks, options: _core.Options) -> None:
+    """Raise ValueError if `acks` asks for replicas of a server that cannot have any."""
     if isinstance(acks, int) and acks and options.scheme == "memory":
         raise ValueError("acks must be 0 with memory://, which has no replicas")
+
+
+def require_acks(operation: _core.Operation, acks: Acks, options: _core.Options) -> None:
+    """Set who must acknowledge the changes of an operation, instead of the option `acks`."""
+    check_replicas(acks, options)
     operation.with_acks(acks)
 
 

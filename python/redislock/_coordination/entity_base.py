@@ -73,7 +73,7 @@ class BaseEntity(OnlyCopyable, Generic[T]):
     def __init__(self, client: Any, key: str | bytes, *, codec: Codec, ttl: Seconds | None) -> None:
         check_codec(codec)
         self._core: Coordination = client._coordination
-        self._core.entity_put(key, b"", ttl=ttl)  # only checks key and ttl: nothing is sent
+        self._core.check(key, ttl=ttl)
         self._run = client._run
         self._key = key
         self._codec = codec

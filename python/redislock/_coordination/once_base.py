@@ -115,18 +115,17 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         self._key = key
         self._codec = codec
         self._lease = lease
-        self._core.once_put(key, None, b"", 0, ttl)  # only checks ttl: nothing is sent
-        self._core.once_get(key, stale)  # only checks stale
+        self._core.check(key, ttl=ttl, stale=stale)
         if ttl is None and stale:
             raise ValueError("stale needs a ttl, after which the result is stale")
         self._stale = to_seconds("stale", stale)
         self._expiry = None if ttl is None else to_seconds("ttl", ttl) + self._stale
-        self._core.once_put(key, None, b"", 0, self._expiry)  # only checks the sum
+        self._core.check(key, ttl=self._expiry)
         self._wait = to_seconds("wait", wait)
         self._max_hold = to_seconds("max_hold", max_hold)
         self._lock_key = self._core.once_lock_name(key)
         self._open: list[OnceTurn[T]] = []  # the turns of `with` blocks that have not ended
-        self._acquire_operation(None, "w", self._wait)  # only checks lease, wait and max_hold
+        self._locks.check_durations(lease, self._wait, self._max_hold)
 
     @property
     def key(self) -> str | bytes:
@@ -153,13 +152,9 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         """Return the function's return annotation. Raise TypeError if such a result cannot be stored."""
         return _result_codec().return_hint(function, self._codec)
 
-    def _acquire_operation(self, party_id: str | None, kind: str, wait: float | None) -> _core.Operation:
-        """Return the operation that acquires the write lock ("w") or the read lock ("r").
-
-        Without a party, it must not run. Then the process gets no identity yet, which copies of its memory
-        image would share.
-        """
-        token = b"-" if party_id is None else _core.make_token(party_id, self._client._client_name)
+    def _acquire_operation(self, party_id: str, kind: str, wait: float | None) -> _core.Operation:
+        """Return the operation that acquires the write lock ("w") or the read lock ("r")."""
+        token = _core.make_token(party_id, self._client._client_name)
         return self._locks.acquire(
             [self._lock_key],
             kind,

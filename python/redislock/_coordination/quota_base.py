@@ -138,7 +138,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
         self._zone = find_zone(tz)
         # By the clock of this machine. If it is wrong, the server's first reply corrects the period.
         self._set_time(int(time.time()))
-        self._accounts.quota(self)  # only checks the name: nothing is sent
+        self._accounts.check_quota(self)
 
     @property
     def per(self) -> PeriodUnit | None:

@@ -71,7 +71,7 @@ class BaseRateLimit(OnlyCopyable):
     ) -> None:
         self._limit = _core.Rate(rate, per, burst)
         self._core: Coordination = client._coordination
-        self._core.rate_check(key, self._limit, 1, wait)  # only checks key and wait: nothing is sent
+        self._core.check(key, wait=wait)
         self._run = client._run
         self._key = key
         self._rate = rate

@@ -11,7 +11,7 @@ from redislock import _core
 from redislock._base.durations import to_seconds
 from redislock._base.errors import DeadlockError, LockError, LockLostError, LockNotOwnedError
 from redislock._base.log import log_loss, logger
-from redislock._base.waiters import require_acks
+from redislock._base.waiters import check_replicas
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -123,7 +123,6 @@ class Target:
 
     __slots__ = (
         "_client_name",
-        "_client_options",
         "keys",
         "kind",
         "limit",
@@ -154,9 +153,9 @@ class Target:
         self.run = run or client._run
         self.waiter = client._waiter
         self._client_name: str = client._client_name
-        self._client_options: _core.Options = client._options
         if options.acks is not None:
-            self.acquire(b"-", 0)  # only checks `acks`
+            check_replicas(options.acks, client._options)
+            _core.check_lock_acks(options.acks)
 
     @property
     def label(self) -> Any:
@@ -223,7 +222,7 @@ class Target:
 
     def _with_acks(self, operation: Operation) -> Operation:
         if self.options.acks is not None:
-            require_acks(operation, self.options.acks, self._client_options)
+            operation.with_acks(self.options.acks)
         return operation
 
     # ---- errors
