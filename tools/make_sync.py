@@ -71,9 +71,12 @@ MODULES = (
         },
     ),
     Module(
-        "_client/async_accounts.py",
+        "_client/async_rules.py",
         words={' With the strategy "lock", it may be a coroutine function.': ""},
     ),
+    Module("_client/async_accounts.py"),
+    Module("_client/async_earlier_requests.py"),
+    Module("_client/async_requests.py"),
     Module("_client/async_reservation.py"),
     Module("_client/async_stock.py"),
     Module(

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
+    from redislock._client.async_earlier_requests import EarlierRequestMethods
 
 
 _UNDO_TIMEOUT = 60.0  # seconds, for the background thread
@@ -28,13 +29,13 @@ Undo = Callable[..., "_core.Operation"]
 
 
 async def run_reserve(
-    owner: Any,
+    client: EarlierRequestMethods,
     call: Callable[[], Any],
     undo: Undo,
     make: Callable[[Any], Reservation],
 ) -> Reservation:
     """Reserve, and return the new reservation. If the caller is interrupted, undo what may be reserved."""
-    cleanup = owner._locks.make_cleanup(undo(timeout=_UNDO_TIMEOUT))
+    cleanup = client._locks.make_cleanup(undo(timeout=_UNDO_TIMEOUT))
     try:
         reservation = make(await call())
         reservation._cleanup = cleanup
@@ -62,7 +63,7 @@ class Reservation(OnlyCopyable):
 
     def __init__(
         self,
-        owner: Any,
+        client: EarlierRequestMethods,
         budget: Any,
         reservation_id: str | int,
         result: Result,
@@ -70,7 +71,7 @@ class Reservation(OnlyCopyable):
         undo: Undo,
         acks: Acks | None,
     ) -> None:
-        self._owner = owner
+        self._client = client
         self._budget = budget
         self._id = reservation_id
         self._undo = undo
@@ -99,14 +100,14 @@ class Reservation(OnlyCopyable):
 
     async def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved."""
-        result: Result = await self._owner.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
+        result: Result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         self._ended = True
         self._cleanup.needed = False
         return result
 
     async def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
         """Let the reservation last for at least `hold` seconds from now."""
-        result: Result = await self._owner.extend(
+        result: Result = await self._client.extend(
             self._budget, self._id, hold, acks=self._acks, timeout=timeout
         )
         return result
@@ -125,7 +126,7 @@ class Reservation(OnlyCopyable):
         if self._ended or os.getpid() != self._process:
             return
         try:
-            await self._owner._run(self._undo())
+            await self._client._run(self._undo())
         except BaseException as failure:  # e.g. the caller was cancelled, or the client is closed
             self._cleanup.run()
             if not isinstance(failure, Error):
@@ -145,7 +146,7 @@ class Reservation(OnlyCopyable):
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
         try:
-            result: Result = await self._owner.confirm(
+            result: Result = await self._client.confirm(
                 self._budget, self._id, amount, memo=memo, acks=self._acks, timeout=timeout
             )
         except (TypeError, ValueError, OverflowError) as error:

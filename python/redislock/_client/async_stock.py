@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
+    from redislock._client.async_requests import RequestMethods
     from redislock._client.async_reservation import Reservation
     from redislock._client.reservation_call import ReservationCall
     from redislock._coordination.quota_base import PeriodUnit
@@ -43,10 +44,10 @@ class Stock(OnlyCopyable, BudgetName):
         ...     await reservation.confirm()  # tickets and money: all or none
     """
 
-    def __init__(self, client: Any, sku: str | int) -> None:
+    def __init__(self, client: RequestMethods, sku: str | int) -> None:
         super().__init__(to_name("sku", sku), "stock")
         self._client = client
-        client.keys(self)  # checks the name
+        client._accounts.keys(self)  # checks the name
 
     async def set(
         self,
@@ -151,7 +152,7 @@ class Stock(OnlyCopyable, BudgetName):
             IdempotencyMismatchError: the id was used for another quantity, another user or a reservation.
         """
         budgets = self._budgets_of(qty, order_id, user, limit)
-        options = {
+        options: dict[str, Any] = {
             "idempotency_key": order_id,
             "idempotency_ttl": idempotency_ttl,
             "memo": Buyer(user),
@@ -184,16 +185,16 @@ class Stock(OnlyCopyable, BudgetName):
         See `Client.reserve`, and `order` for `user` and `limit`.
         """
         budgets = dict.fromkeys(self._budgets_of(qty, order_id, user, limit), qty)
-        call: ReservationCall[Reservation] = self._client.reserve(
+        buyer: Any = Buyer(user)  # the core also accepts this as a memo
+        return self._client.reserve(
             budgets,
             order_id,
             hold=hold,
             idempotency_ttl=idempotency_ttl,
-            memo=Buyer(user),
+            memo=buyer,
             acks=acks,
             timeout=timeout,
         )
-        return call
 
     async def delete(self, *, acks: Acks | None = None, timeout: Seconds | None = None) -> Result:
         """Delete the stock like `Client.delete`, and then the limits of its buyers.

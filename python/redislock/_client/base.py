@@ -7,6 +7,7 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from redislock import _core
+from redislock._base.client_parts import ClientParts
 from redislock._base.credentials import thread_for
 from redislock._base.options import add_account_defaults, make_options, split_options
 from redislock._base.pickling import OnlyCopyable
@@ -21,13 +22,12 @@ if TYPE_CHECKING:
     from redislock._base.options import ClientOptions
     from redislock._base.statistics import Statistics
     from redislock._client.budgets import AccountOrStock
-    from redislock._locks.states import States
 
 # The waiter of each client. Locks and other objects keep it alive after their client was deleted.
 _waiters: weakref.WeakKeyDictionary[Any, _core.Options] = weakref.WeakKeyDictionary()
 
 
-class BaseClient(OnlyCopyable):
+class BaseClient(OnlyCopyable, ClientParts):
     """The methods of a client that send nothing. The constructor checks the options, and does not connect."""
 
     _instead_of_pickling = "pass the URL, and create a client in the other process"
@@ -45,14 +45,12 @@ class BaseClient(OnlyCopyable):
         self._prefix: str = account_options["prefix"]
         self._accounts = _core.Accounts(self._options, **account_options)
         self._locks = _core.Locks(self._options, warn_after, self._prefix)
-        # For `redislock.Lock`, which shares its locks with redis-py.
         self._locks_without_prefix = (
             _core.Locks(self._options, warn_after) if self._locks.start else self._locks
         )
         self._client_name = self._options.client_name
-        self._encoding = "utf-8", "strict"  # of the names of locks, as arguments for `str.encode`
-        # The `States` of reentrant locks, see `states_for`. Only the lock objects keep them alive.
-        self._reentrant: weakref.WeakValueDictionary[Any, States] = weakref.WeakValueDictionary()
+        self._encoding = "utf-8", "strict"
+        self._reentrant = weakref.WeakValueDictionary()  # only the lock objects keep the states alive
         self._coordination = _core.Coordination(self._options, self._prefix)
 
     @classmethod

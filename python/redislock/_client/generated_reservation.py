@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
+    from redislock._client.generated_earlier_requests import EarlierRequestMethods
 
 
 _UNDO_TIMEOUT = 60.0  # seconds, for the background thread
@@ -29,13 +30,13 @@ Undo = Callable[..., "_core.Operation"]
 
 
 def run_reserve(
-    owner: Any,
+    client: EarlierRequestMethods,
     call: Callable[[], Any],
     undo: Undo,
     make: Callable[[Any], Reservation],
 ) -> Reservation:
     """Reserve, and return the new reservation. If the caller is interrupted, undo what may be reserved."""
-    cleanup = owner._locks.make_cleanup(undo(timeout=_UNDO_TIMEOUT))
+    cleanup = client._locks.make_cleanup(undo(timeout=_UNDO_TIMEOUT))
     try:
         reservation = make(call())
         reservation._cleanup = cleanup
@@ -63,7 +64,7 @@ class Reservation(OnlyCopyable):
 
     def __init__(
         self,
-        owner: Any,
+        client: EarlierRequestMethods,
         budget: Any,
         reservation_id: str | int,
         result: Result,
@@ -71,7 +72,7 @@ class Reservation(OnlyCopyable):
         undo: Undo,
         acks: Acks | None,
     ) -> None:
-        self._owner = owner
+        self._client = client
         self._budget = budget
         self._id = reservation_id
         self._undo = undo
@@ -100,14 +101,14 @@ class Reservation(OnlyCopyable):
 
     def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved."""
-        result: Result = self._owner.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
+        result: Result = self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         self._ended = True
         self._cleanup.needed = False
         return result
 
     def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
         """Let the reservation last for at least `hold` seconds from now."""
-        result: Result = self._owner.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
+        result: Result = self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
         return result
 
     def __enter__(self) -> Self:
@@ -124,7 +125,7 @@ class Reservation(OnlyCopyable):
         if self._ended or os.getpid() != self._process:
             return
         try:
-            self._owner._run(self._undo())
+            self._client._run(self._undo())
         except BaseException as failure:  # e.g. the caller was cancelled, or the client is closed
             self._cleanup.run()
             if not isinstance(failure, Error):
@@ -144,7 +145,7 @@ class Reservation(OnlyCopyable):
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
         try:
-            result: Result = self._owner.confirm(
+            result: Result = self._client.confirm(
                 self._budget, self._id, amount, memo=memo, acks=self._acks, timeout=timeout
             )
         except (TypeError, ValueError, OverflowError) as error:

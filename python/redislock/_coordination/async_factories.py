@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal, overload
 
+from redislock._base.client_parts import ClientParts
 from redislock._coordination.async_entity import Entity
 from redislock._coordination.async_once import Once
 from redislock._coordination.async_quota import Quota
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from redislock._coordination.quota_base import PeriodUnit
 
 
-class CoordinationFactory:
+class CoordinationFactory(ClientParts):
     """Creates entities, rate limits, quotas and `Once` objects that use this client."""
 
     @overload

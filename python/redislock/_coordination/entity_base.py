@@ -12,8 +12,9 @@ from redislock._base.pickling import OnlyCopyable
 from redislock._locks.naming import check_retries
 
 if TYPE_CHECKING:
+    from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
-    from redislock._core import Coordination, Operation
+    from redislock._core import Operation
 
 Codec: TypeAlias = Literal["json", "bytes"]
 """How a value is stored: as JSON, or as unchanged bytes."""
@@ -70,9 +71,9 @@ def retry_delay(retry: int) -> float:
 class BaseEntity(OnlyCopyable, Generic[T]):
     """The methods of an entity that send nothing."""
 
-    def __init__(self, client: Any, key: str | bytes, *, codec: Codec, ttl: Seconds | None) -> None:
+    def __init__(self, client: ClientParts, key: str | bytes, *, codec: Codec, ttl: Seconds | None) -> None:
         check_codec(codec)
-        self._core: Coordination = client._coordination
+        self._core = client._coordination
         self._core.check(key, ttl=ttl)
         self._run = client._run
         self._key = key

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from types import ModuleType
     from typing import Self
 
+    from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
     from redislock._locks.scope import Owner
@@ -96,7 +97,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
 
     def __init__(
         self,
-        client: Any,
+        client: ClientParts,
         key: str | bytes,
         *,
         ttl: Seconds | None,
@@ -109,8 +110,8 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         check_codec(codec)
         _result_codec()  # now, and not when a result must be stored
         self._client = client
-        self._core: _core.Coordination = client._coordination
-        self._locks: _core.Locks = client._locks
+        self._core = client._coordination
+        self._locks = client._locks
         self._run = client._run
         self._key = key
         self._codec = codec

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from datetime import UTC, date, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, get_args
 
 from redislock._base.import_lock import import_lock
 from redislock._base.limits import MAX_AMOUNT
@@ -16,7 +16,8 @@ from redislock._base.text import to_name
 if TYPE_CHECKING:
     from datetime import tzinfo
 
-    from redislock._core import Accounts, BudgetReply
+    from redislock._base.client_parts import ClientParts
+    from redislock._core import BudgetReply
 
 PeriodUnit: TypeAlias = Literal["hour", "day", "week", "month", "year"]
 
@@ -111,7 +112,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
 
     def __init__(
         self,
-        client: Any,
+        client: ClientParts,
         name: str | int,
         limit: int,
         per: PeriodUnit | None,
@@ -128,7 +129,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
             raise TypeError(f"limit must be an int, not {type(limit).__name__}")
         if not 0 <= limit <= MAX_AMOUNT:
             raise ValueError("limit must be from 0 to 10^15-1")
-        self._accounts: Accounts = client._accounts
+        self._accounts = client._accounts
         self._run = client._run
         unit = to_name("per", per or "ever")
         kind = f"quota:{unit}" if buyer is None else f"limit:{unit}:{buyer}"

@@ -14,7 +14,7 @@ from redislock._base.pickling import OnlyCopyable
 if TYPE_CHECKING:
     from typing import Self
 
-    from redislock._core import Coordination
+    from redislock._base.client_parts import ClientParts
 
 _MICROSECONDS = 1e6  # per second
 
@@ -61,7 +61,7 @@ class BaseRateLimit(OnlyCopyable):
 
     def __init__(
         self,
-        client: Any,
+        client: ClientParts,
         key: str | bytes,
         rate: int,
         per: Seconds,
@@ -70,7 +70,7 @@ class BaseRateLimit(OnlyCopyable):
         wait: Seconds | None,
     ) -> None:
         self._limit = _core.Rate(rate, per, burst)
-        self._core: Coordination = client._coordination
+        self._core = client._coordination
         self._core.check(key, wait=wait)
         self._run = client._run
         self._key = key

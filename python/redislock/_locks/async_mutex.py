@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from redislock import _core
+    from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
     from redislock._locks.scope import Owner, Party
     from redislock._locks.states import State
@@ -44,7 +45,7 @@ class BaseLock(NotPicklable):
 
     def __init__(
         self,
-        client: Any,
+        client: ClientParts,
         names: tuple[Name, ...],
         options: LockOptions,
         *,
@@ -335,7 +336,7 @@ class RWLock(NotPicklable):
 
     _instead_of_pickling = "create a lock with the same name in the other process"
 
-    def __init__(self, client: Any, name: Name, options: LockOptions) -> None:
+    def __init__(self, client: ClientParts, name: Name, options: LockOptions) -> None:
         self._client = client
         self._options = options
         self.name = name

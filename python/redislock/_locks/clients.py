@@ -15,13 +15,14 @@ from redislock._base.state_lock import state_lock
 if TYPE_CHECKING:
     from collections.abc import Callable, MutableMapping
 
+    from redislock._base.client_parts import ClientParts
     from redislock._core import Operation
 
 _classes: dict[str, Any] = {}  # "blocking" and "asyncio"
 # The clients that were created for redis-py clients, by their connection pool, or by the client of a cluster.
 # Each comes with the settings from which it was created.
-_by_pool: MutableMapping[Any, dict[str, Any]] = weakref.WeakKeyDictionary()
-_by_url: MutableMapping[tuple[str, str], Any] = weakref.WeakValueDictionary()
+_by_pool: MutableMapping[Any, dict[str, tuple[list[Any], ClientParts]]] = weakref.WeakKeyDictionary()
+_by_url: MutableMapping[tuple[str, str], ClientParts] = weakref.WeakValueDictionary()
 
 
 def register(api: str, client_class: type[Any]) -> None:
@@ -30,17 +31,17 @@ def register(api: str, client_class: type[Any]) -> None:
 
 
 @functools.lru_cache(maxsize=64)
-def _client_of_url(api: str, url: str) -> Any:
+def _client_of_url(api: str, url: str) -> ClientParts:
     client = _classes[api](url)
     with state_lock:  # `lru_cache` lets several threads call this at once, but they need the same client
         return _by_url.setdefault((api, url), client)
 
 
-def client_for(api: str, given: Any) -> Any:
+def client_for(api: str, given: Any) -> ClientParts:
     """Return the client for a lock of this API; `given` is the lock's argument `redis`."""
     client_class = _classes[api]
     if isinstance(given, client_class):
-        return given
+        return given  # type: ignore[no-any-return]  # mypy does not know the registered classes
     if isinstance(given, str):
         return _client_of_url(api, given)
     if isinstance(given, tuple(_classes.values())):
@@ -64,12 +65,12 @@ def client_for(api: str, given: Any) -> Any:
     return clients[api][1]
 
 
-def runner_for(api: str, given: Any, client: Any) -> Callable[[Operation], Any]:
+def runner_for(api: str, given: Any, client: ClientParts) -> Callable[[Operation], Any]:
     """Return the function that runs the operations of a lock; `given` is the lock's argument `redis`.
 
     If that is a redis-py client, all errors are also instances of redis-py's classes.
     """
-    run: Callable[[Operation], Any] = client._run
+    run = client._run
     if given is client or isinstance(given, str):
         return run
 

@@ -108,7 +108,7 @@ class BaseDropIn(NotPicklable):
         ).checked()
         client = client_for(self._api, redis)
         run = runner_for(self._api, redis, client)
-        self._encoding: tuple[str, str] = client._encoding
+        self._encoding = client._encoding
         self._mutex = self._mutex_class(client, (name,), options, locks=client._locks_without_prefix, run=run)
         self._target = self._mutex._target
         self._timeout = timeout

@@ -10,6 +10,7 @@ import functools
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
+from redislock._base.client_parts import ClientParts
 from redislock._base.errors import LockError
 from redislock._locks.caller import AWAITS, sleep
 from redislock._locks.generated_held import explained
@@ -39,12 +40,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class LockFactory:
+class LockFactory(ClientParts):
     """Creates and lists the locks of a client."""
-
-    _encoding: tuple[str, str]
-    _locks: _core.Locks
-    _run: Any
 
     @explain_timeout
     def lock(

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 from redislock._base.state_lock import state_lock
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable
+    from collections.abc import Hashable, MutableMapping
 
+    from redislock._base.client_parts import ClientParts
     from redislock._locks.scope import Owner
 
 _CLEANUP_SIZE = 64  # owners of one lock; beyond this number, owners that have ended are removed
@@ -119,11 +120,11 @@ class States(dict["weakref.ref[Owner]", State]):
         return None
 
 
-def states_for(client: Any, identity: Hashable, *, reentrant: bool) -> States:
+def states_for(client: ClientParts, identity: Hashable, *, reentrant: bool) -> States:
     """Return the `States` for a new lock. Reentrant locks of a client with equal `identity` share them."""
     if not reentrant:
         return States()
-    registry: weakref.WeakValueDictionary[Any, States] = client._reentrant
+    registry: MutableMapping[Hashable, States] = client._reentrant
     states = registry.get(identity)
     if states is not None:
         return states

@@ -16,6 +16,7 @@ from redislock._base.waiters import check_replicas
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
     from redislock._core import Locks, Operation
 
@@ -135,7 +136,7 @@ class Target:
 
     def __init__(
         self,
-        client: Any,
+        client: ClientParts,
         names: tuple[Name, ...],
         kind: str,
         options: LockOptions,
@@ -149,10 +150,10 @@ class Target:
         self.kind = kind
         self.limit = limit
         self.options = options
-        self.locks: Locks = locks or client._locks
+        self.locks = locks or client._locks
         self.run = run or client._run
         self.waiter = client._waiter
-        self._client_name: str = client._client_name
+        self._client_name = client._client_name
         if options.acks is not None:
             check_replicas(options.acks, client._options)
             _core.check_lock_acks(options.acks)

@@ -6,45 +6,41 @@ from __future__ import annotations
 import sys
 import time
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from redislock._base.arguments import check_integer, check_seconds
-from redislock._base.errors import ClosedError, ConfigurationError, Error
+from redislock._base.errors import ClosedError, Error
 from redislock._base.limits import MAX_RETRIES
 from redislock._base.options import environment_retries
-from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import Result, transfer_changes
-from redislock._base.strategies import names_on
 from redislock.sql import _accounts, _health, _history, _idempotency, _migration
 from redislock.sql._arguments import check_amount, check_balance, check_floor, check_name
-from redislock.sql._call import Call
+from redislock.sql._base import BaseClient
 from redislock.sql._database import open_url, use_engine
 from redislock.sql._errors import RefusedError
-from redislock.sql._request import Outcome, Request
+from redislock.sql._request import Outcome
 from redislock.sql._results import to_result, to_stored_result
 from redislock.sql._runner import Engine, Runner
 from redislock.sql._strategies import STRATEGIES, atomic, for_update, read_then_write
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
     from typing import Self, TypeAlias, Unpack
 
     from redislock._base.durations import Seconds
     from redislock._base.strategies import SqlStrategy
     from redislock._core import Health, HistoryEntry
-    from redislock.sql._idempotency import Strategy
+    from redislock.sql._call import Call
     from redislock.sql._options import Atomic, ForUpdate, Naive, Optimistic
     from redislock.sql._runner import Connection
-    from redislock.sql._transactions import Transaction
 
     Balances: TypeAlias = Mapping[str, int] | Mapping[int, int] | Mapping[str | int, int]
 
-T = TypeVar("T")
 _MAX_CONNECTIONS: Final = 10_000
 _MAX_HISTORY: Final = 2**31 - 1
 
 
-class Client(OnlyCopyable):
+class Client(BaseClient):
     """Accounts in one PostgreSQL or SQLite database. Nothing is opened before the first call.
 
     Methods, results, statuses and errors are those of `redislock.Client`.
@@ -75,8 +71,6 @@ class Client(OnlyCopyable):
         max_connections: only for a URL: maximum number of connections.
         client_name: only for a URL: the ``application_name`` of the connections on PostgreSQL.
     """
-
-    _instead_of_pickling = "pass the URL, and create a client in the other process"
 
     def __init__(
         self,
@@ -119,26 +113,6 @@ class Client(OnlyCopyable):
     def engine(self) -> Engine:
         """The SQLAlchemy engine: the application's, or the one that the client has created for its URL."""
         return cast("Engine", self._database.engine)
-
-    @property
-    def url(self) -> str:
-        """The URL of the database, without the password."""
-        return self._database.url
-
-    @property
-    def dialect(self) -> str:
-        """The kind of the database: "postgresql" or "sqlite"."""
-        return self._database.dialect
-
-    @property
-    def strategies(self) -> tuple[SqlStrategy, ...]:
-        """The strategies that exist on this database."""
-        return cast(
-            "tuple[SqlStrategy, ...]", names_on("sqlite" if self.dialect == "sqlite" else "postgresql")
-        )
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__module__}.{type(self).__qualname__} {self.url}>"
 
     def migrate(self, *, timeout: Seconds | None = None) -> None:
         """Create the tables if they are missing. Several processes may call this at the same time."""
@@ -391,49 +365,6 @@ class Client(OnlyCopyable):
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-    def _check_strategy(self, strategy: str, key: object, connection: object) -> None:
-        if strategy not in STRATEGIES:
-            raise ValueError(f"strategy must be one of {', '.join(STRATEGIES)}")
-        if strategy == "naive" and key is not None:
-            raise ValueError("the naive strategy does not support idempotency_key")
-        if connection is not None and strategy not in ("atomic", "for_update"):
-            raise ValueError(f"with connection=, strategy must be atomic or for_update, not {strategy}")
-        if strategy not in self.strategies:
-            raise ConfigurationError(
-                f"SQLite does not support the strategy {strategy!r}: it locks the whole file, not rows; "
-                f"use PostgreSQL, or one of the strategies {', '.join(self.strategies)}"
-            )
-
-    def _make_request(
-        self,
-        changes: Mapping[Any, int],
-        strategy: str,
-        key: str | int | None,
-        ttl: Seconds | None,
-        floor: int | None = None,
-    ) -> Request:
-        return Request(
-            changes={check_name("user", user): change for user, change in changes.items()},
-            strategy=strategy,
-            floor=self._floor if floor is None else check_floor(floor),
-            history_limit=self._history_limit,
-            key=None if key is None else check_name("idempotency_key", key),
-            ttl_ms=round(1000 * (self._ttl if ttl is None else check_seconds("idempotency_ttl", ttl))),
-        )
-
-    def _make_call(self, work: Callable[[Transaction], T], timeout: Seconds | None) -> Call[T]:
-        seconds = self._timeout if timeout is None else check_seconds("timeout", timeout)
-        return Call(self._database, work, seconds, self._lock_wait, self._lock_lease)
-
-    def _make_change(self, strategy: Strategy, request: Request, timeout: Seconds | None) -> Call[Outcome]:
-        call = self._make_call(partial(_idempotency.apply_once, strategy=strategy, request=request), timeout)
-        call.is_change = strategy is not read_then_write  # otherwise, `naive` would be safe on SQLite
-        if request.key is not None:
-            call.has_key = True
-            # A repetition must find the stored result of the first attempt.
-            call.timeout = min(call.timeout, request.ttl_ms / 1000 / 2)
-        return call
 
     def _get_result(
         self,

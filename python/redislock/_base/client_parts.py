@@ -1,0 +1,25 @@
+"""The members of a client that its methods and objects use, such as locks and quotas."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, MutableMapping
+
+    from redislock import _core
+
+
+class ClientParts:
+    """The type of a Redis client in the layers below it. The client's constructor sets all members."""
+
+    _options: _core.Options
+    _accounts: _core.Accounts
+    _coordination: _core.Coordination
+    _locks: _core.Locks
+    _locks_without_prefix: _core.Locks  # for `redislock.Lock`, which shares its locks with redis-py
+    _client_name: str
+    _encoding: tuple[str, str]  # of the names of locks, as arguments for `str.encode`
+    _reentrant: MutableMapping[Any, Any]  # the `States` of reentrant locks, see `states_for`
+    _waiter: Any  # a `BlockingWaiter` or an `AsyncWaiter`
+    _run: Callable[..., Any]  # runs an operation; with asyncio, its result must be awaited

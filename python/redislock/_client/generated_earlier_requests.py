@@ -1,0 +1,195 @@
+# Generated from async_earlier_requests.py by tools/make_sync.py. Do not edit.
+"""Calls about an earlier request: confirming, cancelling or extending a reservation, refunds and queries."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from redislock._base.client_parts import ClientParts
+from redislock._client.account_types import (
+    OpenReservation,
+    OpenReservations,
+)
+from redislock._client.budgets import read_result
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from redislock._base.acks import Acks
+    from redislock._base.durations import Seconds
+    from redislock._base.result import Result
+    from redislock._client.budgets import AccountOrStock, Budget
+
+
+class EarlierRequestMethods(ClientParts):
+    """The methods of a client that find or change an earlier request."""
+
+    def confirm(
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        amount: int | Mapping[Any, int] | None = None,
+        *,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Charge all budgets of a request. What is left of the reserved money goes back to them.
+
+        A request is charged at most once. If `amount` is more than was reserved, the balances pay the
+        difference, down to the `floor` of `reserve`. If the reservation has expired, they pay everything. A
+        quota counts the whole amount, even beyond its limit; inside a tuple, only up to its limit.
+
+        An order, which takes from a stock, is paid completely or not at all, and never with more than was
+        reserved. If a budget cannot pay what is no longer reserved, the order is cancelled for good: this and
+        every later `confirm` or `reserve` return ``insufficient``. Quotas pay for it only within their
+        limits.
+
+        Args:
+            budget: one of the request's budgets, or the dict that was given to `reserve`.
+            reservation_id: the id that was given to `reserve`.
+            amount: what to charge; it can be 0, or more than was reserved. Default: the reserved amount. If
+                the budgets have different units, a dict: ``{tokens: 900}``. Budgets that it does not name are
+                charged what was reserved, except that the amount of a stock also applies to the buyer's
+                limit.
+            idempotency_ttl: how long the server stores the result. Default: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call.
+
+        Returns:
+            A result with status ``ok``, ``partial`` (a budget was too low; see `shortfalls`),
+            ``insufficient`` (only for an order), ``refunded`` (it was confirmed earlier, and then refunded
+            completely) or ``missing`` (no such reservation, it was cancelled, or none of the accounts exists
+            any more).
+
+        Raises:
+            IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
+            ValueError: `amount` does not fit the reservation.
+        """
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
+        return read_result(self._run(operation, acks), budgets)
+
+    def cancel(
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        *,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Return the money of a reservation to all its budgets. `budget` is one of them.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (there is no such reservation any more). The result's
+            `state` tells whether it was confirmed or has expired. If it was not confirmed, a later `confirm`
+            returns ``missing``.
+        """
+        operation, budgets = self._accounts.cancel(budget, reservation_id, "", timeout)
+        return read_result(self._run(operation, acks), budgets)
+
+    def extend(
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        hold: Seconds,
+        *,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Let a reservation last for at least `hold` seconds from now.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (there is no such reservation any more).
+        """
+        operation, budgets = self._accounts.extend(budget, reservation_id, hold, timeout)
+        return read_result(self._run(operation, acks), budgets)
+
+    def refund(
+        self,
+        budget: Budget | Mapping[Any, int],
+        id: str | int,  # noqa: A002
+        amount: int | Mapping[Any, int] | None = None,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Give back what a withdrawal, a `move`, an order or a confirmation has charged, in one step.
+
+            client.refund(tickets, order_id, {caps: 1, "ann": 500}, idempotency_key="return-1")
+            client.refund(tickets, order_id)  # the rest
+
+        No budget gets more than it has paid, and a repetition returns the first result. This works as long as
+        the server stores the charge: for its `idempotency_ttl`. After a complete refund, a repetition of the
+        charge changes nothing, and returns ``refunded``.
+
+        In a tuple, the last member that has paid is refunded first. A quota gets nothing if its period is
+        over, and its usage never falls below 0. An account or stock that has expired or was deleted is not
+        created again. All of this counts as refunded.
+
+        Args:
+            budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
+            id: the idempotency key of the charge, or the id of its reservation or order.
+            amount: a number for each budget, if all have paid the same. Or a dict: budgets that it does not
+                name get nothing, except that the amount of a stock also applies to the buyer's limit.
+                Default: all that is left.
+            idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
+                can have 100 keys, which are forgotten together with it.
+            idempotency_ttl: how long the server stores the charge from now on, at least. Default and minimum:
+                that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call.
+
+        Returns:
+            A result with status ``ok``, ``partial`` (an account or stock no longer exists; see `shortfalls`),
+            ``insufficient`` (less than `amount` is left; nothing changes), ``overflow`` or ``missing`` (no
+            such charge; `state` tells whether it is a reservation that was not confirmed).
+
+        Raises:
+            IdempotencyMismatchError: the request has added to a budget, like a deposit or a transfer; or the
+                key was used for a refund with another amount.
+            ValueError: `amount` does not fit the charge, or the charge has 100 keys.
+        """
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation, budgets = self._accounts.refund(budget, id, amount, idempotency_key, timeout, overrides)
+        return read_result(self._run(operation, acks), budgets)
+
+    def outcome(
+        self,
+        budget: Budget | Mapping[Any, int],
+        id: str | int,  # noqa: A002
+        *,
+        timeout: Seconds | None = None,
+    ) -> Result | None:
+        """Return the present state of any request, or None if it is not known. Changes nothing.
+
+            found = client.outcome("acme", "req-81")
+            found.state, found.amounts, found.expires_in  # "reserved", {"acme": 5000}, 117.3
+
+        The server stores a request for `idempotency_ttl` after its last change, and a reservation always
+        until it expires. It stores no refusals of orders and of `reserve`.
+
+        Args:
+            budget: one of the request's budgets.
+            id: its idempotency key, or the id of its reservation or order.
+            timeout: total time of the call.
+
+        Returns:
+            A result with the status of the request, and with `state`, `paid`, `refunded` and `expires_in`. It
+            is false for a reservation that has expired or was cancelled, and after a complete refund. Its
+            balances are those after the request, not the present ones.
+        """
+        operation, budgets = self._accounts.outcome(budget, id, timeout)
+        found = read_result(self._run(operation), budgets)
+        return found if found.replayed else None
+
+    def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
+        """Return the open reservations of an account or a stock. Their `total` is not part of the balance."""
+        found = self._run(self._accounts.reservations(user, timeout))
+        return OpenReservations(OpenReservation(*each) for each in found)
