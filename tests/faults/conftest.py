@@ -10,6 +10,7 @@ import pytest
 import redis
 from clocks import Clock
 from locking import Locker
+from passwords import EVERYTHING, SECRET
 from proxy import Proxy
 from waiting import wait_until
 
@@ -127,3 +128,30 @@ def locker():
 def name(user):
     """The name of a lock that no other test uses."""
     return f"lock-of-{user}"
+
+
+@pytest.fixture
+def acl_server(start_server):
+    """A server with a password and users, and an admin connection to it."""
+    server = start_server(
+        port=0,
+        config={
+            "requirepass": SECRET,
+            "user": [
+                f"admin on >{SECRET} {EVERYTHING}",
+                f"bob on >{SECRET} {EVERYTHING}",
+                f"nomulti on >{SECRET} {EVERYTHING} -multi",
+                f"noexec on >{SECRET} {EVERYTHING} -exec",
+                f"nowatch on >{SECRET} {EVERYTHING} -watch",
+                f"noscript on >{SECRET} {EVERYTHING} -evalsha -eval",
+                f"nokill on >{SECRET} {EVERYTHING} -client +client|id +client|info +client|setname",
+                f"noset on >{SECRET} {EVERYTHING} -set",
+                f"reader on >{SECRET} {EVERYTHING} -@write",
+                f"foreign on >{SECRET} ~other:* &* +@all",
+                f"disabled off >{SECRET} {EVERYTHING}",
+                f"open on nopass {EVERYTHING}",
+            ],
+        },
+    )
+    with redis.Redis.from_url(server.url, password=SECRET, decode_responses=True) as raw:
+        yield server, raw

@@ -213,3 +213,6 @@ class LockScripts:
         seconds, micros = self.client.time()
         refreshed = seconds * 1000 + micros // 1000 - milliseconds * SLOWER
         self.client.zadd(side_key(name, b"alive"), {channel: refreshed}, xx=True)
+
+
+A, B, C, D, E = (make_token(each) for each in "abcde")  # tokens of five owners

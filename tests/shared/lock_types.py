@@ -23,6 +23,7 @@ ALL_LOCKS = {
 }
 
 RENEWED = 1.8  # a lease that is renewed soon, after 0.6 s, but outlasts a pause
+SHORT = {"lease": 0.01, "auto_renew": False}  # options of a lock that expires during the test
 
 with_exclusive_locks = pytest.mark.parametrize("make_lock", EXCLUSIVE_LOCKS.values(), ids=EXCLUSIVE_LOCKS)
 with_all_locks = pytest.mark.parametrize("make_lock", ALL_LOCKS.values(), ids=ALL_LOCKS)

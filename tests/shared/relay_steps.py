@@ -2,10 +2,12 @@
 
 import contextlib
 import sqlite3
+import sys
 
 import pytest
 
 from redislock.recovery.errors import RefusedError
+from redislock.recovery.reconcile import trust_redis
 
 STREAM = "redislock:changes"
 HASH = f"{STREAM}:recovery"
@@ -100,3 +102,21 @@ def before_script(monkeypatch, relay, operation, action):
         return original(name, *arguments, **options)
 
     monkeypatch.setattr(relay.stream, "call", delayed)
+
+
+def switch_on(relay):
+    """Trust Redis. Return the questions that the command has asked."""
+    questions = []
+    trust_redis(relay, questions.append)
+    return " ".join(questions)
+
+
+def decline(command, relay):
+    """Return the question of a command, and answer no."""
+    with pytest.raises(SystemExit) as caught:
+        command(relay, sys.exit)
+    return caught.value.code
+
+
+def interrupt():
+    raise InterruptedError

@@ -115,11 +115,6 @@ RECEIPT = Receipt([Item("tee", decimal.Decimal("9.90"))], dt.datetime(2026, 11, 
 RECEIPT.total = 990
 
 
-@pytest.fixture
-def once(client, user):
-    return client.make("once", user, ttl=60)
-
-
 def returning(client, value, hint=None):
     """Return a function with this return annotation, or a coroutine function."""
 

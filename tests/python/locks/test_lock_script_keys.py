@@ -1,0 +1,130 @@
+"""What the scripts of locks store: leases, fencing tokens, and keys that other programs have changed.
+
+test_lock_scripts.py explains the terms.
+"""
+
+import pytest
+from lock_scripts import LEASE, SLOWER, A, B, C, side_key
+
+# ---- Expired leases and fencing tokens
+
+
+@pytest.mark.parametrize("kind", ["m", "p", "r", "w"])
+def test_expired_lease_is_neither_renewed_nor_extended(scripts, names, kind):
+    name = names[0]
+    scripts.acquire(name, A, kind)
+    assert scripts.renew((name, kind, A)) == [1]
+    scripts.expire_lease(name, A)  # a sorted set still contains the token
+    assert scripts.renew((name, kind, A)) == [0]
+    assert scripts.extend(name, A, kind) == 0
+    assert scripts.holders(name) == set()
+
+
+# A stored fencing token that is later than the server's time, as after its clock was set back.
+AHEAD = 9 * 10**15
+
+
+@pytest.mark.parametrize("kind", ["m", "p", "r", "w"])
+def test_fence_of_a_free_lock_follows_the_previous_one(scripts, bytes_client, names, kind):
+    bytes_client.set(side_key(names[0], b"fence"), AHEAD)
+    for fence in (AHEAD + 1, AHEAD + 2):
+        assert scripts.acquire(names[0], A, kind) == [b"held", b"%d" % fence]
+        scripts.release(names[0], A, kind)
+
+
+@pytest.mark.parametrize("kind", ["m", "p", "w"])
+def test_fence_of_a_lock_that_is_handed_over_follows_the_previous_one(scripts, bytes_client, names, kind):
+    scripts.acquire(names[0], A, kind)
+    scripts.acquire(names[0], B, kind, waiter=1)
+    bytes_client.set(side_key(names[0], b"fence"), AHEAD)
+    scripts.release(names[0], A, kind)
+    assert scripts.claim(names[0], B, kind) == [b"held", b"%d" % (AHEAD + 1)]
+
+
+def test_fences_of_several_locks_follow_their_previous_ones(scripts, bytes_client, names):
+    one, two, _ = names
+    bytes_client.mset({side_key(one, b"fence"): AHEAD, side_key(two, b"fence"): AHEAD + 10})
+    assert scripts.acquire([one, two], A) == [b"held", b"%d,%d" % (AHEAD + 1, AHEAD + 11)]
+
+
+# ---- Keys that another program has overwritten or deleted
+
+
+def test_overwritten_lock_does_not_prevent_the_renewal_of_others(scripts, bytes_client, names):
+    one, two, three = names
+    scripts.acquire(one, A)
+    bytes_client.rpush(two, b"no lock")
+    scripts.acquire(three, A, "p")
+    assert scripts.renew((one, "m", A), (two, "m", A), (three, "p", A)) == [1, 0, 1]
+    assert scripts.renew((two, "p", A), (two, "r", A), (one, "m", A)) == [0, 0, 1]
+
+
+def test_overwritten_lock_does_not_prevent_the_refresh_of_others(scripts, bytes_client, names):
+    one, two, three = names
+    for name in (one, three):
+        scripts.acquire(name, A)
+        scripts.acquire(name, C, waiter=1)
+    scripts.acquire(two, A)
+    scripts.acquire(two, B, waiter=2)
+    bytes_client.delete(two)
+    bytes_client.rpush(two, b"no lock")
+    for name in names:
+        scripts.backdate_refresh(name, milliseconds=500)
+    # 0: its waiters have to queue again, and get the error then
+    assert [each[0] for each in scripts.refresh(*names)] == [1, 0, 1]
+
+
+def test_records_of_deleted_holders_are_removed(scripts, bytes_client, names):
+    scripts.acquire(names[0], A, "p", limit=2)
+    bytes_client.delete(names[0])  # for example evicted
+    scripts.acquire(names[0], B, "p", limit=2)
+    assert bytes_client.hkeys(side_key(names[0], b"holders")) == [B]
+
+
+def test_last_fence_is_kept_while_a_lock_with_a_long_lease_is_renewed(scripts, bytes_client, names):
+    day = 86_400_000
+    scripts.acquire(names[0], A, lease=5 * day)
+    bytes_client.pexpire(side_key(names[0], b"fence"), day)  # as if four days had passed
+    assert scripts.renew((names[0], "m", A), lease=5 * day) == [1]
+    assert bytes_client.pttl(side_key(names[0], b"fence")) > 4 * day
+
+
+def test_side_keys_expire(scripts, bytes_client, names):
+    for kind in "mpw":
+        scripts.acquire(names[0], A, kind)
+        scripts.acquire(names[0], B, kind, waiter=1)
+        for key in bytes_client.keys(b"*" + names[0] + b"*"):
+            assert bytes_client.pttl(key) > 0, key
+        waits = bytes_client.keys(b"redislock:waits:host:1*")
+        assert all(0 < bytes_client.pttl(key) <= LEASE * SLOWER for key in waits)
+        scripts.release(names[0], B, kind)
+        scripts.release(names[0], A, kind)
+        assert bytes_client.keys(b"*" + names[0] + b"*queue") == []
+        bytes_client.delete(*bytes_client.keys(b"*" + names[0] + b"*"))
+    assert bytes_client.keys(b"redislock:waits:host:1*") == []
+
+
+@pytest.mark.parametrize("kind", "mprw")
+def test_repeated_request_finds_that_its_token_holds_the_lock(scripts, names, kind):
+    first = scripts.acquire(names[0], A, kind)
+    assert first[0] == b"held"
+    assert scripts.acquire(names[0], A, kind) == first
+
+
+def test_keys_expire_again_when_the_last_holder_without_a_lease_has_released(scripts, bytes_client, names):
+    scripts.acquire(names[0], A, "r", lease=0)
+    scripts.acquire(names[0], B, "r", lease=60_000)
+    assert bytes_client.pttl(names[0]) == -1
+    assert scripts.release(names[0], A, "r")
+    for key in (names[0], side_key(names[0], b"holders")):
+        assert 0 < bytes_client.pttl(key) <= 60_000
+
+
+def test_claim_removes_the_stored_wait(scripts, bytes_client, names):
+    waits = b"redislock:waits:host:1:nonce"
+    scripts.acquire(names[0], A)
+    scripts.acquire(names[0], B, waiter=1)
+    assert scripts.release(names[0], A)
+    assert bytes_client.hkeys(waits) == [b"b"]
+    assert scripts.claim(names[0], B)[0] == b"held"
+    assert not bytes_client.exists(waits)

@@ -1,0 +1,158 @@
+"""Redis or the database changes while a command of the operator runs, for example by a second command."""
+
+import contextlib
+import sys
+
+import greenlet
+import pytest
+from relay_steps import (
+    before_next,
+    before_script,
+    contents,
+    crash,
+    decline,
+    finish,
+    go_back,
+    interrupt,
+    refusal,
+    switch_on,
+)
+
+import redislock
+from redislock._servers.redis import TemporaryServer
+from redislock.recovery import reconcile
+from redislock.recovery.errors import ConflictError
+from redislock.recovery.reconcile import trust_database, trust_redis
+
+
+def test_redis_that_was_erased_during_the_question_is_not_trusted(
+    bank, relay, make_relay, monkeypatch, copied_ann
+):
+    """One operator reads the question, while the `--trust database` of another one erases the accounts."""
+    first = greenlet.greenlet(lambda: trust_database(relay, print))
+    second = greenlet.greenlet(lambda: trust_redis(make_relay(), pause))
+    pause = greenlet.getcurrent().switch
+    before_next(monkeypatch, reconcile, "_copy_entries", pause)
+    first.switch()
+    assert second.switch() == "The complete copy in the database will be deleted."
+    before_script(monkeypatch, relay, "forget", pause)
+    first.switch()
+    with pytest.raises(ConflictError):
+        second.switch()
+    first.switch()
+    assert bank.balance("ann") == 100
+
+
+def test_trusting_redis_warns_if_another_command_is_about_to_erase_it(
+    relay, make_relay, monkeypatch, copied_ann
+):
+    before_script(monkeypatch, relay, "scan", lambda: trust_redis(make_relay(), sys.exit))
+    with pytest.raises(SystemExit, match="may have lost changes"):
+        trust_database(relay, print)
+
+
+def test_two_commands_do_not_erase_one_side_each(bank, relay, make_relay, monkeypatch, copied_ann):
+    """`--trust database` has failed once and runs again, while `--trust redis` is slow."""
+
+    def fail_before(operation):
+        other = make_relay()
+        before_script(monkeypatch, other, operation, interrupt)
+        with pytest.raises(InterruptedError):
+            trust_database(other, print)
+
+    fail_before("scan")
+    before_next(monkeypatch, relay.tables, "reset", lambda: fail_before("forget"))
+    with pytest.raises(ConflictError):
+        switch_on(relay)
+    trust_database(relay, print)
+    assert bank.balance("ann") == 100
+
+
+def test_command_on_a_former_master_does_not_replace_the_copy_of_the_new_one(
+    relay, make_relay, monkeypatch, running, copied_ann
+):
+    def fail_over():
+        with running(successor):
+            assert client.withdraw("ann", 60, acks="database")
+
+    with TemporaryServer() as new, redislock.Client(new.url, recovery=True, timeout=30) as client:
+        successor = make_relay(new.url)
+        successor.stream.address = relay.stream.address  # as with one DNS name
+        before_next(monkeypatch, relay.tables, "reset", fail_over)
+        with pytest.raises(ConflictError):
+            switch_on(relay)
+        crash(new)
+        finish(successor)
+        assert client.balance("ann") == 40
+
+
+@pytest.mark.parametrize("moment", ["between the two reads", "during the question"])
+def test_redis_is_not_trusted_if_it_has_lost_changes_since_it_was_compared(
+    bank, relay, make_relay, raw, monkeypatch, copied_ann, moment
+):
+    def lose_a_withdrawal(*_):
+        earlier = contents(raw)
+        assert bank.withdraw("ann", 60)
+        finish(relay)
+        go_back(raw, earlier)
+
+    command = make_relay()
+    if moment == "between the two reads":
+        before_script(monkeypatch, command, "read", lose_a_withdrawal)
+    with pytest.raises(ConflictError):
+        trust_redis(command, lose_a_withdrawal if moment == "during the question" else print)
+    assert "may have lost changes" in decline(trust_redis, command)
+    trust_database(relay, print)
+    assert bank.balance("ann") == 40
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("overtaken_by", [trust_database, trust_redis, "a crash"])
+def test_overtaken_command_does_not_make_the_relay_refuse_the_next_snapshot(
+    bank, relay, make_relay, raw, own_server, monkeypatch, copied_ann, overtaken_by
+):
+    def overtake():
+        if overtaken_by == "a crash":
+            crash(own_server)
+            finish(relay)
+        else:
+            overtaken_by(relay, print)
+
+    before_next(monkeypatch, reconcile, "_begin_epoch", overtake)
+    with pytest.raises(ConflictError):
+        trust_database(make_relay(), print)
+    assert bank.withdraw("ann", 60)
+    finish(relay)
+    raw.save()
+    crash(own_server)
+    finish(relay)
+    assert bank.balance("ann") == 40
+
+
+def test_account_that_appears_just_before_the_guard_is_closed(relay, raw, own_server, monkeypatch):
+    raw.flushall()
+    with redislock.Client(own_server.url) as other:
+        before_script(monkeypatch, relay, "close", lambda: other.init("bob", 5))
+        assert "contains accounts" in refusal(relay)
+
+
+def test_copy_that_became_complete_meanwhile_is_not_deleted_after_a_loss(
+    bank, relay, make_relay, raw, monkeypatch, copied_ann
+):
+    """The second command has seen an empty copy, so it had no reason to ask."""
+
+    def complete_the_copy_and_lose_a_withdrawal():
+        earlier = contents(raw)
+        first.switch()
+        assert bank.withdraw("ann", 60)
+        finish(relay)
+        go_back(raw, earlier)
+
+    first, second = greenlet.greenlet(lambda: switch_on(relay)), make_relay()
+    before_script(monkeypatch, relay, "open", greenlet.getcurrent().switch)
+    first.switch()
+    before_script(monkeypatch, second, "close", complete_the_copy_and_lose_a_withdrawal)
+    with contextlib.suppress(ConflictError):
+        assert switch_on(second) == ""
+    trust_database(relay, print)
+    assert bank.balance("ann") == 40
