@@ -1,10 +1,7 @@
 // The operation that acquires a lock, and converts the result for Python.
 #pragma once
 
-#include <memory>
-#include <string>
 #include <utility>
-#include <vector>
 
 #include "bindings/held_lock.hpp"
 #include "bindings/operation_factory.hpp"

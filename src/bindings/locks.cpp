@@ -195,10 +195,6 @@ public:
                                                    std::move(options), std::move(token_bytes));
     }
 
-    static void check_durations(const py::object& lease, const py::object& wait, const py::object& max_hold) {
-        to_acquire_options(lease, wait, max_hold);
-    }
-
     python_held_lock adopt(const py::object& name, const py::object& token, const py::object& lease,
                            bool renew, const py::object& max_hold) const {
         const nanos duration = lease.is_none() ? locks::no_lease : to_expiry(lease, "lease");
@@ -280,9 +276,28 @@ void register_cleanup(py::module_& m) {
         .def("run", &cleanup::run, "Run the operation now, unless it has run or is not needed.");
 }
 
+void check_lock_durations(const py::object& lease, const py::object& wait, const py::object& max_hold) {
+    to_acquire_options(lease, wait, max_hold);
+}
+
 void end_locks() {
     const without_gil released;
     locks::end_all();
+}
+
+void register_lock_functions(py::module_& m) {
+    m.def("check_lock_durations", &check_lock_durations, "lease"_a, "wait"_a, "max_hold"_a,
+          "Raise the error that `Locks.acquire` would raise for these arguments.");
+    m.def(
+        "make_token",
+        [](const std::string& owner, const std::string& client_name) {
+            return py::bytes(locks::make_token(owner, client_name));
+        },
+        "owner"_a, "client_name"_a = "",
+        "Return a unique token that names its owner and contains 128 random bits.");
+    m.def("end_locks", &end_locks,
+          "Release the locks that end with their clients, and stop the background thread.\n\n"
+          "Takes at most one second. Afterwards, no lock can be waited for.");
 }
 
 }  // namespace
@@ -290,6 +305,7 @@ void end_locks() {
 void register_locks(py::module_& m) {
     const auto none = py::none();
     register_cleanup(m);
+    register_lock_functions(m);
     factory_class<locks_factory, 0>(
         m, "Locks", "lock.",
         "Makes operations on locks; does no I/O.\n\n"
@@ -339,22 +355,10 @@ void register_locks(py::module_& m) {
              "List holders and waiters of these locks; None: of all locks that are held or waited for.")
         .def("wait_lost", &locks_factory::wait_lost, "lock"_a, "seconds"_a,
              "Wait until a HeldLock is lost. The result is False after `seconds`, or if it was released.")
-        .def_static("check_durations", &locks_factory::check_durations, "lease"_a, "wait"_a, "max_hold"_a,
-                    "Raise the error that `acquire` would raise for these arguments.")
         .def_property_readonly(
             "start", [](const locks_factory& self) { return self.space().start(); },
             "The text before all keys and channels: the prefix and a colon, or nothing for the default "
             "prefix.");
-    m.def(
-        "make_token",
-        [](const std::string& owner, const std::string& client_name) {
-            return py::bytes(locks::make_token(owner, client_name));
-        },
-        "owner"_a, "client_name"_a = "",
-        "Return a unique token that names its owner and contains 128 random bits.");
-    m.def("end_locks", &end_locks,
-          "Release the locks that end with their clients, and stop the background thread.\n\n"
-          "Takes at most one second. Afterwards, no lock can be waited for.");
 }
 
 }  // namespace redislock::bindings

@@ -130,7 +130,7 @@ py::object require_acks(py::object self, const py::object& acks) {
     auto& operation = *fields_of(self.ptr()).operation;
     const auto replicas = to_replicas(acks, operation.account_settings);
     if (operation.account_settings != nullptr) operation.account_settings->waits_for_database = !replicas;
-    if (replicas) operation.acks = *replicas;
+    if (replicas) operation.acks = replicas;
     return self;
 }
 

@@ -100,17 +100,14 @@ class Reservation(OnlyCopyable):
 
     async def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved."""
-        result: Result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
+        result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         self._ended = True
         self._cleanup.needed = False
         return result
 
     async def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
         """Let the reservation last for at least `hold` seconds from now."""
-        result: Result = await self._client.extend(
-            self._budget, self._id, hold, acks=self._acks, timeout=timeout
-        )
-        return result
+        return await self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
     async def __aenter__(self) -> Self:
         # Call no Python function before `needed` is set, because a signal handler could raise there.
@@ -146,7 +143,7 @@ class Reservation(OnlyCopyable):
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
         try:
-            result: Result = await self._client.confirm(
+            result = await self._client.confirm(
                 self._budget, self._id, amount, memo=memo, acks=self._acks, timeout=timeout
             )
         except (TypeError, ValueError, OverflowError) as error:

@@ -16,11 +16,7 @@ from redislock._base.durations import to_seconds
 from redislock._base.errors import Error
 from redislock._base.result import Result
 from redislock._base.status import Status
-from redislock._client.account_types import (
-    Account,
-    check_rule,
-    seconds_until,
-)
+from redislock._client.account_types import Account, check_rule, seconds_until
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -64,10 +64,9 @@ class Stock(OnlyCopyable, BudgetName):
         confirmation takes from the new level, or fails. The limits of buyers keep their usage. For
         deliveries, use `add`: `set` would overwrite orders that were made since you read the level.
         """
-        result: Result = await self._client.init(
+        return await self._client.init(
             self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout
         )
-        return result
 
     async def add(
         self,
@@ -90,13 +89,11 @@ class Stock(OnlyCopyable, BudgetName):
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
         operation = self._client._accounts.add(self, qty, delivery_id, timeout, overrides)
-        result: Result = await self._client._run(operation, acks)
-        return result
+        return await self._client._run(operation, acks)
 
     async def level(self, *, timeout: Seconds | None = None) -> int | None:
         """Return the units that are not reserved, or None if the stock was never set."""
-        level: int | None = await self._client.balance(self, timeout=timeout)
-        return level
+        return await self._client.balance(self, timeout=timeout)
 
     def limit(
         self,
@@ -165,8 +162,7 @@ class Stock(OnlyCopyable, BudgetName):
             call = self._client.move(dict.fromkeys(budgets, -qty), **options)
         else:
             raise ValueError(f'limit needs the strategy "lua", not {strategy!r}')
-        result: Result = await call
-        return result
+        return await call
 
     def reserve(
         self,
@@ -205,7 +201,7 @@ class Stock(OnlyCopyable, BudgetName):
         Returns:
             A result with status ``ok`` or ``missing`` (there was no stock).
         """
-        result: Result = await self._client.delete(self, acks=acks, timeout=timeout)
+        result = await self._client.delete(self, acks=acks, timeout=timeout)
         cursor = ""
         while cursor := await self._client._run(
             self._client._accounts.delete_limits(self, cursor, timeout), acks

@@ -6,10 +6,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.client_parts import ClientParts
-from redislock._client.account_types import (
-    OpenReservation,
-    OpenReservations,
-)
+from redislock._client.account_types import OpenReservation, OpenReservations
 from redislock._client.budgets import read_result
 
 if TYPE_CHECKING:

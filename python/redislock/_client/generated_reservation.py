@@ -101,15 +101,14 @@ class Reservation(OnlyCopyable):
 
     def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved."""
-        result: Result = self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
+        result = self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         self._ended = True
         self._cleanup.needed = False
         return result
 
     def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
         """Let the reservation last for at least `hold` seconds from now."""
-        result: Result = self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
-        return result
+        return self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
     def __enter__(self) -> Self:
         # Call no Python function before `needed` is set, because a signal handler could raise there.
@@ -145,7 +144,7 @@ class Reservation(OnlyCopyable):
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
         try:
-            result: Result = self._client.confirm(
+            result = self._client.confirm(
                 self._budget, self._id, amount, memo=memo, acks=self._acks, timeout=timeout
             )
         except (TypeError, ValueError, OverflowError) as error:

@@ -64,10 +64,7 @@ class Stock(OnlyCopyable, BudgetName):
         confirmation takes from the new level, or fails. The limits of buyers keep their usage. For
         deliveries, use `add`: `set` would overwrite orders that were made since you read the level.
         """
-        result: Result = self._client.init(
-            self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout
-        )
-        return result
+        return self._client.init(self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout)
 
     def add(
         self,
@@ -90,13 +87,11 @@ class Stock(OnlyCopyable, BudgetName):
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
         operation = self._client._accounts.add(self, qty, delivery_id, timeout, overrides)
-        result: Result = self._client._run(operation, acks)
-        return result
+        return self._client._run(operation, acks)
 
     def level(self, *, timeout: Seconds | None = None) -> int | None:
         """Return the units that are not reserved, or None if the stock was never set."""
-        level: int | None = self._client.balance(self, timeout=timeout)
-        return level
+        return self._client.balance(self, timeout=timeout)
 
     def limit(
         self,
@@ -165,8 +160,7 @@ class Stock(OnlyCopyable, BudgetName):
             call = self._client.move(dict.fromkeys(budgets, -qty), **options)
         else:
             raise ValueError(f'limit needs the strategy "lua", not {strategy!r}')
-        result: Result = call
-        return result
+        return call
 
     def reserve(
         self,
@@ -205,7 +199,7 @@ class Stock(OnlyCopyable, BudgetName):
         Returns:
             A result with status ``ok`` or ``missing`` (there was no stock).
         """
-        result: Result = self._client.delete(self, acks=acks, timeout=timeout)
+        result = self._client.delete(self, acks=acks, timeout=timeout)
         cursor = ""
         while cursor := self._client._run(self._client._accounts.delete_limits(self, cursor, timeout), acks):
             pass

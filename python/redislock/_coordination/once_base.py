@@ -126,7 +126,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         self._max_hold = to_seconds("max_hold", max_hold)
         self._lock_key = self._core.once_lock_name(key)
         self._open: list[OnceTurn[T]] = []  # the turns of `with` blocks that have not ended
-        self._locks.check_durations(lease, self._wait, self._max_hold)
+        _core.check_lock_durations(lease, self._wait, self._max_hold)
 
     @property
     def key(self) -> str | bytes:
