@@ -44,6 +44,7 @@ struct entity_write {
     std::string value;
     nanos ttl = 0;         ///< 0: the value does not expire
     nanos remembered = 0;  ///< how long a repeated request is recognized
+    // NOLINTNEXTLINE(readability-redundant-member-init): callers can omit this member without a warning
     key_space space = {};  ///< adds the client's prefix to `key`
 };
 

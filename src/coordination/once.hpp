@@ -32,6 +32,7 @@ struct once_store {
     std::int64_t fence = 0;  ///< fencing token of the lock
     nanos ttl = 0;           ///< 0: the record does not expire
     once_record record;
+    // NOLINTNEXTLINE(readability-redundant-member-init): callers can omit this member without a warning
     key_space space = {};  ///< adds the client's prefix to the keys
 };
 

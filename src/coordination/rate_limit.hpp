@@ -53,7 +53,8 @@ struct rate_request {
     std::int64_t cost = 1;
     std::int64_t max_wait_us = 0;
     bool read_only = false;  ///< only return the state; do not count the call
-    key_space space = {};    ///< adds the client's prefix to `key`
+    // NOLINTNEXTLINE(readability-redundant-member-init): callers can omit this member without a warning
+    key_space space = {};  ///< adds the client's prefix to `key`
 };
 
 /// A call that would be allowed within `max_wait_us` is allowed, and the caller must wait. The request is
