@@ -14,7 +14,6 @@
 namespace redislock::bindings {
 namespace {
 
-using locks::acquire_options;
 using locks::target;
 
 // ---- operations
@@ -105,9 +104,9 @@ target to_target(const key_space& space, const py::object& names, const py::obje
     return unwrap(target::make(bytes, to_kind(kind), max_holders, space));
 }
 
-acquire_options to_acquire_options(const py::object& lease, const py::object& wait,
-                                   const py::object& max_hold) {
-    acquire_options options;
+locks::acquire_options to_acquire_options(const py::object& lease, const py::object& wait,
+                                          const py::object& max_hold) {
+    locks::acquire_options options;
     if (!lease.is_none()) options.lease = to_expiry(lease, "lease");
     if (options.lease != locks::no_lease && options.lease < locks::min_lease)
         throw py::value_error("lease must be at least 0.003 seconds; a shorter one ends before the reply");

@@ -6,12 +6,9 @@
 #include "types/hash_slot.hpp"
 
 namespace redislock::engine {
-namespace {
 
 // After a failover, some nodes and Sentinels name the old master for a while.
 constexpr nanos outdated_for = 3 * second;
-
-}  // namespace
 
 std::vector<server_backend*> routed_backend::start_round() {
     std::vector<server_backend*> found = sentinels();
