@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from bench.job import Job, Sample
 
-SCRIPT: Final = Path(__file__).parents[1] / "src" / "accounts" / "change.lua"
+SCRIPTS: Final = Path(__file__).parents[1] / "src" / "accounts"
 PREFIX: Final = "redislock"
 AMOUNT: Final = 3
 BALANCE: Final = 4_000_000_000_000
@@ -64,11 +64,11 @@ def keys_of(user: str) -> Keys:
     )
 
 
-def script(path: Path = SCRIPT) -> str:
+def script(path: Path = SCRIPTS / "strategies" / "withdraw_lua.lua") -> str:
     """Return the withdrawal script as the build embeds it, see `cmake/embed_lua.cmake`."""
     return re.sub(
         r"-- include ([a-z_/]+)\n",
-        lambda match: script(SCRIPT.parent / f"{match[1]}.lua"),
+        lambda match: script(SCRIPTS / f"{match[1]}.lua"),
         path.read_text(encoding="utf-8"),
     )
 
@@ -153,5 +153,5 @@ def check_command(url: str) -> None:
     if not all(results) or not expected <= commands:
         raise ConsistencyError(
             f"redislock and the other clients send different commands: {sorted(commands)}. If the installed "
-            f"redislock was built from another {SCRIPT.name}, install it again: pip install ."
+            "redislock was built from other scripts, install it again: pip install ."
         )

@@ -1,9 +1,9 @@
-# Runs at build time (cmake -P) and writes HEADER. It contains each FOLDER/*.lua as a constant of type
+# Runs at build time (cmake -P) and writes HEADER. It contains each script in FOLDER as a constant of type
 # redislock::engine::script, with the name of the file and the SHA-1 that EVALSHA needs. A line "-- include
 # NAME" is replaced with the file NAME.lua, which can be in a subfolder. Always quote variables that contain a
 # script: otherwise CMake interprets semicolons, brackets and backslashes.
 
-file(GLOB paths "${FOLDER}/*.lua") # sorted
+file(GLOB paths "${FOLDER}/*.lua" "${FOLDER}/strategies/*.lua") # sorted
 set(header "// Generated from src/${LAYER}/*.lua by cmake/embed_lua.cmake. Do not edit.
 #pragma once
 

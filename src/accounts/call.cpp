@@ -144,7 +144,7 @@ engine::execute_wait run_call(engine::context& ctx, const settings& settings, co
 call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key) {
     return {.script = &scripts::change,
             .action = action,
-            .policy = idempotency_key.empty() ? engine::resend::never : engine::resend::recorded,
+            .policy = policy_of(idempotency_key),
             .ttl = settings.idempotency_ttl,
             .obeys_backlog = true};
 }

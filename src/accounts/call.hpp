@@ -33,7 +33,12 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
 engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,
                               const call& call);
 
-/// The call of change.lua. Only with an idempotency key may it be sent again after a lost connection.
+/// Only with an idempotency key may a change be sent again after a lost connection.
+inline engine::resend policy_of(std::string_view idempotency_key) noexcept {
+    return idempotency_key.empty() ? engine::resend::never : engine::resend::recorded;
+}
+
+/// The call of change.lua.
 call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key);
 
 /// The recovery hashes of other clients. If one exists, this client must not use the account. They refer to

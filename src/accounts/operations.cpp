@@ -52,12 +52,22 @@ outcome init(engine::context& ctx, const settings& settings, const change& chang
     co_return decode_outcome(*reply, account.id);
 }
 
+outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+                         call changing) {
+    const request account = request_of(change.keys, added, change.idempotency_key, settings.floor);
+    const auto reply = co_await run_call(ctx, settings, account, changing);
+    if (!reply) co_return reply.error();
+    co_return decode_outcome(*reply, account.id);
+}
+
 outcome deposit(engine::context& ctx, const settings& settings, const change& change) {
-    return change_by_script(ctx, settings, change, change.amount, "deposit");
+    return change_by_script(ctx, settings, change, change.amount,
+                            change_call(settings, "deposit", change.idempotency_key));
 }
 
 outcome add(engine::context& ctx, const settings& settings, const change& change) {
-    return change_by_script(ctx, settings, change, change.amount, "add");
+    return change_by_script(ctx, settings, change, change.amount,
+                            change_call(settings, "add", change.idempotency_key));
 }
 
 outcome expire(engine::context& ctx, const settings& settings, const account_keys& keys,

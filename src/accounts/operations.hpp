@@ -8,10 +8,17 @@
 #include <string>
 #include <vector>
 
+#include "accounts/call.hpp"
 #include "accounts/request.hpp"
-#include "accounts/strategies/strategies.hpp"
+#include "engine/task.hpp"
 
 namespace redislock::accounts {
+
+using outcome = engine::task<result<receipt>>;
+
+/// Adds `added` to an account or a stock, with a call from `change_call`.
+outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+                         call changing);
 
 /// Sets the balance, clears the history and ends all reservations. With `if_missing`, keeps an existing
 /// account. `expires_at_ms`: when the account expires; 0: never. Status: ok, or missing if it would have

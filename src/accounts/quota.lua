@@ -1,8 +1,8 @@
 -- Uses one quota. The amount is negative. With the option `peek`, it changes nothing. Each reply contains the usage and the
 -- server's time. The id is random: the record only recognizes a request that the client sends again.
 
--- The fast path, as in change.lua, for the usual use: the quota was used before in this period, and has no reservations.
-local function change_quickly()
+-- The short path, as in change.lua, for the usual use: the quota was used before in this period, and has no reservations.
+local function use_briefly()
   local _, name, amount, floor, _, _, ttl, _, _, options = unpack(ARGV)
   local balance_key, _, _, record_key = unpack(KEYS)
   local begins_at, ends_at = string.match(name, '~(%d+)~(%d+)$')
@@ -23,8 +23,8 @@ local function change_quickly()
   return string.format('status=ok used=%.0f now=%s', -(stored + amount), now)
 end
 
-local quick_reply = change_quickly()
-if quick_reply then return quick_reply end
+local short_reply = use_briefly()
+if short_reply then return short_reply end
 
 -- include ledger/run
 

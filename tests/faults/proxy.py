@@ -83,7 +83,8 @@ class Proxy:
         """Number of connections accepted so far, including refused ones."""
         self.received: dict[Direction, int] = {"request": 0, "reply": 0}
         """Bytes received from either side, including dropped and held ones."""
-        self._requests = bytearray()  # since `count_bytes` was called
+        self.last_requests = bytearray()
+        """The bytes of the requests since `count_bytes` was called."""
         self._pairs: list[_Pair] = []
         self._cuts: collections.deque[_Cut] = collections.deque()
         self._hold_new: set[Direction] = set()  # applied to new connections
@@ -210,7 +211,7 @@ class Proxy:
     def count_bytes(self, call: Callable[[], object]) -> dict[Direction, int]:
         """Return how many bytes of requests and of replies a call needs."""
         before = dict(self.received)
-        self._requests.clear()
+        self.last_requests.clear()
         call()
         return {each: self.received[each] - before[each] for each in BOTH_DIRECTIONS}
 
@@ -222,7 +223,7 @@ class Proxy:
         """
         if direction == "reply" or LONG:
             return list(range(length))
-        ends = [length, *(found.start() for found in re.finditer(rb"\*\d+\r\n\$", self._requests))]
+        ends = [length, *(found.start() for found in re.finditer(rb"\*\d+\r\n\$", self.last_requests))]
         return [each for each in range(length) if each % 19 == 0 or any(abs(each - end) <= 2 for end in ends)]
 
     # --- conditions to wait for
@@ -334,7 +335,7 @@ class Proxy:
             return
         self.received[direction] += len(data)
         if direction == "request":
-            self._requests += data
+            self.last_requests += data
         if direction in pair.dropped or pair.severed:
             return
         cut = self._cuts[0] if self._cuts else None

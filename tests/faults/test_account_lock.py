@@ -2,13 +2,14 @@
 
 import os
 import signal
+import time
 
 import programs
 import pytest
 from changes import count_bytes, warm_up
 from waiting import at_most, in_background, wait_until
 
-from redislock import OutcomeUnknownError, TimeoutError  # noqa: A004
+from redislock import ConfigurationError, OutcomeUnknownError, TimeoutError  # noqa: A004
 
 PROGRAM = """
     import sys, redislock
@@ -29,7 +30,9 @@ def direct(connect, server, user):
     """A client on a direct connection, and an account with a balance of 100."""
     client = connect(server.url)
     client.init(user, 100)
-    client.withdraw_lock("nobody", 1)  # loads the scripts
+    client.init(f"{user}-scripts", 1)
+    for key in (None, None, "refused"):  # loads the scripts that commit, release, and refuse
+        client.withdraw_lock(f"{user}-scripts", 1, idempotency_key=key)
     return client
 
 
@@ -52,10 +55,10 @@ def client(keys, connect, proxy):
 def acquire_reply_size(client, proxy, user):
     """Return the size of the replies to the first request of `withdraw_lock`, which acquires the lock.
 
-    The second one commits the change; its reply is `status=ok balances=98 amounts=-1`.
+    The second one commits the change; its reply is `ok`.
     """
     size = count_bytes(client, proxy, "lock", user, None)["reply"]
-    return size - len("$32\r\nstatus=ok balances=98 amounts=-1\r\n")
+    return size - len("$2\r\nok\r\n")
 
 
 @pytest.fixture
@@ -204,9 +207,45 @@ def test_withdrawal_between_read_and_commit_is_noticed(client, direct, keys, pro
     assert raw.get(keys["balance"]) == "40"
 
 
+@pytest.mark.parametrize("interference", ["deposit", "reservation", "same key"])
+def test_ledger_decides_if_the_account_is_not_as_it_was_read(
+    interference, client, direct, keys, proxy, raw, user
+):
+    proxy.hold("reply")
+    call = in_background(lambda: client.withdraw_lock(user, 1, idempotency_key="order"))
+    wait_until(lambda: raw.exists(keys["lock"]))
+    if interference == "deposit":
+        direct.deposit(user, 5)
+    elif interference == "reservation":  # the balance is 100 again, but 5 more have expired
+        direct.deposit(user, 5)
+        direct.reserve(user, 5, "id", hold=0.001)
+        time.sleep(0.005)
+    elif interference == "same key":
+        direct.withdraw_lua(user, 1, idempotency_key="order")
+        direct.deposit(user, 1)
+    proxy.release()
+    result = call.result(10)
+    assert (result.balance, result.replayed) == ((99, True) if interference == "same key" else (104, False))
+    assert direct.balance(user) == (100 if interference == "same key" else 104)
+    assert not raw.exists(keys["lock"])
+
+
+def test_commit_changes_nothing_if_recovery_was_switched_on_after_the_read(connect, proxy, raw, user):
+    client = connect(proxy.url, prefix=user)
+    client.init("ann", 100)
+    proxy.hold("reply")
+    call = in_background(lambda: client.withdraw_lock("ann", 1, lease=LEASE))
+    wait_until(lambda: raw.exists(client.keys("ann")["lock"]))
+    raw.hset(f"{user}:changes:recovery", "guard", "any")
+    proxy.release()
+    with pytest.raises(ConfigurationError):
+        call.result(10)
+    assert raw.get(client.keys("ann")["balance"]) == "100"
+
+
 def lose_commit(client, proxy, raw, user, *, applied):
     """Lose a commit with an idempotency key before or after it ran, then give the lock to somebody else."""
-    acquire_size = acquire_reply_size(client, proxy, user) + len("_\r\n")  # the empty idempotency record
+    acquire_size = acquire_reply_size(client, proxy, user) + len(":0\r\n")  # the key has no stored result
     warm_up(client, "lock")
     proxy.hold_after("reply", acquire_size - 1)
     call = in_background(lambda: client.withdraw_lock(user, 1, idempotency_key="order"))

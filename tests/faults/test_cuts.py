@@ -217,10 +217,9 @@ def test_connection_lost_after_watch_restarts_at_watch(own_server, make_proxy, c
     client.init(user, 1000)
     count_bytes(client, proxy, "watch", user, "before")
     warm_up(client, "watch")
-    before = proxy.received["request"]
-    # This only reads, because the account is missing. Its name has the same length.
-    assert client.withdraw_watch(user.swapcase(), 1, idempotency_key="before").status == "missing"
-    read_size = proxy.received["request"] - before
+    # This writes nothing, because the account is missing. Its name has the same length.
+    proxy.count_bytes(lambda: client.withdraw_watch(user.swapcase(), 1, idempotency_key="before"))
+    read_size = proxy.last_requests.index(b"TIME\r\n") + len(b"TIME\r\n")
     with redis.Redis.from_url(own_server.url) as other, other.monitor() as monitor:
         # The reply to WATCH arrives; then the connection is cut between MULTI and EXEC.
         warm_up(client, "watch")

@@ -109,7 +109,7 @@ def test_refused_write_of_an_order_a_refund_or_an_expiry_undoes_the_others(start
             assert refused, command
 
 
-def test_refused_write_of_the_fast_path_undoes_the_others(start_server, connect):
+def test_refused_write_of_the_short_path_undoes_the_others(start_server, connect):
     server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
     owner, stock = connect(server.url), connect(server.url, username="u", password="pw").stock("mug")
     owner.stock("mug").set(10)
@@ -121,6 +121,28 @@ def test_refused_write_of_the_fast_path_undoes_the_others(start_server, connect)
             with pytest.raises(redislock.PermissionDeniedError):
                 stock.order(1, "second")
             assert contents(raw) == before, rules
+
+
+@pytest.mark.parametrize("strategy", ["lua", "lock"])
+def test_refused_write_of_a_withdrawal_undoes_the_others(start_server, connect, strategy):
+    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
+    owner = connect(server.url, history_limit=1)
+    client = connect(server.url, username="u", password="pw", history_limit=1)
+    owner.init("ann", 100, expires_at=datetime.now(UTC) + timedelta(hours=5))
+    assert client.withdraw("ann", 1, strategy=strategy)
+    keys = owner.keys("ann")
+    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
+        before = contents(raw)
+        # The history is full, so LTRIM is the last write. The selector allows only the SET of the lock.
+        for rules in ("-lpush", "-ltrim", "-ltrim -del", f"-set (+set ~{keys['lock']})"):
+            if "(" in rules and raw.info()["redis_version"] < "7":
+                continue
+            raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split(" ", 1))
+            with pytest.raises(redislock.PermissionDeniedError):
+                client.withdraw("ann", 1, strategy=strategy, idempotency_key="key")
+            raw.delete(keys["lock"])
+            assert contents(raw) == before, rules
+    assert before[keys["balance"]] == ("99", 5)  # with its expiry
 
 
 def test_full_server_applies_a_call_completely_or_not_at_all(own_server, connect):

@@ -195,7 +195,7 @@ def make_clients(module_server, admin, make_proxy, connect):
     """Make a proxy, a client behind it whose ACL has this rule, and a direct one with all permissions."""
 
     def make(rule):
-        admin.execute_command("ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", rule)
+        admin.execute_command("ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", *rule.split())
         proxy = make_proxy(module_server)
         return proxy, connect(proxy.url, username="shop", password="x"), connect(module_server.url)
 
@@ -288,7 +288,7 @@ def test_order_with_a_lost_lock_sells_nothing(proxy, connect, raw, user):
 
 FORBIDDEN = {
     "order lua": "incrby lpush set",
-    "order lock": "incrby lpush set",
+    "order lock": "decrby,incrby lpush set",  # the ledger replaces a refused commit
     "order watch": "decrby lpush set",
     "order limit": "incrby lpush set",
     "reserve": "zadd incrby set",
@@ -305,7 +305,7 @@ def test_forbidden_command_changes_nothing(kind, make_clients, admin, user):
         return {each: admin.dump(each) for each in admin.keys(f"*{{{user}}}*")}
 
     for command in FORBIDDEN[kind].split():
-        _, restricted, owner = make_clients(f"-{command}")
+        _, restricted, owner = make_clients(" ".join(f"-{each}" for each in command.split(",")))
         operation = OPERATIONS[kind]
         fill(owner, user)
         assert buy(owner, user, f"before {command}")

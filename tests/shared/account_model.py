@@ -6,7 +6,7 @@ MAX_AMOUNT = 10**15 - 1
 MAX_BALANCE = 2**53 - 1
 # The scripts format numbers differently from 2**31 on, and Lua's own format has only 14 digits.
 EDGE_AMOUNTS = [2**31 - 1, 2**31, 2**31 + 1, 10**14 - 1, 10**14, 10**14 + 1, MAX_AMOUNT - 1, MAX_AMOUNT]
-# The fast path accepts 15 digits. Lua's numbers are doubles, which cannot represent all integers above 2**53.
+# The short path accepts 15 digits. Lua's numbers are doubles, which are not exact above 2**53.
 EDGE_BALANCES = [*EDGE_AMOUNTS, 10**15, 10**15 + 1, MAX_BALANCE - MAX_AMOUNT, MAX_BALANCE - 1, MAX_BALANCE]
 HISTORY_LIMIT = 4  # of the compared clients
 

@@ -41,7 +41,7 @@ local function load_decide_save(request, operation)
   return operation.only_reads and (result.items or encode(result)) or save(request, result)
 end
 
--- Returns the reply, and for change.lua the request. If a phase stops, nothing is changed.
+-- Returns the reply, and for ledger/change.lua the request. If a phase stops, nothing is changed.
 local function run(operation)
   local request = read_request()
   local ok, outcome = pcall(load_decide_save, request, operation)

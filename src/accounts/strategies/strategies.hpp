@@ -3,24 +3,14 @@
 // Arguments passed by reference must outlive the task.
 #pragma once
 
-#include "accounts/account.hpp"
-#include "engine/context.hpp"
-#include "engine/task.hpp"
-#include "types/result.hpp"
+#include "accounts/operations.hpp"
 
 namespace redislock::accounts {
-
-using outcome = engine::task<result<receipt>>;
 
 /// One script does everything. One round trip.
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change);
 
-/// The same script for any change. `action` appears in the history. With a `lock_token`, the script first
-/// checks that this token holds the account's lock, and releases the lock at its end.
-outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
-                         std::string_view action, std::string_view lock_token = {});
-
-/// Acquires the account's lock, then commits with a script that checks that the lock is still held. Two round
+/// Acquires the account's lock, reads, decides, and writes if the lock is still held. Two round
 /// trips, plus the wait for a busy lock.
 outcome withdraw_lock(engine::context& ctx, const settings& settings, const change& change);
 
@@ -35,6 +25,12 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
 /// Reads, computes and writes: loses updates under contention. For comparison only.
 outcome withdraw_naive(engine::context& ctx, const settings& settings, const change& change);
 outcome deposit_naive(engine::context& ctx, const settings& settings, const change& change);
+
+/// Sets how often the caller has tried to get the lock or to commit.
+inline result<receipt> with_attempts(result<receipt> ended, std::uint32_t attempts) {
+    if (ended) ended->attempts = attempts;
+    return ended;
+}
 
 using withdraw_function = outcome (*)(engine::context&, const settings&, const change&);
 /// The function that implements a strategy.

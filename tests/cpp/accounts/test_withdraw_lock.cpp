@@ -2,7 +2,9 @@
 // reply.
 #include <gtest/gtest.h>
 
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "accounts/strategies/strategies.hpp"
 #include "strategy_fixture.hpp"
@@ -79,12 +81,23 @@ struct lock_strategy : strategy_test {
         ASSERT_TRUE(words.starts_with(before)) << words;
         token = words.substr(before.size(), words.find(' ', before.size()) - before.size());
     }
-    // Replies that the lock was acquired, with the balance.
-    void grant(std::string balance = "100") const {
-        answer({simple(), bulk(token), bulk(std::move(balance))});
+    // Replies to the first request. `holder` is the token that the lock contains.
+    void reply(const std::string& holder, wire::reply balance = bulk("100"), std::int64_t unusual_keys = 0,
+               std::optional<std::int64_t> records = {}) const {
+        std::vector<wire::reply> replies{holder == token ? simple() : nil(), bulk(holder)};
+        if (records) replies.push_back(number(*records));
+        replies.insert(replies.end(), {number(unusual_keys), std::move(balance), number(0),
+                                       list({bulk("1700000000"), bulk("123456")})});
+        answer(std::move(replies));
     }
-    // Replies that another caller holds the lock.
-    void refuse() const { answer({nil(), bulk("somebody else"), bulk("100")}); }
+    void grant() const { reply(token); }
+    void refuse() const { reply("somebody else"); }
+    // Whether the next request calls the ledger with the token.
+    bool asks_ledger() const {
+        const auto words = reactor.shared().oldest();
+        return words.find(" p:{a}:lock lock a -3 0 1000 ") != std::string::npos &&
+               words.ends_with(" 86400000  " + token);
+    }
     std::string release_arguments() const { return "1 p:{a}:lock " + token; }
     // Whether the next request releases the lock. It uses EVAL, which cannot fail with NOSCRIPT.
     bool releases() const {
@@ -98,20 +111,59 @@ struct lock_strategy : strategy_test {
 TEST_F(lock_strategy, acquires_and_reads_in_one_request_and_commits_with_its_token) {
     auto call = start();
     EXPECT_EQ(token.size(), 32U);
-    EXPECT_EQ(reactor.shared().oldest(),
-              "SET p:{a}:lock " + token + " NX PX 5000 | GET p:{a}:lock | GET p:{a}:balance");
+    EXPECT_EQ(reactor.shared().oldest(), "SET p:{a}:lock " + token +
+                                             " NX PX 5000 | GET p:{a}:lock | EXISTS p:{a}:reservations | GET "
+                                             "p:{a}:balance | LLEN p:{a}:history | TIME");
     EXPECT_EQ(policy(), engine::resend::idempotent);
     grant();
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(
-        words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:lock "
-                        "lock a -3 0 1000  86400000  " +
-                        token))
+        words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:lock p:{a}:reservations " + token +
+                        " 100 3 DECRBY p:{a}:balance 3 3 LPUSH p:{a}:history -3 97 1700000000123 lock"))
         << words;
     EXPECT_EQ(policy(), engine::resend::never);
-    answer({bulk("status=ok balances=97")});
+    answer({bulk("ok")});
     EXPECT_EQ(call->text(), "ok 97");
     EXPECT_TRUE(reactor.shared().sent.empty()) << "the commit released it";
+}
+
+TEST_F(lock_strategy, refuses_in_the_usual_case_and_only_releases_the_lock) {
+    for (const auto& [balance, text] :
+         {std::pair{bulk("2"), "insufficient 2"}, std::pair{nil(), "missing"}}) {
+        auto call = start();
+        reply(token, balance);
+        ASSERT_TRUE(reactor.shared().oldest().ends_with(release_arguments())) << reactor.shared().oldest();
+        EXPECT_FALSE(call->finished()) << "the next call must find the lock free";
+        answer({number(1)});
+        EXPECT_EQ(call->text(), text);
+        EXPECT_TRUE(reactor.shared().sent.empty());
+    }
+}
+
+TEST_F(lock_strategy, leaves_reservations_and_refusals_with_a_key_to_the_ledger) {
+    auto reserved = start();
+    reply(token, bulk("100"), 1);
+    ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
+    answer({bulk("status=ok balances=98")});
+    EXPECT_EQ(reserved->text(), "ok 98");
+    auto refused = start("id");
+    reply(token, bulk("2"), 0, 0);
+    ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
+    answer({bulk("status=insufficient balances=2")});
+    EXPECT_EQ(refused->text(), "insufficient 2");
+    EXPECT_TRUE(reactor.shared().sent.empty());
+}
+
+TEST_F(lock_strategy, ledger_decides_if_the_commit_changes_nothing) {
+    for (const char* reason : {"changed", "refused", "lock_lost"}) {
+        auto call = start();
+        grant();
+        answer({bulk(reason)});
+        ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
+        EXPECT_EQ(policy(), engine::resend::never);
+        answer({bulk("status=ok balances=47")});
+        EXPECT_EQ(call->text(), "ok 47");
+    }
 }
 
 TEST_F(lock_strategy, uses_a_new_token_for_every_call) {
@@ -124,8 +176,9 @@ TEST_F(lock_strategy, uses_a_new_token_for_every_call) {
 
 TEST_F(lock_strategy, repeated_acquire_recognizes_its_own_lock) {
     auto call = start();
-    answer({nil(), bulk(token), bulk("100")});  // the first reply was lost
-    answer({bulk("status=ok balances=97")});
+    answer({nil(), bulk(token), number(0), bulk("100"), number(0),
+            list({bulk("1"), bulk("1")})});  // the first reply was lost
+    answer({bulk("ok")});
     EXPECT_EQ(call->text(), "ok 97");
 }
 
@@ -156,30 +209,28 @@ TEST_F(lock_strategy, acquires_the_lock_when_it_becomes_free) {
     refuse();
     reactor.pass(40 * millisecond);  // longer than any pause
     grant();
-    answer({bulk("status=ok balances=97")});
+    answer({bulk("ok")});
     EXPECT_EQ(call->text(), "ok 97 (2 attempts)");
 }
 
 TEST_F(lock_strategy, commit_after_the_lease_returns_lock_lost) {
     auto call = start();
     grant();
+    answer({bulk("lock_lost")});
     answer({bulk("status=lock_lost")});
     EXPECT_EQ(call->text(), "lock_lost");
     EXPECT_TRUE(reactor.shared().sent.empty()) << "the lock belongs to another caller";
 }
 
-TEST_F(lock_strategy, repeated_request_releases_the_lock_and_is_answered_by_the_script) {
-    for (auto [reply, text] : {std::pair{"status=ok balances=97 replayed=yes", "=ok 97"},
-                               std::pair{"status=mismatch", "idempotency_mismatch"}}) {
+TEST_F(lock_strategy, repeated_request_is_answered_by_the_ledger_without_waiting_for_the_lock) {
+    for (const auto& [answered, text] : {std::pair{"status=ok balances=97 replayed=yes", "=ok 97"},
+                                         std::pair{"status=mismatch", "idempotency_mismatch"}}) {
         auto call = start("id");
-        EXPECT_TRUE(reactor.shared().oldest().ends_with(" | GET p:{a}:once:id")) << reactor.shared().oldest();
-        answer({simple(), bulk(token), bulk("50"), bulk("a record")});
-        ASSERT_TRUE(releases()) << reactor.shared().oldest();
-        answer({number(1)});
-        ASSERT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id lock a -3 0 1000 id 86400000"))
-            << reactor.shared().oldest();
-        answer({bulk(reply)});
+        reply("somebody else", bulk("50"), 1, 1);
+        ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
+        answer({bulk(answered)});
         EXPECT_EQ(call->code(), text);
+        EXPECT_TRUE(reactor.shared().sent.empty());
     }
 }
 
@@ -191,8 +242,7 @@ TEST_F(lock_strategy, releases_the_lock_after_every_error) {
     EXPECT_TRUE(releases());
     reactor.shared().sent.clear();
     auto corrupt = start();
-    grant();
-    answer({bulk("status=corrupt")});
+    reply(token, bulk("ten"));
     EXPECT_EQ(corrupt->code(), "corrupt_balance");
     EXPECT_TRUE(releases());
     reactor.shared().sent.clear();
@@ -211,7 +261,7 @@ TEST_F(lock_strategy, cancelled_acquire_in_flight_is_followed_by_a_release) {
     reactor.settle();
     EXPECT_EQ(call->code(), "cancelled");
     ASSERT_EQ(reactor.shared().sent.size(), 2U) << "the abandoned request, then the release";
-    reactor.shared().answer({simple(), bulk(token), bulk("100")});
+    grant();
     EXPECT_TRUE(releases()) << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::idempotent);
 }
@@ -223,7 +273,7 @@ TEST_F(lock_strategy, cancelled_commit_in_flight_is_followed_by_a_release) {
     reactor.core->cancel(*call);
     reactor.settle();
     EXPECT_EQ(call->code(), "outcome_unknown");
-    answer({bulk("status=ok balances=97")});
+    answer({bulk("ok")});
     EXPECT_TRUE(releases()) << reactor.shared().oldest();
 }
 
@@ -238,11 +288,13 @@ TEST_F(lock_strategy, cancelled_acquire_that_was_not_sent_needs_no_release) {
 TEST_F(lock_strategy, lock_lost_after_a_lost_reply_starts_again) {
     config.lock_wait = 0;
     auto call = start("id");
-    answer({simple(), bulk(token), bulk("100"), nil()});
+    reply(token, bulk("100"), 0, 0);
+    EXPECT_EQ(policy(), engine::resend::recorded);
     reactor.shared().sent.front()->delivery.in_doubt =
         true;  // the connection was lost, and the request sent again
+    answer({bulk("lock_lost")});
     answer({bulk("status=lock_lost")});
-    answer({nil(), bulk("another token"), bulk("100"), nil()});
+    reply("another token", bulk("100"), 0, 0);
     EXPECT_EQ(call->code(), "outcome_unknown")
         << "the lock is busy, so the first commit may still be running";
 }

@@ -23,12 +23,12 @@ wire::reply server_time() { return list({bulk("1700000000"), bulk("123456")}); }
 
 // Replies to the commands under WATCH.
 replies read_replies(wire::reply balance, std::int64_t length = 0) {
-    return {simple(), std::move(balance), number(length), server_time(), number(0)};
+    return {simple(), number(0), std::move(balance), number(length), server_time()};
 }
 // The same if the account has reservations, or if the request has a record.
 replies read_replies_with_other_keys(wire::reply balance) {
     auto all = read_replies(std::move(balance));
-    all.back() = number(1);
+    all[1] = number(1);
     return all;
 }
 replies exec_replies(std::size_t commands) {
@@ -56,8 +56,8 @@ struct watch_strategy : strategy_test {
 TEST_F(watch_strategy, reads_under_watch_and_commits_in_one_request) {
     auto call = start();
     EXPECT_EQ(exclusive_connection().oldest(),
-              "WATCH p:{a}:balance p:{a}:history | GET p:{a}:balance | LLEN p:{a}:history | TIME | "
-              "EXISTS p:{a}:reservations");
+              "WATCH p:{a}:balance p:{a}:history p:{a}:reservations | EXISTS p:{a}:reservations | "
+              "GET p:{a}:balance | LLEN p:{a}:history | TIME");
     EXPECT_EQ(exclusive_connection().sent.front()->batch.policy, engine::resend::read);
     answer_exclusive(read_replies(bulk("100")));
     EXPECT_EQ(exclusive_connection().oldest(),
@@ -70,10 +70,9 @@ TEST_F(watch_strategy, reads_under_watch_and_commits_in_one_request) {
 
 TEST_F(watch_strategy, with_a_key_watches_and_writes_the_record) {
     auto call = start("id");
-    EXPECT_EQ(
-        exclusive_connection().oldest(),
-        "WATCH p:{a}:balance p:{a}:history p:{a}:once:id | GET p:{a}:balance | LLEN p:{a}:history | TIME | "
-        "EXISTS p:{a}:reservations p:{a}:once:id");
+    EXPECT_EQ(exclusive_connection().oldest(),
+              "WATCH p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:id | "
+              "EXISTS p:{a}:reservations p:{a}:once:id | GET p:{a}:balance | LLEN p:{a}:history | TIME");
     answer_exclusive(read_replies(bulk("100")));
     EXPECT_EQ(exclusive_connection().oldest(),
               "MULTI | DECRBY p:{a}:balance 3 | LPUSH p:{a}:history -3 97 1700000000123 watch id | "
@@ -119,21 +118,18 @@ TEST_F(watch_strategy, account_with_reservations_is_changed_by_the_script) {
     EXPECT_EQ(call->text(), "ok 97") << "after expired reservations were returned";
 }
 
-// Reservations may have expired since, and only the script looks for them.
-TEST_F(watch_strategy, too_low_balance_is_checked_again_by_the_script) {
-    for (const auto& [reply, text] : {std::pair{"status=insufficient balances=2", "insufficient 2"},
-                                      std::pair{"status=ok balances=5", "ok 5"}}) {
-        const engine::fake_reactor fresh;
-        auto call = fresh.submit<strategy_call>(&withdraw_watch, config, make_change());
-        fresh.server->exclusive.back()->answer(read_replies(bulk("2")));
-        fresh.settle();
-        EXPECT_TRUE(fresh.shared().oldest().ends_with(
-            " 3 p:{a}:balance p:{a}:history p:{a}:reservations watch a -3 0 1000"))
-            << fresh.shared().oldest();
-        fresh.shared().answer(bulk(reply));
-        fresh.settle();
-        EXPECT_EQ(call->text(), text);
-    }
+TEST_F(watch_strategy, too_low_balance_ends_after_the_read) {
+    auto call = start();
+    answer_exclusive(read_replies(bulk("2")));
+    EXPECT_EQ(call->text(), "insufficient 2");
+    EXPECT_TRUE(reactor.shared().sent.empty());
+}
+
+TEST_F(watch_strategy, too_low_balance_is_left_to_the_ledger_if_reservations_may_return) {
+    auto call = start();
+    answer_exclusive(read_replies_with_other_keys(bulk("2")));
+    answer({bulk("status=ok balances=5")});
+    EXPECT_EQ(call->text(), "ok 5");
 }
 
 TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
@@ -149,7 +145,8 @@ TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
     auto all = read_replies(nil());
     all.insert(all.begin(), simple());  // the reply to UNWATCH
     answer_exclusive(std::move(all));
-    EXPECT_EQ(missing->text(), "missing") << "this status is not recorded";
+    answer({bulk("status=missing")});
+    EXPECT_EQ(missing->text(), "missing");
 }
 
 TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
@@ -227,14 +224,14 @@ TEST_F(watch_strategy, invalid_balance_is_an_error) {
     }
     auto call = start();
     auto all = read_replies(bulk("100"));
-    all[2] = error_reply("WRONGTYPE Operation against a key");
+    all[3] = error_reply("WRONGTYPE Operation against a key");
     answer_exclusive(std::move(all));
     EXPECT_EQ(call->code(), "wrong_type");
 }
 
 TEST_F(watch_strategy, unexpected_reply_to_a_read_is_an_error) {
     const std::pair<std::size_t, wire::reply> cases[] = {
-        {2, bulk("5")}, {2, number(-1)}, {3, simple()}, {3, list({bulk("9223372036854775807"), bulk("0")})}};
+        {3, bulk("5")}, {3, number(-1)}, {4, simple()}, {4, list({bulk("9223372036854775807"), bulk("0")})}};
     for (const auto& [at, reply] : cases) {
         const engine::fake_reactor fresh;
         auto call = fresh.submit<strategy_call>(&withdraw_watch, config, make_change());

@@ -12,12 +12,13 @@ import redislock
 from redislock.demos.race import redis as redis_race
 
 READ = ("GET balance", "TIME", "EXISTS reservations")
-WATCH = ("WATCH balance history", "GET balance", "LLEN history", "TIME", "EXISTS reservations")
+READS = ("EXISTS reservations", "GET balance", "LLEN history", "TIME")
+WATCH = ("WATCH balance history reservations", *READS)
 EXEC = ("MULTI", "DECRBY balance 1", "LPUSH history entry", "EXEC")
-ACQUIRE = ("SET lock token NX PX 300000", "GET lock", "GET balance")
+ACQUIRE = ("SET lock token NX PX 300000", "GET lock", *READS)
 WRITE = ("SET balance 4", "LPUSH history entry", "LTRIM history 0 999")
-SCRIPT = ("EVALSHA change balance history reservations",)
-COMMIT = ("EVALSHA change balance history reservations lock",)
+SCRIPT = ("EVALSHA withdraw balance history reservations",)
+COMMIT = ("EVALSHA commit balance history lock reservations",)
 
 # Buyer, action, commands, replies, and the balance afterwards.
 TIMELINES = {
@@ -32,18 +33,18 @@ TIMELINES = {
         ("B", "script: 4 - 1 = 3", SCRIPT, ("ok 3",), 3),
     ],
     "lock": [
-        ("A", "acquires the lock, reads 5", ACQUIRE, ("OK", "token", "5"), 5),
-        ("B", "lock busy, waits", ACQUIRE, ("nil", "token", "5"), 5),
-        ("A", "script: 5 - 1 = 4, lock released", COMMIT, ("ok 4",), 4),
-        ("B", "acquires the lock, reads 4", ACQUIRE, ("OK", "token", "4"), 4),
-        ("B", "script: 4 - 1 = 3, lock released", COMMIT, ("ok 3",), 3),
+        ("A", "acquires the lock, reads 5", ACQUIRE, ("OK", "token", "0", "5", "0", "the time"), 5),
+        ("B", "lock busy, waits", ACQUIRE, ("nil", "token", "0", "5", "0", "the time"), 5),
+        ("A", "writes 4, lock released", COMMIT, ("ok",), 4),
+        ("B", "acquires the lock, reads 4", ACQUIRE, ("OK", "token", "0", "4", "1", "the time"), 4),
+        ("B", "writes 3, lock released", COMMIT, ("ok",), 3),
     ],
     "watch": [
-        ("A", "watches, reads 5", WATCH, ("OK", "5", "0", "the time", "0"), 5),
-        ("B", "watches, reads 5", WATCH, ("OK", "5", "0", "the time", "0"), 5),
+        ("A", "watches, reads 5", WATCH, ("OK", "0", "5", "0", "the time"), 5),
+        ("B", "watches, reads 5", WATCH, ("OK", "0", "5", "0", "the time"), 5),
         ("A", "EXEC: 5 - 1 = 4", EXEC, ("OK", "QUEUED", "QUEUED", "[4, 1]"), 4),
         ("B", "EXEC returns null", EXEC, ("OK", "QUEUED", "QUEUED", "nil"), 4),
-        ("B", "watches, reads 4", WATCH, ("OK", "4", "1", "the time", "0"), 4),
+        ("B", "watches, reads 4", WATCH, ("OK", "0", "4", "1", "the time"), 4),
         ("B", "EXEC: 4 - 1 = 3", EXEC, ("OK", "QUEUED", "QUEUED", "[3, 2]"), 3),
     ],
 }

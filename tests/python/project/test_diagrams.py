@@ -132,6 +132,14 @@ def test_diagram_of_lua_shows_the_commands_of_the_script(idle_server):
     assert drawn == sent
 
 
+def test_diagram_of_lock_shows_the_commands_of_the_commit(idle_server):
+    url, raw = idle_server
+    with Client(url) as client:
+        client.init("alice", 5)
+        sent = monitored_commands(raw, lambda: client.withdraw_lock("alice", 3, lease=60), by_scripts=True)
+    assert commands_in_note(DIAGRAMS / "lock.puml") == sent
+
+
 @pytest.mark.ci
 def test_diagram_of_increx_shows_the_commands(idle_server):
     url, raw = idle_server

@@ -9,11 +9,20 @@ from pathlib import Path
 import pytest
 
 SOURCES = Path(__file__).parents[3] / "src"
-SCRIPTS = sorted([*SOURCES.glob("accounts/*.lua"), *SOURCES.glob("recovery/*.lua")])
+SCRIPTS = sorted(
+    each
+    for folder in ("accounts", "accounts/strategies", "recovery")
+    for each in SOURCES.glob(f"{folder}/*.lua")
+)
 SHARED = sorted(SOURCES.glob("accounts/ledger/*.lua"))
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
-FAST_PATH = "change_quickly"
-WITH_FAST_PATH = ("accounts/change.lua", "accounts/quota.lua")
+# The scripts with a short path, and its only function that reads KEYS and ARGV.
+SHORT_PATHS = {
+    "accounts/change.lua": "read_change",
+    "accounts/quota.lua": "use_briefly",
+    "accounts/strategies/withdraw_lua.lua": "read_withdrawal",
+}
+READERS = {**SHORT_PATHS, "accounts/commit_under_lock.lua": "read_commit"}
 
 
 def lines_of(path):
@@ -50,12 +59,13 @@ def functions_of(path):
     return found
 
 
-def after_fast_path(path):
-    """Return the lines of a file, but only those after its fast path, if it has one."""
+def parts_of(path):
+    """Return the lines of a file. If it has a short path, those up to its end and those after it."""
     lines = lines_of(path)
-    if name_of(path) not in WITH_FAST_PATH:
-        return lines
-    return lines[lines.index("if quick_reply then return quick_reply end") + 1 :]
+    if name_of(path) not in SHORT_PATHS:
+        return [lines]
+    end = lines.index("if short_reply then return short_reply end") + 1
+    return [lines[:end], lines[end:]]
 
 
 @pytest.fixture
@@ -72,7 +82,7 @@ def test_luacheck_finds_nothing(luacheck, tmp_path):
     places = {}
     for path in SCRIPTS:
         name = f"{path.parent.name}_{path.name}"
-        places[name], lines = zip(*assemble(path, path.parent), strict=True)
+        places[name], lines = zip(*assemble(path, SOURCES / path.relative_to(SOURCES).parts[0]), strict=True)
         (tmp_path / name).write_text("\n".join(lines) + "\n", encoding="utf-8")
     options = ["--no-config", "--std=lua51", "--max-line-length=132", "--formatter=plain", "--codes"]
     command = [luacheck, *places, *options, "--read-globals", "redis", "cjson", "KEYS", "ARGV"]
@@ -97,16 +107,15 @@ def test_functions_are_short():
         for path in SCRIPTS + SHARED
         for name, lines in functions_of(path).items()
     }
-    assert lengths.pop(("accounts/change.lua", FAST_PATH)) <= 40
     assert {each: length for each, length in lengths.items() if length > 30} == {}
 
 
 def test_includes_stand_at_the_top():
     for path in SCRIPTS + SHARED:
-        lines = after_fast_path(path)
-        first_code = next(index for index, line in enumerate(lines) if is_code(line))
-        at_top = [line for line in lines[:first_code] if INCLUDE.fullmatch(line)]
-        assert [line for line in lines_of(path) if INCLUDE.search(line)] == at_top, name_of(path)
+        for lines in parts_of(path):
+            first_code = next(index for index, line in enumerate(lines) if is_code(line))
+            at_top = [line for line in lines[:first_code] if INCLUDE.fullmatch(line)]
+            assert [line for line in lines if INCLUDE.search(line)] == at_top, name_of(path)
 
 
 def test_included_files_only_define_functions_and_constants():
@@ -120,8 +129,8 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         return [line for line in lines if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
 
     found = {name_of(path): reading(lines_of(path)) for path in SOURCES.glob("accounts/**/*.lua")}
-    for name in WITH_FAST_PATH:
-        assert found.pop(name) == reading(functions_of(SOURCES / name)[FAST_PATH])
+    for name, function in READERS.items():
+        assert found.pop(name) == reading(functions_of(SOURCES / name)[function])
     assert {name for name, lines in found.items() if lines} == {
         "accounts/check.lua",
         "accounts/ledger/load.lua",

@@ -98,6 +98,10 @@ def run(
             _refuse("a cluster")
         keys = _keys_of(client, race)
         try:
+            if strategy == "lock":  # loads its scripts: one withdrawal is applied, and one is refused
+                client.init(USER, amount)
+                for _ in range(2):
+                    client.withdraw_lock(USER, amount)
             client.init(USER, balance)
             with open_buyers(url, race.buyers, prefix=working_prefix, timeout=timeout) as opened:
                 return _Runner(client, opened, keys, race, timeout).run(on_interrupted)

@@ -41,6 +41,7 @@ class StepDescriber:
     def __init__(self, strategy: str, keys: dict[str, str], amount: int) -> None:
         self._strategy = strategy
         self._names = {key: name for name, key in keys.items()}
+        self._read_balance = ["GET", keys["balance"]]
         self._amount = amount
         self._read: dict[str, int] = {}  # the balance that each buyer read last
         self._writer = ""  # the buyer that changed the balance last
@@ -53,12 +54,16 @@ class StepDescriber:
         names = [command[0] for command in commands]
         if buyer == self._paid_without_reply:
             text = self._describe_repetition(buyer, _shorten(str(replies[0])), before, after)
+        elif names[0] in _SCRIPT_CALLS and self._strategy == "lock":
+            text = self._describe_release(self._name_script(commands[0]), _shorten(str(replies[0])), after)
         elif names[0] in _SCRIPT_CALLS:
             text = self._describe_script(buyer, _shorten(str(replies[0])), before)
         elif "EXEC" in names:
             text = self._describe_exec(buyer, replies[-1], before, after)
         elif names[0] == "SET" and "NX" in commands[0]:
-            text = self._describe_lock(buyer, commands[0][2], replies)
+            text = self._describe_lock(
+                buyer, commands[0][2], replies[1], replies[commands.index(self._read_balance)]
+            )
         elif names[0] == "SET":
             text = self._describe_write(buyer, commands[0][2], before)
         else:
@@ -81,8 +86,7 @@ class StepDescriber:
         """Return a readable command, without parts that differ between runs."""
         name, *rest = command
         if name in _SCRIPT_CALLS:
-            keys = self._name_keys(rest[2 : 2 + int(rest[1])])
-            return " ".join([name, "change", *keys])  # withdrawals use only this script
+            return " ".join([name, self._name_script(command), *self._keys_of_script(command)])
         if name == "LPUSH":
             return "LPUSH history entry"
         arguments = self._name_keys(rest)
@@ -106,6 +110,27 @@ class StepDescriber:
         """Return short names for the account's keys. Omit the key of recovery, which a race does not use."""
         return [self._names.get(each, each) for each in arguments if not each.endswith("changes:recovery")]
 
+    def _keys_of_script(self, command: list[str]) -> list[str]:
+        return self._name_keys(command[3 : 3 + int(command[2])])
+
+    def _name_script(self, command: list[str]) -> str:
+        """Return a name for the script of a call, which its keys identify."""
+        keys = self._keys_of_script(command)
+        if keys == ["lock"]:
+            return "unlock"
+        if keys[2:3] == ["lock"]:
+            return "commit"
+        return "withdraw" if self._strategy == "lua" else "ledger"
+
+    def _describe_release(self, script: str, reply: str, after: int | None) -> StepText:
+        """Describe a script of the strategy lock."""
+        request = f"EVALSHA {script}"
+        if script == "commit" and reply != "ok":  # another client has interfered, so the ledger follows
+            return StepText(f"commit: {reply}", request, reply)
+        self._lock_holder = ""
+        actions = {"commit": f"writes {after}", "unlock": "refuses", "ledger": f"ledger: {reply}"}
+        return StepText(f"{actions[script]}, lock released", request, reply)
+
     def _describe_read(self, buyer: str, balance: str | None, *, watching: bool) -> StepText:
         self._remember(buyer, balance)
         shown = "nothing" if balance is None else balance
@@ -118,19 +143,14 @@ class StepDescriber:
 
     def _describe_script(self, buyer: str, reply: str, before: int | None) -> StepText:
         status, _, left = reply.partition(" ")
-        under_lock = self._strategy == "lock"
-        if under_lock:
-            self._lock_holder = ""
         prevented = ""
-        if not under_lock and self._writer and self._writer != buyer:
+        if self._writer and self._writer != buyer:
             prevented = (
                 f"the script reads and writes in one atomic step: {buyer} sees the {before} "
                 f"that {self._writer} left, and no other command can run in between"
             )
         action = f"script: {before} - {self._amount} = {left}" if status == "ok" else f"script: {status}"
-        return StepText(
-            action + ", lock released" * under_lock, "EVALSHA withdraw", reply, prevented=prevented
-        )
+        return StepText(action, "EVALSHA withdraw", reply, prevented=prevented)
 
     def _describe_repetition(self, buyer: str, reply: str, before: int | None, after: int | None) -> StepText:
         status, _, _ = reply.partition(" ")
@@ -145,12 +165,12 @@ class StepDescriber:
         prevented = f"the script finds the idempotency key, and returns its result: {buyer} is charged once"
         return StepText("script again: stored result", request, reply, prevented=prevented)
 
-    def _describe_lock(self, buyer: str, token: str, replies: list[Any]) -> StepText:
+    def _describe_lock(self, buyer: str, token: str, stored: str | None, read: str | None) -> StepText:
         request = "SET lock NX, GET balance"  # between them, GET lock tells whether SET succeeded
-        if replies[1] == token:
+        if stored == token:
             self._lock_holder = buyer
-            self._remember(buyer, replies[2])
-            balance = "nothing" if replies[2] is None else replies[2]
+            self._remember(buyer, read)
+            balance = "nothing" if read is None else read
             return StepText(f"acquires the lock, reads {balance}", request, f"OK, {balance}")
         holder = self._lock_holder or "another client"
         prevented = f"lock busy: {holder} holds it, so {buyer} has to wait and cannot use an outdated balance"

@@ -1,10 +1,12 @@
-"""The fast paths have the same results and write the same data as the ledger's general code.
+"""The short paths have the same results and write the same data as the ledger's general code.
 
-A client with a change stream never takes the fast path.
+A client with a change stream never takes the short path.
 """
 
+import collections
 import random
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -18,6 +20,7 @@ AMOUNTS = (1, 1, 2, 5, 100, 2**31, 10**14, MAX_AMOUNT)
 FLOORS = (0, 0, -1, -100, -MAX_AMOUNT)
 NAME = "a b,c~d=e%"  # records must encode it
 MEMOS = (None, NAME)
+STRATEGIES = ("lua", "lock", "watch")
 
 
 def random_call(rng, balance):
@@ -32,7 +35,7 @@ def random_call(rng, balance):
     }
     if rng.random() < 0.35:
         return "deposit", arguments
-    return "withdraw", {**arguments, "floor": floor, "strategy": rng.choice(("lua", "lua", "lock"))}
+    return "withdraw", {**arguments, "floor": floor, "strategy": rng.choice(STRATEGIES)}
 
 
 def random_call_on_stock(rng, level):
@@ -41,7 +44,7 @@ def random_call_on_stock(rng, level):
     request = rng.choice(("often", f"id {rng.randrange(1000)}"))
     if rng.random() < 0.3:
         return "add", {"qty": rng.choice((qty, -qty)), "delivery_id": request, "memo": rng.choice(MEMOS)}
-    strategy = rng.choice(("lua", "lua", "lock"))
+    strategy = rng.choice(STRATEGIES)
     return "order", {"qty": qty, "order_id": request, "user": rng.choice(MEMOS), "strategy": strategy}
 
 
@@ -71,12 +74,11 @@ def count_general_calls(raw):
     return raw.info("commandstats").get("cmdstat_zcount", {}).get("calls", 0)
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("is_stock", [False, True], ids=["account", "stock"])
-def test_fast_path_agrees_with_the_general_code(own_server, is_stock):
+def test_short_path_agrees_with_the_general_code(own_server, is_stock):
     seed = random.randrange(2**32)
     rng = random.Random(seed)
-    fast_calls = 0
+    fast_calls = collections.Counter()
     with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
         for limit in (0, 1, 3, 10, 1000):
             options = {"history_limit": limit, "timeout": 60, "lock_lease": 60}
@@ -94,12 +96,52 @@ def test_fast_path_agrees_with_the_general_code(own_server, is_stock):
                         expected, before = result_of(general, *call), count_general_calls(raw)
                         assert result_of(fast, *call) == expected, (seed, call)
                         is_new = expected != "mismatch" and not expected.replayed
-                        fast_calls += is_new and count_general_calls(raw) == before
+                        fast_calls[call[1].get("strategy")] += is_new and count_general_calls(raw) == before
                     assert data_of(raw, "fast") == data_of(raw, "general"), seed
-    assert fast_calls > 20
+    assert fast_calls.total() > 20
+    assert all(fast_calls[each] > 0 for each in (None, *STRATEGIES)), (seed, fast_calls)  # None: deposits
 
 
-def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(own_server):
+@pytest.mark.threads
+def test_among_callers_of_lock_no_commit_finds_a_changed_balance(own_server, own_raw):
+    """A commit that finds one calls the ledger, as the other tests of `withdraw_lock` show."""
+    with redislock.Client(own_server.url, timeout=60, lock_wait=60, lock_lease=60) as client:
+        client.init("ann", 300)
+        before = count_general_calls(own_raw)
+        with ThreadPoolExecutor(8) as threads:
+            results = list(threads.map(lambda _: client.withdraw_lock("ann", 1), range(400)))
+        assert count_general_calls(own_raw) == before
+    assert sorted(each.balance for each in results if each) == list(range(300))
+    assert {each.status for each in results if not each} == {"insufficient"}
+    assert any(each.attempts > 1 for each in results), "the callers have met"
+
+
+@pytest.mark.parametrize("strategy", ["lock", "watch"])
+def test_client_refuses_by_itself_only_in_the_usual_case(own_server, own_raw, strategy):
+    def asks_ledger(client, name, **options):
+        before = own_raw.info("commandstats").get("cmdstat_time", {}).get("calls", 0)
+        if name == "stock":
+            assert not client.stock(name).order(10, "id", strategy=strategy)
+        else:
+            assert not client.withdraw(name, 10, strategy=strategy, **options)
+        return own_raw.info("commandstats")["cmdstat_time"]["calls"] > before + 1  # both read the time
+
+    with (
+        redislock.Client(own_server.url, timeout=60) as client,
+        redislock.Client(own_server.url, timeout=60, change_stream=True) as with_stream,
+    ):
+        client.init("poor", 1)
+        client.init("reserved", 2)
+        assert client.reserve("reserved", 1, "id", hold=600)
+        for name in ("poor", "missing"):
+            assert not asks_ledger(client, name)
+            assert asks_ledger(with_stream, name)
+            assert asks_ledger(client, name, idempotency_key="key")
+        assert asks_ledger(client, "reserved")
+        assert asks_ledger(client, "stock")
+
+
+def test_orders_of_one_item_take_the_short_path_even_if_they_are_refused(own_server):
     with redis.Redis.from_url(own_server.url) as raw, redislock.Client(own_server.url, timeout=60) as client:
         stock = client.stock(NAME)
         stock.set(3)
@@ -112,7 +154,7 @@ def test_orders_of_one_item_take_the_fast_path_even_if_they_are_refused(own_serv
         assert count_general_calls(raw) == before
 
 
-def test_fast_path_of_quotas_agrees_with_the_general_code(own_server):
+def test_short_path_of_quotas_agrees_with_the_general_code(own_server):
     seed = random.randrange(2**32)
     rng = random.Random(seed)
     fast_calls = 0
@@ -123,7 +165,7 @@ def test_fast_path_of_quotas_agrees_with_the_general_code(own_server):
     ):
         for limit in (10, *rng.choices((1, 100, 2**31, MAX_AMOUNT), k=100 if LONG else 3)):
             raw.flushall()
-            # Both quotas begin with a usage of 1. The one with a reservation never takes the fast path.
+            # Both quotas begin with a usage of 1. The one with a reservation never takes the short path.
             assert general.reserve(general.quota(NAME, limit, "year"), 1, "open", hold=3600)
             assert fast.quota(NAME, limit, "year").acquire()
             left = limit - 1

@@ -1,0 +1,83 @@
+#include "accounts/account_lock.hpp"
+
+#include <array>
+#include <utility>
+
+#include "accounts/scripts.hpp"
+#include "types/random.hpp"
+#include "wire/server_error.hpp"
+
+namespace redislock::accounts {
+
+account_lock::account_lock(engine::context& ctx, const settings& settings, const change& change)
+    : key(change.keys.lock()),
+      token(random_token()),
+      ctx_(ctx),
+      change_(change),
+      guard_(ctx, settings.lock_lease, unlock{*this}) {}
+
+void account_lock::unlock::operator()(engine::batch& batch) const {
+    batch.policy = engine::resend::idempotent;
+    batch.evalsha(scripts::unlock, std::array<std::string_view, 1>{lock.key}, lock.token);
+}
+
+engine::task<result<account_lock::attempt>> account_lock::send_with_reads(engine::request_ptr request,
+                                                                          const withdrawal& withdrawal) {
+    constexpr std::size_t holder = 1;  // the indexes of the replies
+    constexpr std::size_t stored_result = 2;
+    const bool has_id = withdrawal.has_idempotency_key();
+    // After a lost connection, the request is sent again. Then SET fails even if the first one has acquired
+    // the lock.
+    request->batch.commands.add("GET", key);
+    if (has_id) request->batch.commands.add("EXISTS", change_.keys.record(change_.idempotency_key));
+    withdrawal.add_reads(request->batch.commands);
+    request->options.needs_acks = false;  // the change must be replicated, but not the lock
+    guard_.arm(request);                  // from now on we may hold the lock, even if the reply is lost
+    auto replies = co_await ctx_.send(request);
+    if (!replies) {
+        if (request->delivery.sent_on == 0) guard_.disarm();  // a release would only fail to connect, too
+        co_return std::move(replies.error());
+    }
+    for (std::size_t i = 0; i <= (has_id ? stored_result : holder); ++i) {
+        if ((*replies)[i].is_failure()) co_return wire::to_error((*replies)[i]);
+    }
+    const bool is_acquired = (*replies)[holder].text == token;
+    const bool is_repetition = has_id && (*replies)[stored_result].integer > 0;
+    if (!is_acquired) guard_.disarm();
+    co_return attempt{is_acquired, is_repetition, std::move(*replies)};
+}
+
+engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, const decision& decision) {
+    const std::string history = withdrawal.keys().history();
+    std::vector<std::string_view> keys{withdrawal.keys().balance, history, key};
+    keys.insert(keys.end(), withdrawal.unusual_keys().begin(), withdrawal.unusual_keys().end());
+    std::vector<std::string> writes;
+    for (const command& each : decision.writes) {
+        writes.push_back(std::to_string(each.size()));
+        writes.insert(writes.end(), each.begin(), each.end());
+    }
+    const auto reply = co_await ctx_.execute_script(withdrawal.policy(), scripts::commit_under_lock, keys,
+                                                    token, decision.balance_read, writes);
+    if (!reply) co_return reply.error();
+    if (reply->text == "lock_lost" || reply->text == "changed" || reply->text == "refused") co_return false;
+    if (reply->text != "ok") co_return wire::unexpected_reply(*reply);
+    guard_.disarm();
+    co_return true;
+}
+
+outcome account_lock::ask_ledger(const withdrawal& withdrawal) {
+    auto ended = co_await withdrawal.ask_ledger(ctx_, token);
+    if (ended) guard_.disarm();  // the ledger has released the lock, or it was lost before
+    co_return ended;
+}
+
+outcome account_lock::release(receipt refusal) {
+    auto request = ctx_.make_request();
+    unlock{*this}(request->batch);
+    const auto reply = co_await ctx_.execute(std::move(request));
+    if (!reply) co_return reply.error();
+    guard_.disarm();
+    co_return refusal;
+}
+
+}  // namespace redislock::accounts

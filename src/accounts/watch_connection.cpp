@@ -1,0 +1,145 @@
+#include "accounts/watch_connection.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "engine/acks.hpp"
+#include "wire/handshake.hpp"
+#include "wire/key_slot.hpp"
+#include "wire/server_error.hpp"
+
+namespace redislock::accounts {
+namespace {
+
+error partly_applied(const std::string& reason) {
+    return {errc::outcome_unknown, "the server did not execute the transaction atomically (" + reason +
+                                       "): it may be partly applied; check the balance and the history"};
+}
+
+// Decodes the replies to MULTI, the commands of the transaction, and EXEC. True: committed. False: a
+// conflict, nothing was applied. An error: nothing was applied, unless it is outcome_unknown.
+result<bool> read_exec(const engine::batch_replies& replies) {
+    const auto& exec = replies[replies.size() - 1];
+    // The handshake checked the permission for MULTI. If it was revoked since, the commands after MULTI ran
+    // one by one, except those that were refused themselves.
+    if (replies[0].is_failure()) {
+        for (std::size_t i = 1; i + 1 < replies.size(); ++i) {
+            if (!replies[i].is_failure()) return partly_applied(replies[0].text);
+        }
+    }
+    if (const auto* failure = replies.failure()) return wire::to_error(*failure);
+    if (exec.is_nil()) return false;
+    const std::size_t commands = replies.size() - 2;  // without MULTI and EXEC
+    if (exec.type != wire::reply::kind::array || exec.items.size() != commands)
+        return partly_applied(wire::unexpected_reply(exec).message);
+    const auto failed = std::find_if(exec.items.begin(), exec.items.end(),
+                                     [](const auto& each) { return each.is_failure(); });
+    if (failed != exec.items.end() && commands > 1) return partly_applied(failed->text);
+    return true;
+}
+
+}  // namespace
+
+attempt_outcome watch_connection::run(std::function<attempt_outcome()> attempt) {
+    for (;;) {
+        result<done> step = done{};
+        if (!connection_) step = co_await connect();
+        if (!step) co_return with_cause(std::move(step.error()), last_loss_);
+        if (ctx_.acks() > 0 && !connection_.channel().allows_wait) step = co_await check_wait();
+        if (step) {
+            is_repeatable_ = true;
+            auto ended = co_await attempt();
+            if (!ended) step = ended.error();
+            else if (ctx_.acks() > 0 && *ended && (*ended)->status != status::conflict)
+                step = co_await wait_for_replicas();
+            if (step) co_return ended;
+        }
+        if (step.error().code != errc::connection_lost)
+            co_return with_cause(std::move(step.error()), last_loss_);
+        // Nothing was applied, or the next attempt finds the stored result.
+        connection_.release();
+        last_loss_ = step.error().message;
+        ++losses_;
+    }
+}
+
+engine::task<result<done>> watch_connection::connect() {
+    if (losses_ > 1) {  // after the first loss, there is no pause
+        auto slept = co_await ctx_.sleep(ctx_.loop().reconnect_backoff(losses_ - 2));
+        if (!slept) co_return slept;
+    }
+    // A request on the shared connection finds the server that has the key, and waits until it is
+    // available. But a server that accepts few clients may have refused the shared connection, too.
+    const bool unavailable = losses_ > 1 && !wire::is_full(last_loss_);
+    if (unavailable || ctx_.server().server_of(key_) == nullptr) {
+        auto found = co_await ctx_.execute(engine::resend::read, "EXISTS", key_);
+        if (!found) co_return std::move(found.error());
+    }
+    auto granted = co_await ctx_.exclusive(key_);
+    if (!granted) co_return std::move(granted.error());
+    connection_ = std::move(*granted);
+    co_return done{};
+}
+
+// Fails if the server refuses WAIT. This runs before a change, so that nothing is applied then.
+engine::task<result<done>> watch_connection::check_wait() {
+    auto request = ctx_.make_request();
+    request->batch.policy = engine::resend::read;
+    wire::add_wait_check(request->batch.commands);
+    auto replies = co_await ctx_.send(connection_, std::move(request));
+    if (!replies) co_return std::move(replies.error());
+    auto allowed = wire::read_wait_check((*replies)[0]);
+    connection_.channel().allows_wait = allowed.has_value();
+    co_return allowed;
+}
+
+// Waits until replicas have received the changes of this connection, see `context::acks`. If the connection
+// is lost, the error is errc::connection_lost if the attempt is repeatable, else outcome_unknown.
+engine::task<result<done>> watch_connection::wait_for_replicas() {
+    auto request = ctx_.make_request();
+    // If the attempt is not repeatable, this connection has written its change.
+    engine::add_wait(*request, is_repeatable_ ? std::string_view(key_) : "", ctx_.acks(),
+                     ctx_.server().acks_timeout());
+    auto replies = co_await ctx_.send(connection_, std::move(request));
+    if (!replies) {
+        ctx_.in_doubt = true;
+        if (is_repeatable_ && replies.error().code == errc::connection_lost)
+            co_return std::move(replies.error());
+        co_return outcome_unknown_error("before replicas had acknowledged the change (" +
+                                        replies.error().message + ")");
+    }
+    co_return engine::check_acks((*replies)[0], (*replies)[replies->size() - 1], ctx_.acks());
+}
+
+engine::request_ptr watch_connection::make_read() {
+    auto request = ctx_.make_request();
+    request->batch.policy = engine::resend::read;
+    if (connection_.watching) request->batch.commands.add("UNWATCH");
+    return request;
+}
+
+engine::task<result<engine::batch_replies>> watch_connection::read(engine::request_ptr request) {
+    const std::size_t watch = std::exchange(connection_.watching, true) ? 1 : 0;  // the index of its reply
+    auto replies = co_await ctx_.send(connection_, std::move(request));
+    for (std::size_t i = 0; replies && i <= watch; ++i) {
+        if ((*replies)[i].is_failure()) co_return wire::to_error((*replies)[i]);
+    }
+    co_return replies;
+}
+
+engine::task<result<std::optional<wire::reply>>> watch_connection::commit(engine::request_ptr transaction) {
+    is_repeatable_ = transaction->batch.policy != engine::resend::never;
+    if (ctx_.server().has_slots()) {
+        if (auto slot = wire::key_slot(transaction->batch.commands); !slot) co_return std::move(slot.error());
+    }
+    auto replies = co_await ctx_.send(connection_, std::move(transaction));
+    // WATCH stays active if the transaction was never sent, or if MULTI was refused.
+    if (!replies) co_return std::move(replies.error());
+    connection_.watching = (*replies)[0].is_failure();
+    auto applied = read_exec(*replies);
+    if (!applied) co_return std::move(applied.error());
+    if (!*applied) co_return std::optional<wire::reply>{};
+    co_return std::optional(std::move((*replies)[replies->size() - 1].items.front()));
+}
+
+}  // namespace redislock::accounts

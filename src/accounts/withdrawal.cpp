@@ -1,0 +1,127 @@
+#include "accounts/withdrawal.hpp"
+
+#include <utility>
+
+#include "accounts/call.hpp"
+#include "accounts/codec.hpp"
+#include "wire/numbers.hpp"
+#include "wire/server_error.hpp"
+
+namespace redislock::accounts {
+namespace {
+
+// The replies to the commands of `add_reads`.
+struct account_replies {
+    explicit account_replies(const engine::batch_replies& replies)
+        : unusual_keys(replies[replies.size() - 4]),
+          balance(replies[replies.size() - 3]),
+          history_length(replies[replies.size() - 2]),
+          time(replies[replies.size() - 1]) {}
+
+    const wire::reply& unusual_keys;
+    const wire::reply& balance;
+    const wire::reply& history_length;
+    const wire::reply& time;
+};
+
+result<std::uint64_t> to_history_length(const wire::reply& reply, const account_keys& keys) {
+    if (reply.failed_with("WRONGTYPE")) return wrong_type_error(keys.history());
+    return wire::to_count(reply);
+}
+
+}  // namespace
+
+withdrawal::withdrawal(const engine::context& ctx, const settings& settings, const change& change,
+                       std::string_view strategy)
+    : settings_(settings), change_(change), strategy_(strategy) {
+    const auto foreign = foreign_keys(ctx, settings, keys());
+    unusual_keys_.reserve(2 + foreign.size());
+    unusual_keys_.push_back(keys().reservations());
+    if (has_idempotency_key()) unusual_keys_.push_back(keys().record(change.idempotency_key));
+    unusual_keys_.insert(unusual_keys_.end(), foreign.begin(), foreign.end());
+}
+
+engine::resend withdrawal::policy() const noexcept { return policy_of(change_.idempotency_key); }
+
+// EXISTS comes first. Otherwise, the money of an expired reservation could return between GET and EXISTS, and
+// the withdrawal would be refused because of a balance that lacks this money.
+void withdrawal::add_reads(wire::commands& out) const {
+    out.add("EXISTS", unusual_keys_);
+    out.add("GET", keys().balance);
+    out.add("LLEN", keys().history());
+    out.add("TIME");
+}
+
+result<decision> withdrawal::decide(const engine::batch_replies& replies) const {
+    const account_replies read(replies);
+    const auto unusual_keys = wire::to_count(read.unusual_keys);
+    if (!unusual_keys) return unusual_keys.error();
+    if (*unusual_keys > 0) return decision{next_step::ask_ledger};
+
+    const auto balance = decode_balance(read.balance, keys());
+    if (!balance) return balance.error();
+    if (!*balance) return refuse({status::missing, {}});
+    const amount new_balance = **balance - change_.amount;
+    if (new_balance < settings_.floor) return refuse({status::insufficient, *balance});
+
+    const auto length = settings_.history_limit > 0 ? to_history_length(read.history_length, keys())
+                                                    : result<std::uint64_t>(0);
+    if (!length) return length.error();
+    const auto time_ms = wire::to_time_ms(read.time);
+    if (!time_ms) return time_ms.error();
+    return decision{.next = next_step::write,
+                    .result = {.balance = new_balance, .amount = -change_.amount},
+                    .balance_read = **balance,
+                    .writes = list_writes(new_balance, *time_ms, *length)};
+}
+
+// The ledger has more to do for other refusals: it stores them, marks those of orders, and checks for
+// recovery.
+decision withdrawal::refuse(receipt refusal) const {
+    if (has_idempotency_key() || has_change_stream() || keys().is_stock()) return {next_step::ask_ledger};
+    return {next_step::refuse, std::move(refusal)};
+}
+
+// The same data as the ledger writes. LTRIM comes last, because it cannot be undone.
+std::vector<command> withdrawal::list_writes(amount new_balance, std::int64_t time_ms,
+                                             std::uint64_t history_length) const {
+    const std::string& id = change_.idempotency_key;
+    const std::uint32_t limit = settings_.history_limit;
+    std::vector<command> writes{{"DECRBY", keys().balance, std::to_string(change_.amount)}};
+    if (limit > 0) {
+        const history_entry entry{-change_.amount,        new_balance, time_ms,
+                                  std::string(strategy_), id,          settings_.memo};
+        writes.push_back({"LPUSH", keys().history(), encode_entry(entry)});
+    }
+    if (has_idempotency_key()) {
+        writes.push_back({"SET", keys().record(id),
+                          encode_record(keys(), -change_.amount, new_balance, settings_.memo), "PX",
+                          std::to_string(settings_.idempotency_ttl / millisecond)});
+    }
+    if (limit > 0 &&
+        static_cast<double>(history_length + 1) > 1.1 * limit)  // see `save_history` in ledger/save.lua
+        writes.push_back({"LTRIM", keys().history(), "0", std::to_string(limit - 1)});
+    return writes;
+}
+
+outcome withdrawal::ask_ledger(engine::context& ctx, std::string_view lock_token) const {
+    call changing = change_call(settings_, strategy_, change_.idempotency_key);
+    changing.lock_token = lock_token;
+    return change_by_script(ctx, settings_, change_, -change_.amount, std::move(changing));
+}
+
+void withdrawal::add_ledger_call(const engine::context& ctx, engine::batch& transaction) const {
+    const std::string& id = change_.idempotency_key;
+    call changing = change_call(settings_, strategy_, id);
+    changing.is_in_transaction = true;
+    add_call(ctx, transaction, settings_, request_of(keys(), -change_.amount, id, settings_.floor), changing);
+}
+
+result<std::optional<receipt>> withdrawal::read_ledger_reply(const wire::reply& reply) const {
+    if (reply.is_failure() || reply.type == wire::reply::kind::status) return std::optional<receipt>{};
+    auto decided = decode_outcome(reply, change_.idempotency_key);
+    if (!decided) return std::move(decided.error());
+    return std::optional(std::move(*decided));
+}
+
+}  // namespace redislock::accounts

@@ -1,0 +1,73 @@
+// What the strategies `lock` and `watch` share: the reads of a withdrawal, the decision, and the writes. It
+// sends nothing. The strategies differ only in how they keep others from changing the account in between.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "accounts/operations.hpp"
+
+namespace redislock::accounts {
+
+/// The words of one Redis command.
+using command = std::vector<std::string>;
+
+enum class next_step : std::uint8_t {
+    write,       ///< the balance is sufficient
+    refuse,      ///< the account is missing, or its balance is too low
+    ask_ledger,  ///< an unusual case, which only the ledger can handle
+};
+
+// NOLINTBEGIN(readability-redundant-member-init): with these, callers can omit members without a warning
+struct decision {
+    next_step next = next_step::ask_ledger;
+    receipt result = {};  ///< of the refusal, or of the withdrawal if its writes are applied
+    amount balance_read = 0;
+    std::vector<command> writes = {};
+};
+// NOLINTEND(readability-redundant-member-init)
+
+/// The arguments of the constructor must outlive this object.
+class withdrawal {
+public:
+    /// `strategy` appears in the history.
+    withdrawal(const engine::context& ctx, const settings& settings, const change& change,
+               std::string_view strategy);
+
+    const account_keys& keys() const noexcept { return change_.keys; }
+    bool has_idempotency_key() const noexcept { return !change_.idempotency_key.empty(); }
+    /// Also true with recovery. Only the ledger writes the entries of the change stream.
+    bool has_change_stream() const noexcept { return !settings_.client->stream.empty(); }
+    /// Keys that do not exist in the usual case: the reservations, the stored result of the idempotency key,
+    /// and the hashes which show that other clients use recovery.
+    const std::vector<std::string>& unusual_keys() const noexcept { return unusual_keys_; }
+    /// Whether the writes may be sent again after a lost connection: only with an idempotency key.
+    engine::resend policy() const noexcept;
+
+    /// Appends the reads. They must be the last commands of their request.
+    void add_reads(wire::commands& out) const;
+    /// Decides with the replies to this request.
+    result<decision> decide(const engine::batch_replies& replies) const;
+
+    /// Lets the ledger decide and withdraw, in one atomic step. With a `lock_token`, it does so only if this
+    /// token holds the account's lock, and then releases the lock.
+    outcome ask_ledger(engine::context& ctx, std::string_view lock_token = {}) const;
+    /// Appends the same call to a transaction.
+    void add_ledger_call(const engine::context& ctx, engine::batch& transaction) const;
+    /// Reads the reply to this call. Empty if the ledger has not decided, for example after NOSCRIPT.
+    result<std::optional<receipt>> read_ledger_reply(const wire::reply& reply) const;
+
+private:
+    decision refuse(receipt refusal) const;
+    std::vector<command> list_writes(amount new_balance, std::int64_t time_ms,
+                                     std::uint64_t history_length) const;
+
+    const settings& settings_;
+    const change& change_;
+    std::string_view strategy_;
+    std::vector<std::string> unusual_keys_;
+};
+
+}  // namespace redislock::accounts
