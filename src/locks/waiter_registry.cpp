@@ -104,7 +104,7 @@ void waiter_registry::on_subscribed() {
     const std::scoped_lock guard(mutex_);
     ask_again();
     listening_since_ = reactor_.loop().now();
-    listening_.store(true, std::memory_order_release);  // last, see attempt::join
+    listening_.store(true, std::memory_order_release);  // last, see acquisition::join
 }
 
 void waiter_registry::on_unsubscribed(const error& /*reason*/) {
