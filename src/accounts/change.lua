@@ -1,48 +1,45 @@
 -- Deposits, moves and orders, and completes the withdrawals that `lock` and `watch` leave to the ledger.
 --
 -- The short path below handles the usual case: one account or stock, no lock, no reservations, no change stream, and a new
--- idempotency key, if any. It works like strategies/withdraw_lua.lua, which explains the fields of the request.
+-- idempotency key, if any. It has the same steps as strategies/withdraw_lua.lua, which explains them.
+-- include ledger/formats
+
+local balance_key, history_key, _, result_key = unpack(KEYS)
+local action_name, account_name, signed_amount, lowest_balance, max_entries, request_id, result_ttl, memo_text, token_of_lock,
+    ledger_options = unpack(ARGV)
+local has_history, has_id = max_entries ~= '0', (request_id or '') ~= ''
+local is_added, history_length, is_recorded  -- how far the writes have come
+
+-- Only the action `move` can have several budgets, tuples or quotas.
+local is_usual = action_name ~= 'move' and (token_of_lock or '') == '' and
+    (not ledger_options or ledger_options == 'same_memo=yes') and redis.pcall('EXISTS', unpack(KEYS, 3)) == 0
+local stored_balance = is_usual and redis.pcall('GET', balance_key)
+local old_balance = to_balance(stored_balance)
+
+if old_balance and tonumber(signed_amount) < 0 and old_balance + signed_amount < tonumber(lowest_balance) then
+  -- The ledger stores a refusal that has an id, except that of an order.
+  if action_name ~= 'add' and string.find(account_name, '~stock$') then
+    return 'status=insufficient balances=' .. stored_balance .. ' order=yes'
+  end
+  if not has_id then return 'status=insufficient balances=' .. stored_balance end
+elseif old_balance then
+  local new_balance = string.format('%.0f', old_balance + signed_amount)
+  local entry = has_history and make_entry(signed_amount, new_balance, action_name, memo_text, request_id)
+  local result = has_id and make_result(account_name, signed_amount, new_balance, memo_text)
+
+  is_added = type(redis.pcall('INCRBY', balance_key, signed_amount)) == 'number'
+  local pushed = is_added and (entry and redis.pcall('LPUSH', history_key, entry) or 0)
+  history_length = type(pushed) == 'number' and pushed
+  is_recorded = history_length and (not result or not redis.pcall('SET', result_key, result, 'PX', result_ttl).err)
+  if is_recorded and (history_length <= 1.1 * max_entries or not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err) then
+    return 'status=ok balances=' .. new_balance .. ' amounts=' .. signed_amount
+  end
+end
+
 -- include ledger/undo
--- include ledger/short_path
-
--- Returns nil if the ledger must decide. Only the action `move` can have several budgets, tuples or quotas.
-local function read_change()
-  local action, account, change, floor, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)
-  if action == 'move' or lock_token and lock_token ~= '' or options and options ~= 'same_memo=yes' then return nil end
-  return {
-    balance_key = KEYS[1], history_key = KEYS[2], unusual_keys = {unpack(KEYS, 3)}, result_key = KEYS[4],
-    action = action, account = account, memo = memo ~= '' and memo, change = change, floor = floor,
-    history_limit = tonumber(history_limit), id = id ~= '' and id, ttl = ttl, writes = {}, is_refused = false,
-  }
-end
-
--- The ledger stores a refusal that has an id, except that of an order.
-local function refuse_briefly(request, balance)
-  local is_order = request.action ~= 'add' and string.find(request.account, '~stock$')
-  if request.id and not is_order then return nil end
-  return 'status=insufficient balances=' .. balance .. (is_order and ' order=yes' or '')
-end
-
--- Returns the reply. Returns nil, and changes nothing, if the ledger must decide.
-local function change_briefly(request)
-  if not request or redis.pcall('EXISTS', unpack(request.unusual_keys)) ~= 0 then return nil end
-  local stored = redis.pcall('GET', request.balance_key)
-  local balance, change = to_balance(stored), tonumber(request.change)
-  if not balance then return nil end
-  if change < 0 and balance + change < tonumber(request.floor) then return refuse_briefly(request, stored) end
-
-  local new_balance = to_text(balance + change)
-  local entry = make_entry(request, new_balance)
-  try_write(request, 'INCRBY', request.balance_key, request.change)
-  local length = entry and try_write(request, 'LPUSH', request.history_key, entry) or 0
-  if request.id then try_write(request, 'SET', request.result_key, make_result(request, new_balance), 'PX', request.ttl) end
-  if is_too_long(request, length) then try_write(request, 'LTRIM', request.history_key, 0, request.history_limit - 1) end
-  if request.is_refused then return nil end
-  return 'status=ok balances=' .. new_balance .. ' amounts=' .. request.change
-end
-
-local short_reply = change_briefly(read_change())
-if short_reply then return short_reply end
-
 -- include ledger/change
+
+if is_recorded and has_id then undo_write('SET', result_key) end
+if history_length and has_history then undo_write('LPUSH', history_key) end
+if is_added then undo_write('INCRBY', balance_key, signed_amount) end
 return change_in_ledger()

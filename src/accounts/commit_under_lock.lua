@@ -7,24 +7,22 @@
 --       'lock_lost' | 'changed' | 'refused': Redis has refused a write
 -- include ledger/undo
 
-local function read_commit()
-  local commands, at = {}, 3
-  while ARGV[at] do
-    local last = at + ARGV[at]
-    commands[#commands + 1], at = {unpack(ARGV, at + 1, last)}, last + 1
-  end
-  return {
-    balance_key = KEYS[1], lock_key = KEYS[3], unusual_keys = {unpack(KEYS, 4)},
-    token = ARGV[1], balance = ARGV[2], commands = commands,
-    writes = {}, is_refused = false,  -- for `try_write`
-  }
+local balance_key, lock_key = KEYS[1], KEYS[3]
+local token, balance_read = ARGV[1], ARGV[2]
+
+-- Applies the write whose number of words is ARGV[at], and all later ones. If one is refused, undoes them, and returns false.
+local function write_from(at)
+  if not ARGV[at] then return true end
+  local last = at + ARGV[at]
+  if is_refused(redis.pcall(unpack(ARGV, at + 1, last))) then return false end
+  if write_from(last + 1) then return true end
+  undo_write(unpack(ARGV, at + 1, last))
+  return false
 end
 
-local commit = read_commit()
-if redis.pcall('GET', commit.lock_key) ~= commit.token then return 'lock_lost' end
-if redis.pcall('GET', commit.balance_key) ~= commit.balance then return 'changed' end
-if redis.pcall('EXISTS', unpack(commit.unusual_keys)) ~= 0 then return 'changed' end
-for _, command in ipairs(commit.commands) do try_write(commit, unpack(command)) end
-if commit.is_refused then return 'refused' end
-redis.pcall('DEL', commit.lock_key)  -- if an ACL forbids DEL, the lock ends with its lease
+if redis.pcall('GET', lock_key) ~= token then return 'lock_lost' end
+if redis.pcall('GET', balance_key) ~= balance_read then return 'changed' end
+if redis.pcall('EXISTS', unpack(KEYS, 4)) ~= 0 then return 'changed' end
+if not write_from(3) then return 'refused' end
+redis.pcall('DEL', lock_key)  -- if an ACL forbids DEL, the lock ends with its lease
 return 'ok'

@@ -16,13 +16,7 @@ SCRIPTS = sorted(
 )
 SHARED = sorted(SOURCES.glob("accounts/ledger/*.lua"))
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
-# The scripts with a short path, and its only function that reads KEYS and ARGV.
-SHORT_PATHS = {
-    "accounts/change.lua": "read_change",
-    "accounts/quota.lua": "use_briefly",
-    "accounts/strategies/withdraw_lua.lua": "read_withdrawal",
-}
-READERS = {**SHORT_PATHS, "accounts/commit_under_lock.lua": "read_commit"}
+WITH_SHORT_PATH = ("accounts/change.lua", "accounts/quota.lua", "accounts/strategies/withdraw_lua.lua")
 
 
 def lines_of(path):
@@ -60,11 +54,12 @@ def functions_of(path):
 
 
 def parts_of(path):
-    """Return the lines of a file. If it has a short path, those up to its end and those after it."""
+    """Return the lines of a file. If it has a short path, those of this path and those after it."""
     lines = lines_of(path)
-    if name_of(path) not in SHORT_PATHS:
+    if name_of(path) not in WITH_SHORT_PATH:
         return [lines]
-    end = lines.index("if short_reply then return short_reply end") + 1
+    first_code = next(index for index, line in enumerate(lines) if is_code(line))
+    end = next(index for index, line in enumerate(lines) if index > first_code and INCLUDE.fullmatch(line))
     return [lines[:end], lines[end:]]
 
 
@@ -129,10 +124,11 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         return [line for line in lines if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
 
     found = {name_of(path): reading(lines_of(path)) for path in SOURCES.glob("accounts/**/*.lua")}
-    for name, function in READERS.items():
-        assert found.pop(name) == reading(functions_of(SOURCES / name)[function])
+    for name in WITH_SHORT_PATH:  # the named keys, the arguments, and the keys that must not exist
+        assert len(found.pop(name)) == 3, name
     assert {name for name, lines in found.items() if lines} == {
         "accounts/check.lua",
+        "accounts/commit_under_lock.lua",
         "accounts/ledger/load.lua",
         "accounts/unlock.lua",
     }
