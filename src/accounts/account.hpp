@@ -1,4 +1,5 @@
-// The types of this layer: settings, requests and results.
+// The types of this layer: settings, requests and results. The public header of the C++ client includes this
+// file, so it must not include the engine.
 #pragma once
 
 #include <array>
@@ -11,12 +12,15 @@
 #include <string_view>
 #include <vector>
 
-#include "engine/connection_check.hpp"
 #include "types/amount.hpp"
 #include "types/clock.hpp"
 #include "types/defaults.hpp"
 #include "types/keys.hpp"
 #include "types/status.hpp"
+
+namespace redislock::engine {
+struct connection_check;
+}
 
 namespace redislock::accounts {
 

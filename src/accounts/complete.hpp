@@ -7,11 +7,11 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <tuple>
 #include <utility>
 
-#include "accounts/account.hpp"
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "accounts/request.hpp"
+#include "engine/operation.hpp"
 
 namespace redislock::accounts {
 
@@ -83,5 +83,52 @@ engine::task<result<T>> complete(engine::context& ctx, const settings& settings,
     }
     return in_one_slot<T>(ctx, settings, std::move(attempt));
 }
+
+inline const std::string& id_of(const change& subject) { return subject.idempotency_key; }
+inline const std::string& id_of(const request& subject) { return subject.id; }
+
+/// The timeout of a call with these arguments. A request that is repeated after its stored result has expired
+/// would be applied twice.
+nanos time_limit(nanos timeout, const auto&... /*arguments*/) { return timeout; }
+template <class Subject, class... More>
+    requires std::same_as<Subject, change> || std::same_as<Subject, request>
+nanos time_limit(nanos timeout, const settings& settings, const Subject& subject, const More&... /*more*/) {
+    return id_of(subject).empty() ? timeout : std::min(timeout, settings.idempotency_ttl / 2);
+}
+
+/// An operation that runs `function(ctx, arguments...)`; with `complete` and `time_limit` if one of them is
+/// `settings`. It owns the arguments, because the coroutine only refers to them. checks.hpp says which
+/// arguments are valid.
+template <class T, class Base, class... Parameters>
+class call_operation : public engine::operation_of<T, Base> {
+public:
+    using function_type = engine::task<result<T>> (*)(engine::context&, Parameters...);
+
+    template <class... Arguments>
+    call_operation(nanos timeout, function_type function, Arguments&&... arguments)
+        : engine::operation_of<T, Base>(time_limit(timeout, arguments...)),
+          function_(function),
+          arguments_(std::forward<Arguments>(arguments)...) {}
+
+    /// Null unless it is an operation on accounts.
+    settings* settings_of_call() noexcept {
+        if constexpr (is_on_accounts) return &std::get<settings>(arguments_);
+        else return nullptr;
+    }
+
+private:
+    static constexpr bool is_on_accounts = (std::is_same_v<Parameters, const settings&> || ...);
+
+    engine::task<result<T>> body(engine::context& ctx) final {
+        const auto run = [this, &ctx] {
+            return std::apply([&](const auto&... each) { return function_(ctx, each...); }, arguments_);
+        };
+        if constexpr (is_on_accounts) return complete<T>(ctx, *settings_of_call(), run);
+        else return run();
+    }
+
+    function_type function_;
+    std::tuple<std::decay_t<Parameters>...> arguments_;
+};
 
 }  // namespace redislock::accounts

@@ -109,6 +109,10 @@ std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::
 }
 
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
+    std::size_t count = 0;
+    for (const auto& each : budgets) count += each.sources.size();
+    if (count == 0) return {errc::invalid_argument, "name at least one account"};
+    if (count > max_accounts) return {errc::invalid_argument, "name at most 100 accounts, stocks and quotas"};
     if (const std::string twice = find_repetition(budgets); !twice.empty())
         return {errc::invalid_argument, twice + " is named twice; name each account, stock and quota once"};
     std::vector<std::size_t> order(budgets.size());

@@ -69,7 +69,8 @@ result<source> make_source(const key_scheme& scheme, std::string_view name, std:
 request request_of(const account_keys& keys, amount amount = 0, std::string id = {},
                    redislock::amount floor = 0);
 
-/// Sorts the budgets by their names. Returns the former position of each, or an error if one is named twice.
+/// Sorts the budgets by their names. Returns the former position of each, or an error if one is named twice,
+/// or if there are none or too many.
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets);
 
 /// Identifies a budget for stored results: a tuple by its last account, a quota without its period.

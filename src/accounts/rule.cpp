@@ -9,14 +9,15 @@
 namespace redislock::accounts {
 
 engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, const settings& settings,
-                                                          const change& change) {
-    if (!change.idempotency_key.empty()) {
-        const request account = request_of(change.keys, 0, change.idempotency_key);
+                                                          const account_keys& keys,
+                                                          const std::string& idempotency_key) {
+    if (!idempotency_key.empty()) {
+        const request account = request_of(keys, 0, idempotency_key);
         const auto earlier = co_await find(ctx, settings, account);
         if (!earlier) co_return earlier.error();
         if (earlier->replayed) co_return std::optional<amount>{};
     }
-    co_return co_await balance(ctx, settings, change.keys);
+    co_return co_await balance(ctx, settings, keys);
 }
 
 outcome commit_rule(engine::context& ctx, const settings& settings, const change& change,

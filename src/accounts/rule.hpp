@@ -18,7 +18,8 @@ namespace redislock::accounts {
 /// The balance for the rule. Empty if the rule must not run, because the idempotency key was used or the
 /// account is missing. Then the commit returns the result.
 engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, const settings& settings,
-                                                          const change& change);
+                                                          const account_keys& keys,
+                                                          const std::string& idempotency_key);
 
 /// A change that is based on a balance.
 struct rule_commit {

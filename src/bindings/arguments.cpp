@@ -1,4 +1,5 @@
-// Converts and checks arguments from Python. Every error message names the argument.
+// Converts arguments from Python. Every error message names the
+// argument.
 #include <cmath>
 #include <limits>
 
@@ -6,8 +7,6 @@
 
 namespace redislock::bindings {
 namespace {
-
-constexpr std::size_t max_key_length = 1024;
 
 std::string type_name(const py::object& object) {
     return py::str(py::type::handle_of(object).attr("__name__"));
@@ -55,30 +54,26 @@ std::string to_user(const py::object& object, const char* name) {
 std::string to_name(const py::object& object, const char* name) {
     auto text = to_user(object, name);
     if (text.empty()) throw py::value_error(std::string(name) + " must not be empty");
-    if (text.size() > max_key_length)
+    if (text.size() > accounts::max_name_length)
         throw py::value_error(std::string(name) + " must be at most 1024 bytes long");
     return text;
 }
 
-amount to_amount(const py::object& object, const char* name, amount min, const char* expected, amount max) {
+amount to_amount(const py::object& object, const char* name, range range, const char* expected) {
     if (!is_integer(object)) wrong_type(name, expected, object);
     const auto integer = to_integer(object);
     int overflow = 0;
-    const long long value = PyLong_AsLongLongAndOverflow(integer.ptr(), &overflow);
-    if (overflow > 0 || (overflow == 0 && value > max)) {
-        const char* limit = max == max_balance ? "2^53-1" : "2^63-1";
-        if (max == max_exact_amount) limit = "10^15-1";
-        PyErr_SetString(PyExc_OverflowError, (std::string(name) + " must be at most " + limit).c_str());
+    amount value = PyLong_AsLongLongAndOverflow(integer.ptr(), &overflow);
+    if (overflow != 0) value = overflow * max_amount;
+    const auto checked = check_range(value, name, range);
+    if (value > range.max || overflow > 0) {
+        const auto message =
+            checked ? std::string(name) + " must be at most 2^63-1" : checked.error().message;
+        PyErr_SetString(PyExc_OverflowError, message.c_str());
         throw py::error_already_set();
     }
-    if (overflow < 0 || value < min) {
-        throw py::value_error(std::string(name) + " must be at least " + std::to_string(min));
-    }
+    unwrap(checked);
     return value;
-}
-
-amount to_money(const py::object& object, const char* name, amount min, amount max) {
-    return to_amount(object, name, min, amount_of_money, max);
 }
 
 nanos to_nanos(const py::object& object, const char* name, bool zero_allowed) {
@@ -116,14 +111,13 @@ std::string to_text(const py::object& object, const char* name) {
 std::string to_idempotency_key(const py::object& object) {
     if (object.is_none()) return {};
     auto key = to_user(object, "idempotency_key");
-    if (key.empty()) throw py::value_error("idempotency_key must not be empty; omit it instead");
-    if (key.size() > max_key_length) throw py::value_error("idempotency_key must be at most 1024 bytes long");
+    unwrap(accounts::check_idempotency_key(key));
     return key;
 }
 
-std::uint32_t to_count(const py::object& object, const char* name, amount min, amount max) {
-    const amount value = to_amount(object, name, min, "an int");
-    if (value > max) throw py::value_error(std::string(name) + " must be at most " + std::to_string(max));
+std::uint32_t to_count(const py::object& object, const char* name, range range) {
+    const amount value = to_amount(object, name, {range.min}, "an int");
+    unwrap(check_range(value, name, range));
     return static_cast<std::uint32_t>(value);
 }
 

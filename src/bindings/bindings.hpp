@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-#include "accounts/account.hpp"
+#include "accounts/checks.hpp"
 #include "bindings/statistics.hpp"
 #include "engine/operation.hpp"
 #include "engine/outage.hpp"
@@ -160,10 +160,9 @@ std::string to_user(const py::object& object, const char* name = "user");
 std::string to_name(const py::object& object, const char* name);
 /// How error messages describe an amount of money.
 inline constexpr const char* amount_of_money = "an int in the smallest unit, like cents";
-amount to_amount(const py::object& object, const char* name, amount min,
-                 const char* expected = amount_of_money, amount max = max_amount);
-/// An amount or, with `max_balance`, a balance. Raises OverflowError above `max`.
-amount to_money(const py::object& object, const char* name, amount min, amount max = max_exact_amount);
+/// Raises OverflowError above the range, and ValueError below it.
+amount to_amount(const py::object& object, const char* name, range range,
+                 const char* expected = amount_of_money);
 /// A number of seconds or a `datetime.timedelta`, as in `redislock._base.durations`.
 nanos to_nanos(const py::object& object, const char* name, bool zero_allowed);
 /// Like `to_nanos`, but at least 1 ms, the resolution of expiry times on the server.
@@ -171,11 +170,7 @@ nanos to_expiry(const py::object& object, const char* name);
 std::string to_idempotency_key(const py::object& object);
 std::string to_text(const py::object& object, const char* name);
 strategy to_strategy(const py::object& object);
-std::uint32_t to_count(const py::object& object, const char* name, amount min, amount max);
-
-/// Upper bounds of the arguments max_retries and history_limit.
-inline constexpr amount largest_max_retries = 1'000'000;
-inline constexpr amount largest_history_limit = 1'000'000;
+std::uint32_t to_count(const py::object& object, const char* name, range range);
 
 inline double seconds(nanos value) { return static_cast<double>(value) / static_cast<double>(second); }
 

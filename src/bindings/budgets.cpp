@@ -2,25 +2,10 @@
 
 #include <tuple>
 
-#include "types/hash_slot.hpp"
-
 namespace redislock::bindings {
 namespace {
 
 using accounts::client_state;
-
-// An entry of the change stream is written together with the account, so both must be in one slot.
-void check_stream(const client_state& client, const account_keys& keys) {
-    if (client.stream.empty() || (keys.is_quota() && !client.check)) return;  // it has no entries
-    if (keys.name.size() > 1024)
-        throw py::value_error("user must be at most 1024 bytes long with change_stream");
-    const auto tag = hash_tag(client.stream);
-    const auto& own = client.recovery_key;
-    if (tag.empty() || (hash_tag(keys.balance) == tag && (own.empty() || keys.recovery == own))) return;
-    const std::string name = "{" + std::string(tag) + "}";
-    throw py::value_error("with change_stream='" + name + "', all names need this common hash tag, e.g. '" +
-                          name + ":ann'");
-}
 
 // A stock or a quota, which has the attribute `_source`, see `Source` in _base/result.py.
 accounts::source to_named_source(const client_state& client, const py::object& fields) {
@@ -39,7 +24,7 @@ accounts::source to_source(const client_state& client, const py::object& object,
     auto source = fields.is_none()
                       ? accounts::source{unwrap(client.scheme.keys_of(to_user(object, label))), {}, floor}
                       : to_named_source(client, fields);
-    check_stream(client, source.keys);
+    unwrap(accounts::check_hash_tag(client, source.keys));
     if (Py_TYPE(object.ptr())->tp_hash == PyObject_HashNotImplemented)  // results use it as a key of dicts
         throw py::type_error(std::string(label) + " is not hashable; pass a plain str or int");
     return source;
@@ -66,13 +51,9 @@ accounts::budget to_budget(const client_state& client, const py::object& object,
         return budget;
     }
     budget.is_tuple = true;
-    for (const auto& each : object) {
+    for (const auto& each : object)
         budget.sources.push_back(to_source(client, py::reinterpret_borrow<py::object>(each), 0, "budget"));
-        if (budget.sources.back().keys.is_stock())
-            throw py::value_error(
-                "a tuple cannot contain a stock; make the stock a budget of its own in a dict");
-    }
-    if (budget.sources.empty()) throw py::value_error("a tuple of accounts must not be empty");
+    unwrap(accounts::check_tuple(budget));
     return budget;
 }
 
@@ -81,19 +62,13 @@ passed_request to_request(const client_state& client, amounts kind, const py::ob
     const bool is_dict = is_mapping(budgets);
     passed_request passed;
     py::list objects;
-    std::size_t count = 0;
     const auto add = [&](const py::object& object, const py::object& value) {
         auto& budget = passed.request.budgets.emplace_back(to_budget(client, object, floor));
         objects.append(object);
-        count += budget.sources.size();
         if (kind == amounts::earlier && !is_dict) return;
         const std::string label = is_dict ? "the amount of " + std::string(py::repr(object)) : "amount";
-        const auto number = to_money(value, label.c_str(), kind == amounts::payments ? 1 : -max_exact_amount);
-        if (number == 0) throw py::value_error(label + " must not be 0; leave this account out");
-        if ((budget.is_tuple || budget.sources.back().keys.is_quota()) && kind == amounts::changes &&
-            number > 0)
-            throw py::value_error(label + " must be negative, because quotas and tuples can only pay");
-        budget.amount = number;
+        budget.amount = to_amount(value, label.c_str(), accounts::range_of(kind));
+        unwrap(accounts::check_amount(budget, kind, label));
     };
     if (is_dict) {
         for (const auto& [object, value] : py::dict(budgets))
@@ -101,18 +76,16 @@ passed_request to_request(const client_state& client, amounts kind, const py::ob
     } else {
         add(budgets, amount);
     }
-    if (count == 0) throw py::value_error("name at least one account");
-    if (count > accounts::max_accounts) throw py::value_error("name at most 100 accounts, stocks and quotas");
     for (const auto index : unwrap(accounts::sort_budgets(passed.request.budgets)))
         passed.budgets.append(objects[index]);
     return passed;
 }
 
-accounts::charges to_charges(const client_state& client, const py::object& amount, redislock::amount min) {
+accounts::charges to_charges(const client_state& client, const py::object& amount, range one_number) {
     accounts::charges charges;
     if (amount.is_none()) return charges;
     if (!is_mapping(amount)) {
-        charges.others = to_money(amount, "amount", min);
+        charges.others = to_amount(amount, "amount", one_number);
         charges.is_one_number = true;
         return charges;
     }
@@ -123,8 +96,8 @@ accounts::charges to_charges(const client_state& client, const py::object& amoun
             if (earlier == name)
                 throw py::value_error("amount names " + std::string(py::repr(budget)) + " twice");
         }
-        charges.by_budget.emplace_back(std::move(name),
-                                       to_money(py::reinterpret_borrow<py::object>(value), "amount", 0));
+        charges.by_budget.emplace_back(
+            std::move(name), to_amount(py::reinterpret_borrow<py::object>(value), "amount", allowed::charge));
     }
     return charges;
 }

@@ -3,10 +3,11 @@
 
 #include <utility>
 
-#include "accounts/budgets.hpp"
 #include "bindings/bindings.hpp"
 
 namespace redislock::bindings {
+
+using accounts::amounts;
 
 bool is_mapping(const py::object& object);
 
@@ -22,19 +23,12 @@ struct passed_request {
     py::list budgets;
 };
 
-/// What the amounts of a request are.
-enum class amounts : std::uint8_t {
-    payments,  ///< positive
-    changes,   ///< negative for payments
-    earlier,   ///< those of an earlier request; only a dict has them
-};
-
 /// `budgets` is one budget with `amount`, or a dict with an amount for each.
 passed_request to_request(const accounts::client_state& client, amounts kind, const py::object& budgets,
                           const py::object& amount = py::none(), redislock::amount floor = 0);
 
-/// `amount` is None, a dict, or one number of at least `min`.
+/// `amount` is None, a dict, or one number.
 accounts::charges to_charges(const accounts::client_state& client, const py::object& amount,
-                             redislock::amount min);
+                             range one_number);
 
 }  // namespace redislock::bindings

@@ -93,10 +93,10 @@ void check_key_and_durations(const py::object& key, const py::object& ttl, const
 constexpr amount largest_number = 1'000'000'000;
 
 rate make_rate(const py::object& count, const py::object& per, const py::object& burst) {
-    const amount in_one_period = to_count(count, "rate", 1, largest_number);
+    const amount in_one_period = to_count(count, "rate", {1, largest_number});
     const nanos period = to_nanos(per, "per", false);
     if (period < microsecond) throw py::value_error("per must be at least 0.000001 seconds");
-    const amount extra = burst.is_none() ? in_one_period - 1 : to_count(burst, "burst", 0, largest_number);
+    const amount extra = burst.is_none() ? in_one_period - 1 : to_count(burst, "burst", {0, largest_number});
     return unwrap(rate::make(in_one_period, period, extra));
 }
 
@@ -171,7 +171,7 @@ private:
     rate_request make_rate_request(const py::object& key, const rate& limit, const py::object& cost,
                                    const py::object& wait, bool peek) const {
         rate_request request{
-            to_key(key), limit, to_count(cost, "cost", 1, largest_number), coordination::unlimited_wait_us,
+            to_key(key), limit, to_count(cost, "cost", {1, largest_number}), coordination::unlimited_wait_us,
             peek,        space_};
         if (request.cost > limit.burst() + 1) {
             throw py::value_error("cost must be at most burst + 1, here " +

@@ -90,7 +90,7 @@ public:
     }
 
     void set_users(const py::object& users) {
-        const std::uint32_t count = to_count(users, "users", 0, max_users);
+        const std::uint32_t count = to_count(users, "users", {0, max_users});
         const without_gil released;
         const std::scoped_lock guard(mutex_);
         if (generator_) generator_->set_users(count);
@@ -199,19 +199,20 @@ std::unique_ptr<load_generator> make_load_generator(
     const py::object& rate) {
     load::settings settings;
     settings.strategy = to_strategy(strategy);
-    settings.users = to_count(users, "users", 1, max_users);
+    settings.users = to_count(users, "users", {1, max_users});
     settings.accounts = to_accounts(prefix, accounts);
     settings.keys = to_distribution(keys);
-    settings.amount = to_money(amount, "amount", 1);
-    settings.jitter = to_amount(jitter, "jitter", 0);
+    settings.amount = to_amount(amount, "amount", allowed::payment);
+    settings.jitter = to_amount(jitter, "jitter", {0});
     settings.warmup = to_nanos(warmup, "warmup", true);
     settings.duration = to_nanos(duration, "duration", false);
-    if (!count.is_none()) settings.count = static_cast<std::uint64_t>(to_amount(count, "count", 1, "an int"));
+    if (!count.is_none())
+        settings.count = static_cast<std::uint64_t>(to_amount(count, "count", {1}, "an int"));
     settings.seed = seed;
     settings.timeout = options.server.timeout;
     settings.rules.client = unwrap(accounts::make_client_state(unwrap(key_scheme::make(prefix))));
-    settings.rules.history_limit = to_count(history_limit, "history_limit", 0, largest_history_limit);
-    settings.rules.max_retries = to_count(max_retries, "max_retries", 0, largest_max_retries);
+    settings.rules.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
+    settings.rules.max_retries = to_count(max_retries, "max_retries", allowed::max_retries);
     settings.rules.lock_wait = to_nanos(lock_wait, "lock_wait", true);
     settings.rules.lock_lease = to_expiry(lock_lease, "lock_lease");
     settings.rtt = to_nanos(rtt, "rtt", true);

@@ -100,7 +100,7 @@ target to_target(const key_space& space, const py::object& names, const py::obje
     std::vector<std::string> bytes;
     for (const auto& each : py::reinterpret_borrow<py::iterable>(names))
         bytes.push_back(to_bytes(each, "name"));
-    const std::uint32_t max_holders = to_count(limit, "limit", 1, 1'000'000);
+    const std::uint32_t max_holders = to_count(limit, "limit", {1, 1'000'000});
     return unwrap(target::make(bytes, to_kind(kind), max_holders, space));
 }
 

@@ -114,7 +114,7 @@ void close_coroutine(const py::object& self) {
 // Checks a call's argument `acks`, a number or "database". Returns nothing for "database". `settings` is null
 // unless the call is for accounts.
 std::optional<std::uint32_t> to_replicas(const py::object& acks, const accounts::settings* settings) {
-    if (!py::isinstance<py::str>(acks)) return to_count(acks, "acks", 0, wire::max_acks);
+    if (!py::isinstance<py::str>(acks)) return to_count(acks, "acks", {0, wire::max_acks});
     if (acks.cast<std::string>() != "database")
         throw py::type_error("acks must be a number of replicas, or 'database'");
     if (settings == nullptr || !settings->client->has_recovery_option)

@@ -16,20 +16,11 @@ namespace redislock::bindings {
 using engine::context;
 using engine::task;
 
-/// An operation that runs `function(ctx, arguments...)`. It owns the arguments, because the coroutine only
-/// refers to them.
+/// `Convert` converts the result to Python.
 template <auto Convert, class T, class... Parameters>
-class function_operation final : public engine::operation_of<T, python_operation> {
+class python_call final : public accounts::call_operation<T, python_operation, Parameters...> {
 public:
-    using function_type = task<result<T>> (*)(context&, Parameters...);
-
-    template <class... Arguments>
-    function_operation(nanos timeout, function_type function, Arguments&&... arguments)
-        : engine::operation_of<T, python_operation>(timeout),
-          function_(function),
-          arguments_(std::forward<Arguments>(arguments)...) {
-        if constexpr (is_on_accounts) this->account_settings = &std::get<accounts::settings>(arguments_);
-    }
+    using accounts::call_operation<T, python_operation, Parameters...>::call_operation;
 
     py::object take_result() override {
         this->count(this->outcome());
@@ -38,22 +29,6 @@ public:
         else if constexpr (std::is_null_pointer_v<decltype(Convert)>) return py::cast(std::move(value));
         else return Convert(std::move(value));
     }
-
-private:
-    static constexpr bool is_on_accounts = (std::is_same_v<Parameters, const accounts::settings&> || ...);
-
-    task<result<T>> body(context& ctx) override {
-        if constexpr (is_on_accounts)
-            return accounts::complete<T>(ctx, *this->account_settings, [this, &ctx] { return run(ctx); });
-        else return run(ctx);
-    }
-
-    task<result<T>> run(context& ctx) {
-        return std::apply([&](const auto&... arguments) { return function_(ctx, arguments...); }, arguments_);
-    }
-
-    function_type function_;
-    std::tuple<std::decay_t<Parameters>...> arguments_;
 };
 
 /// Makes an operation that runs `function(ctx, arguments...)`. `Convert` converts its result to Python; by
@@ -61,8 +36,10 @@ private:
 template <auto Convert = nullptr, class T, class... Parameters, class... Arguments>
 operation_ptr make_operation(nanos timeout, task<result<T>> (*function)(context&, Parameters...),
                              Arguments&&... arguments) {
-    return std::make_shared<function_operation<Convert, T, Parameters...>>(
+    auto made = std::make_shared<python_call<Convert, T, Parameters...>>(
         timeout, function, std::forward<Arguments>(arguments)...);
+    made->account_settings = made->settings_of_call();
+    return made;
 }
 
 /// For operations whose result `false` is an error for the caller: counts this result as `outcome`.
@@ -126,9 +103,9 @@ public:
 
 private:
     // For methods that return an operation, or a tuple that begins with one.
-    template <std::size_t Position, class Made, class... Arguments>
+    template <std::size_t Position, class Made, class Owner, class... Arguments>
         requires std::is_same_v<Made, operation_ptr> || std::is_same_v<Made, py::tuple>
-    static auto wrap(Made (Factory::*method)(Arguments...) const, std::size_t number) {
+    static auto wrap(Made (Owner::*method)(Arguments...) const, std::size_t number) {
         return [method, number](const Factory& self, Arguments... arguments) {
             py::object subject = subject_of<Position>(arguments...);
             Made made = (self.*method)(std::forward<Arguments>(arguments)...);

@@ -4,9 +4,7 @@
 
 #include "bindings/bindings.hpp"
 #include "bindings/without_gil.hpp"
-#include "engine/routed_backend.hpp"
-#include "engine/server_backend.hpp"
-#include "memory/memory_backend.hpp"
+#include "client/backend_factory.hpp"
 
 namespace redislock::bindings {
 namespace {
@@ -114,19 +112,7 @@ void register_credentials(py::module_& m) {
 }  // namespace
 
 engine::backend_factory make_backend_factory(const client_options& options) {
-    if (options.server.scheme == wire::scheme::memory) {
-        return [options](engine::loop& loop) -> result<std::unique_ptr<engine::backend>> {
-            return memory::memory_backend::make(loop, options.memory_server, options.server);
-        };
-    }
-    const bool routed =
-        options.server.scheme != wire::scheme::unix_socket && options.server.follow_redirections;
-    return [options, routed](engine::loop& loop) -> result<std::unique_ptr<engine::backend>> {
-        if (routed) return engine::routed_backend::make(loop, options.server, options.outage);
-        auto backend = engine::server_backend::make(loop, options.server, options.outage);
-        if (!backend) return backend.error();
-        return std::unique_ptr<engine::backend>(std::move(*backend));
-    };
+    return redislock::make_backend_factory(options.server, options.memory_server, options.outage);
 }
 
 void register_options(py::module_& m) {

@@ -2,6 +2,15 @@
 
 namespace redislock {
 
+result<done> check_range(amount value, std::string_view name, range range) {
+    if (value < range.min)
+        return {errc::invalid_argument, std::string(name) + " must be at least " + std::to_string(range.min)};
+    if (value <= range.max) return done{};
+    std::string largest = range.max == max_balance ? "2^53-1" : std::to_string(range.max);
+    if (range.max == max_exact_amount) largest = "10^15-1";
+    return {errc::invalid_argument, std::string(name) + " must be at most " + largest};
+}
+
 std::optional<std::int64_t> parse_integer(std::string_view text) noexcept {
     std::int64_t value = 0;
     const char* end = text.data() + text.size();

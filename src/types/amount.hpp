@@ -9,6 +9,8 @@
 #include <string>
 #include <string_view>
 
+#include "types/result.hpp"
+
 namespace redislock {
 
 /// A number of cents, items, tokens ...
@@ -21,6 +23,26 @@ inline constexpr amount max_exact_amount = 999'999'999'999'999;
 
 /// 2^53-1: the largest balance. Up to here, Lua's numbers are exact.
 inline constexpr amount max_balance = 9'007'199'254'740'991;
+
+/// The numbers from `min` to `max`.
+struct range {
+    amount min = 0;
+    amount max = max_amount;
+};
+
+/// The valid values of arguments.
+namespace allowed {
+inline constexpr range payment{1, max_exact_amount};  ///< also a deposit
+inline constexpr range charge{0, max_exact_amount};   ///< a part of what was reserved or paid
+inline constexpr range change{-max_exact_amount, max_exact_amount};
+inline constexpr range balance{-max_balance, max_balance};
+inline constexpr range floor{-max_exact_amount, 0};
+inline constexpr range history_limit{0, 1'000'000};
+inline constexpr range max_retries{0, 1'000'000};
+}  // namespace allowed
+
+/// errc::invalid_argument if the value is outside of the range. The message begins with `name`.
+result<done> check_range(amount value, std::string_view name, range range);
 
 /// Parses "0" or digits without a leading zero, at most 2^63-1.
 std::optional<amount> parse_canonical(std::string_view text) noexcept;

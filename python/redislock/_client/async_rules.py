@@ -98,7 +98,7 @@ class RuleMethods(ClientParts):
             "lease": lease,
             "memo": memo,
         }
-        core.withdraw(strategy, user, 1, idempotency_key, timeout, overrides)  # only checks the arguments
+        core.check_change(user, idempotency_key, timeout, overrides)
         total = self._options.timeout if timeout is None else to_seconds("timeout", timeout)
         retries = core.max_retries if max_retries is None else operator.index(max_retries)
         started = time.monotonic()

@@ -122,7 +122,9 @@ TEST(names_of, is_reversed_by_parse_budgets) {
 TEST(read_for_rule, returns_no_balance_if_the_idempotency_key_was_used) {
     const settings settings;
     const change request{keys_of("a"), 0, "id"};
-    const auto function = [&](auto& ctx) { return read_for_rule(ctx, settings, request); };
+    const auto function = [&](auto& ctx) {
+        return read_for_rule(ctx, settings, request.keys, request.idempotency_key);
+    };
     const auto read = [&](const char* reply) {
         return engine::answer_to<std::optional<amount>>(function, {bulk(reply)});
     };

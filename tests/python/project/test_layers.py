@@ -15,7 +15,7 @@ LAYERS = [
     ["wire"],
     ["engine"],
     ["accounts", "coordination", "locks", "memory", "probe", "recovery"],
-    ["load"],
+    ["client", "load"],
     ["bindings"],
 ]
 RANK = {name: rank for rank, names in enumerate(LAYERS) for name in names}

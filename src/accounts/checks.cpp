@@ -1,0 +1,126 @@
+#include "accounts/checks.hpp"
+
+#include <algorithm>
+
+#include "types/hash_slot.hpp"
+
+namespace redislock::accounts {
+namespace {
+
+error invalid(std::string message) { return {errc::invalid_argument, std::move(message)}; }
+
+result<done> check_increx(const settings& settings, const change& change) {
+    if (!settings.memo.empty()) return invalid("the strategy increx stores no memo; use lua");
+    if (settings.history_limit > 0)
+        return invalid("the strategy increx writes no history; use Client(history_limit=0)");
+    if (!settings.client->stream.empty())
+        return invalid(
+            "the strategy increx writes no change stream; use lua, or a client without change_stream and "
+            "recovery");
+    if (change.idempotency_key.empty()) return done{};
+    return invalid("the strategy increx stores no idempotency_key; use lua");
+}
+
+}  // namespace
+
+result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
+                                                      const std::variant<bool, std::string>& change_stream,
+                                                      bool recovery, bool is_in_memory) {
+    const auto* name = std::get_if<std::string>(&change_stream);
+    // With recovery, the ledger must find the stream by the hash tag of an account.
+    if (name != nullptr && recovery && *name != "{" + std::string(hash_tag(*name)) + "}")
+        return invalid("with recovery, change_stream must be True or a hash tag, e.g. '{eu}'");
+    std::string stream = name != nullptr ? scheme.changes(*name) : "";
+    if (name == nullptr && (recovery || std::get<bool>(change_stream))) stream = scheme.changes();
+    auto client = make_client_state(std::move(scheme), std::move(stream), recovery && !is_in_memory);
+    if (client) (*client)->has_recovery_option = recovery;
+    return client;
+}
+
+result<done> check_settings(const settings& settings) {
+    if (settings.idempotency_ttl < second) return invalid("idempotency_ttl must be at least 1 second");
+    if (settings.waits_for_database && !settings.client->has_recovery_option)
+        return invalid("acks='database' needs recovery=True");
+    if (settings.memo.size() > 256)
+        return invalid(std::string(settings.is_memo_buyer ? "user" : "memo") +
+                       " must be at most 256 bytes long");
+    auto checked = check_range(settings.history_limit, "history_limit", allowed::history_limit);
+    return checked ? check_range(settings.floor, "floor", allowed::floor) : checked;
+}
+
+result<done> check_idempotency_key(std::string_view key) {
+    if (key.empty()) return invalid("idempotency_key must not be empty; omit it instead");
+    if (key.size() > max_name_length) return invalid("idempotency_key must be at most 1024 bytes long");
+    return done{};
+}
+
+result<done> check_hash_tag(const client_state& client, const account_keys& keys) {
+    if (client.stream.empty() || (keys.is_quota() && !client.check)) return done{};  // it has no entries
+    if (keys.name.size() > max_name_length)
+        return invalid("user must be at most 1024 bytes long with change_stream");
+    const auto tag = hash_tag(client.stream);
+    const bool has_own_hash = client.recovery_key.empty() || keys.recovery == client.recovery_key;
+    if (tag.empty() || (hash_tag(keys.balance) == tag && has_own_hash)) return done{};
+    const std::string name = "{" + std::string(tag) + "}";
+    return invalid("with change_stream='" + name + "', all names need this common hash tag, e.g. '" + name +
+                   ":ann'");
+}
+
+result<done> check_naive(const client_state& client, const change& change, bool is_order) {
+    if (is_order && client.has_recovery_option)
+        return invalid("the naive strategy does not support recovery=True; use lua");
+    if (is_order) return done{};  // its id only appears in history and change stream
+    if (!change.idempotency_key.empty())
+        return invalid("the naive strategy does not support idempotency_key");
+    if (client.stream.empty()) return done{};
+    return invalid("the naive strategy does not support the client's option change_stream");
+}
+
+result<done> check_tuple(const budget& tuple) {
+    if (tuple.sources.empty()) return invalid("a tuple of accounts must not be empty");
+    const auto is_stock = [](const source& each) { return each.keys.is_stock(); };
+    if (std::none_of(tuple.sources.begin(), tuple.sources.end(), is_stock)) return done{};
+    return invalid("a tuple cannot contain a stock; make the stock a budget of its own in a dict");
+}
+
+result<done> check_amount(const budget& budget, amounts kind, const std::string& name) {
+    if (kind != amounts::payments && budget.amount == 0)
+        return invalid(name + " must not be 0; leave this account out");
+    const bool only_pays = budget.is_tuple || budget.sources.back().keys.is_quota();
+    if (kind == amounts::changes && budget.amount > 0 && only_pays)
+        return invalid(name + " must be negative, because quotas and tuples can only pay");
+    return check_range(budget.amount.value_or(0), name, range_of(kind));
+}
+
+result<done> prepare_change(settings& settings, const change& change, std::string_view name, range range) {
+    auto checked = check_settings(settings);
+    if (change.keys.is_stock()) settings.floor = 0;
+    return checked ? check_range(change.amount, name, range) : checked;
+}
+
+result<withdraw_function> prepare_withdrawal(settings& settings, const change& change, strategy chosen) {
+    auto checked = prepare_change(settings, change, "amount", allowed::payment);
+    if (checked && chosen == strategy::naive)
+        checked = check_naive(*settings.client, change, change.keys.is_stock());
+    if (checked && chosen == strategy::increx) checked = check_increx(settings, change);
+    if (!checked) return checked.error();
+    return function_of(chosen);
+}
+
+result<done> prepare_add(settings& settings, const change& change) {
+    if (change.amount == 0) return invalid("qty must not be 0");
+    auto checked = prepare_change(settings, change, "qty", allowed::change);
+    settings.floor = -max_balance;  // a correction may leave a negative level
+    return checked;
+}
+
+result<done> prepare_refund(settings& settings, const charges& refunds, std::string_view key, nanos ttl) {
+    if ((refunds.others || !refunds.by_budget.empty()) && key.empty())
+        return invalid("a refund with an amount needs an idempotency_key, so that it counts only once");
+    if (refunds.others == 0 && refunds.by_budget.empty())
+        return invalid("amount must name a budget; omit it to refund all that is left");
+    settings.idempotency_ttl = std::max(settings.idempotency_ttl, ttl);
+    return done{};
+}
+
+}  // namespace redislock::accounts

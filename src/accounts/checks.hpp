@@ -1,0 +1,52 @@
+// The rules that apply to a call before anything is sent, for Python and for C++. The coroutines of this
+// layer rely on them. Errors are errc::invalid_argument.
+#pragma once
+
+#include <variant>
+
+#include "accounts/budgets.hpp"
+#include "accounts/strategies/strategies.hpp"
+
+namespace redislock::accounts {
+
+/// Of ids and idempotency keys, in bytes.
+inline constexpr std::size_t max_name_length = 1024;
+
+/// `make_client_state` for the options of a client. `change_stream` is false, true, or the name of a stream.
+result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
+                                                      const std::variant<bool, std::string>& change_stream,
+                                                      bool recovery, bool is_in_memory);
+
+result<done> check_settings(const settings& settings);
+/// For a key that the caller has passed.
+result<done> check_idempotency_key(std::string_view key);
+/// An entry of the change stream is written together with the account, so both must be in one slot.
+result<done> check_hash_tag(const client_state& client, const account_keys& keys);
+/// `is_order`: it is a withdrawal from a stock.
+result<done> check_naive(const client_state& client, const change& change, bool is_order);
+result<done> check_tuple(const budget& tuple);
+
+/// What the amounts of a request are.
+enum class amounts : std::uint8_t {
+    payments,  ///< positive
+    changes,   ///< negative for payments
+    earlier,   ///< those of an earlier request
+};
+
+constexpr range range_of(amounts kind) {
+    return kind == amounts::payments ? allowed::payment : allowed::change;
+}
+/// Checks the amount of a budget. `name` is what messages call it.
+result<done> check_amount(const budget& budget, amounts kind, const std::string& name);
+
+// These functions check a call, and adapt its settings to it.
+
+/// For each change of one balance. A stock has no credit limit.
+result<done> prepare_change(settings& settings, const change& change, std::string_view name, range range);
+/// Returns the function that implements the strategy.
+result<withdraw_function> prepare_withdrawal(settings& settings, const change& change, strategy chosen);
+result<done> prepare_add(settings& settings, const change& change);
+/// The result is stored for at least `ttl`, the client's `idempotency_ttl`.
+result<done> prepare_refund(settings& settings, const charges& refunds, std::string_view key, nanos ttl);
+
+}  // namespace redislock::accounts
