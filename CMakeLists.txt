@@ -1,5 +1,6 @@
 # Builds the native core: one static library for each layer (src/<layer>), and the extension module that links
-# them. pip runs this file through scikit-build-core. For C++ tests and linters, use the presets.
+# them. pip runs this file through scikit-build-core. For C++ tests and linters, use the presets. Other projects
+# get the target redislock::client with add_subdirectory.
 cmake_minimum_required(VERSION 3.22)
 
 # The version is defined in pyproject.toml only.
@@ -8,7 +9,7 @@ string(REGEX MATCH "[0-9]+(\\.[0-9]+)*" version "${version_line}")
 project(redislock VERSION ${version} LANGUAGES C CXX)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS pyproject.toml)
 
-option(REDISLOCK_MODULE "Build the extension module (needs pybind11 in the interpreter)" ON)
+option(REDISLOCK_MODULE "Build the extension module (needs pybind11 in the interpreter)" ${PROJECT_IS_TOP_LEVEL})
 option(REDISLOCK_TESTS "Build the C++ tests (needs GoogleTest)" OFF)
 option(REDISLOCK_DEVELOPER "Enable all warnings and treat them as errors" OFF)
 option(REDISLOCK_UNITY "Combine source files: faster full builds, slower incremental builds" OFF)
@@ -16,6 +17,10 @@ option(REDISLOCK_SYSTEM_HIREDIS "Link the system's hiredis (1.2 or newer) instea
 option(REDISLOCK_SYSTEM_LUA "Link the system's Lua 5.1 instead of building 5.1.5" OFF)
 option(REDISLOCK_USE_TLS "Support rediss:// if OpenSSL's headers are found" ON)
 set(REDISLOCK_SANITIZE "" CACHE STRING "Sanitizers for -fsanitize=, e.g. address,undefined")
+
+if(NOT PROJECT_IS_TOP_LEVEL)
+  set_property(DIRECTORY PROPERTY EXCLUDE_FROM_ALL ON) # build only what the other project links
+endif()
 
 list(APPEND CMAKE_MODULE_PATH "${CMAKE_CURRENT_SOURCE_DIR}/cmake")
 include(cmake/third_party.cmake)
@@ -46,6 +51,7 @@ redislock_link_privately(memory redislock_lua)
 if(REDISLOCK_UNITY)
   redislock_unite(redislock_layers 2) # two, to use two cores
 endif()
+include(cmake/client.cmake)
 if(REDISLOCK_MODULE)
   include(cmake/module.cmake)
 endif()

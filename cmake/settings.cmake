@@ -7,7 +7,6 @@ set(CMAKE_POSITION_INDEPENDENT_CODE ON) # everything is linked into one shared m
 set(CMAKE_C_VISIBILITY_PRESET hidden)
 set(CMAKE_CXX_VISIBILITY_PRESET hidden)
 set(CMAKE_VISIBILITY_INLINES_HIDDEN ON)
-set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -DNDEBUG")
 set(CMAKE_C_FLAGS_RELEASE "-O2 -DNDEBUG")
 # The presets with sanitizers use this build type. -Og makes their tests fast enough, and compiles much faster than -O1.
@@ -26,8 +25,11 @@ if(NOT REDISLOCK_UNITY AND NOT DEFINED CMAKE_CXX_COMPILER_LAUNCHER AND NOT DEFIN
   endif()
 endif()
 
-if(NOT CMAKE_BUILD_TYPE)
-  set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
+if(PROJECT_IS_TOP_LEVEL) # these would also change a project that has added this one
+  set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
+  if(NOT CMAKE_BUILD_TYPE)
+    set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
+  endif()
 endif()
 
 # Apply sanitizers to all libraries, including hiredis. -g1: reports need functions and lines, but no variables, which

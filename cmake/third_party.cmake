@@ -4,9 +4,8 @@
 # cmake/third_party.txt pins, so that mirrors, proxies, PIP_FIND_LINKS and pip's cache work. This is repeated
 # only after a pin has changed.
 
-find_package(Python 3.11 REQUIRED COMPONENTS Interpreter OPTIONAL_COMPONENTS Development.Module)
-
 function(redislock_download_third_party folder pins)
+  find_package(Python 3.11 REQUIRED COMPONENTS Interpreter)
   # pip needs setuptools to read the metadata of an sdist. Use the installed one if it is recent enough;
   # otherwise pip downloads one.
   execute_process(COMMAND "${Python_EXECUTABLE}" -c

@@ -16,6 +16,7 @@ endif()
 # Libraries that the tests of a layer use in addition to the layer.
 set(used_by_wire redislock_hiredis)
 set(used_by_memory redislock_accounts redislock_locks)
+set(used_by_client redislock_settings)
 set(used_by_load redislock_memory)
 
 # With REDISLOCK_UNITY, the files of a layer are combined into one. These layers need several: otherwise a

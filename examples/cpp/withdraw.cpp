@@ -1,0 +1,46 @@
+// Three threads with one client withdraw from one account until it is empty, each with another strategy.
+//
+//   withdraw [URL]      default: localhost:6379, where `redislock serve` starts a server
+#include <future>
+#include <iostream>
+#include <redislock/client.hpp>
+
+namespace {
+
+using redislock::client;
+using redislock::status;
+
+// The client returns errors as values. This program ends at the first one.
+template <class T>
+T value_of(redislock::result<T> result) {
+    if (!result) throw std::runtime_error(result.error().message);
+    return *result;
+}
+
+// Returns how much it has withdrawn.
+int drain(const client& bank, decltype(&client::withdraw_lua) withdraw) {
+    int paid = 0;
+    for (;;) {
+        const status outcome = value_of((bank.*withdraw)("alice", 3, {.memo = "C++"})).status;
+        if (outcome == status::ok) paid += 3;
+        if (outcome == status::insufficient || outcome == status::missing) return paid;
+        // After the other statuses, such as conflict or lock_busy, nothing has changed.
+    }
+}
+
+}  // namespace
+
+int main(int count, char** arguments) try {
+    const client bank = value_of(client::open(count > 1 ? arguments[1] : "redis://localhost"));
+    value_of(bank.init("alice", 1000, {.if_missing = true}));
+
+    auto lua = std::async(std::launch::async, drain, bank, &client::withdraw_lua);
+    auto lock = std::async(std::launch::async, drain, bank, &client::withdraw_lock);
+    auto watch = std::async(std::launch::async, drain, bank, &client::withdraw_watch);
+
+    const int paid = lua.get() + lock.get() + watch.get();
+    std::cout << "paid " << paid << ", alice has " << value_of(bank.balance("alice")).value_or(0) << '\n';
+} catch (const std::exception& failure) {
+    std::cerr << failure.what() << '\n';
+    return 1;
+}

@@ -1,0 +1,143 @@
+// Converts arguments and drives operations, as the bindings do for Python. accounts/checks.hpp has the rules.
+#include "client/client.hpp"
+
+#include <bit>
+
+#include "accounts/checks.hpp"
+#include "accounts/complete.hpp"
+#include "accounts/operations.hpp"
+#include "client/backend_factory.hpp"
+#include "engine/thread_driver.hpp"
+
+namespace redislock {
+namespace {
+
+// As in RFC 3629. Python's clients cannot name anything else.
+bool is_utf8(std::string_view text) {
+    int missing = 0;  // bytes of the current character
+    unsigned previous = 0;
+    for (const char each : text) {
+        const auto byte = static_cast<unsigned char>(each);
+        const bool continues = std::countl_one(byte) == 1;
+        if (continues != (missing > 0) || byte == 0xC0 || byte == 0xC1 || byte > 0xF4) return false;
+        if ((previous == 0xE0 && byte < 0xA0) || (previous == 0xF0 && byte < 0x90)) return false;  // too long
+        // Surrogates, and numbers above U+10FFFF.
+        if ((previous == 0xED && byte > 0x9F) || (previous == 0xF4 && byte > 0x8F)) return false;
+        missing = continues ? missing - 1 : std::max(std::countl_one(byte) - 1, 0);
+        previous = byte;
+    }
+    return missing == 0;
+}
+
+}  // namespace
+
+struct client::state {
+    accounts::settings settings;
+    nanos timeout;
+    std::unique_ptr<engine::thread_driver> driver;
+
+    template <class T, class... Parameters, class... Arguments>
+    result<T> run(engine::task<result<T>> (*function)(engine::context&, Parameters...), Arguments... values) {
+        using type = accounts::call_operation<T, engine::operation, Parameters...>;
+        const auto operation = std::make_shared<type>(timeout, function, std::move(values)...);
+        driver->start(operation);  // fails only after `close`, which nobody calls
+        driver->wait(*operation, never);
+        driver->resumed();
+        return std::move(operation->outcome());
+    }
+
+    // The checked arguments of a call.
+    struct call {
+        accounts::settings settings;
+        accounts::change change;
+    };
+
+    result<call> to_call(std::string_view user, whole_number value = 0, const change_options& options = {},
+                         std::string_view name = "amount", range range = allowed::balance) const {
+        auto keys = settings.client->scheme.keys_of(user);
+        if (!keys) return keys.error();
+        call made{settings, {std::move(*keys), value.number, options.idempotency_key.value_or("")}};
+        made.settings.floor = options.floor.number;
+        made.settings.memo = options.memo;
+        if (!is_utf8(user) || !is_utf8(made.change.idempotency_key) || !is_utf8(options.memo))
+            return {errc::invalid_argument, "user, idempotency_key and memo must be valid UTF-8"};
+        auto checked = accounts::check_hash_tag(*settings.client, made.change.keys);
+        if (checked && options.idempotency_key)
+            checked = accounts::check_idempotency_key(*options.idempotency_key);
+        if (checked) checked = accounts::prepare_change(made.settings, made.change, name, range);
+        if (!checked) return checked.error();
+        return made;
+    }
+};
+
+result<client> client::open(std::string_view url, const client_settings& settings) {
+    const auto* stream = std::get_if<std::string>(&settings.change_stream);
+    if (!is_utf8(url) || !is_utf8(settings.prefix) || (stream != nullptr && !is_utf8(*stream)))
+        return {errc::invalid_argument, "the URL, prefix and change_stream must be valid UTF-8"};
+    auto server = wire::parse_url(url);
+    const auto scheme = key_scheme::make(settings.prefix);
+    if (!server || !scheme) return server ? scheme.error() : server.error();
+    server->library_version = REDISLOCK_VERSION;
+    const bool is_in_memory = server->scheme == wire::scheme::memory;
+    auto shared = accounts::to_client_state(*scheme, settings.change_stream, settings.recovery, is_in_memory);
+    if (!shared) return shared.error();
+    accounts::settings rules;
+    rules.client = *shared;
+    rules.history_limit = settings.history_limit;
+    if (auto checked = accounts::check_settings(rules); !checked) return checked.error();
+    auto reactor = engine::reactor::make(
+        make_backend_factory(*server, is_in_memory ? memory::server::named(server->path) : nullptr,
+                             std::make_shared<engine::outage>()));
+    if (!reactor) return reactor.error();
+    auto driver = std::make_unique<engine::thread_driver>(std::move(*reactor));
+    return client(std::make_shared<state>(state{rules, server->timeout, std::move(driver)}));
+}
+
+result<receipt> client::init(text user, whole_number balance, init_options options) const {
+    const auto call = state_->to_call(user, balance, {}, "balance");
+    if (!call) return call.error();
+    return state_->run(&accounts::init, call->settings, call->change, options.if_missing, 0);
+}
+
+result<receipt> client::withdraw(strategy chosen, text user, whole_number value,
+                                 const change_options& options) const {
+    auto call = state_->to_call(user, value, options, "amount", allowed::payment);
+    if (!call) return call.error();
+    const auto function = accounts::prepare_withdrawal(call->settings, call->change, chosen);
+    return function ? state_->run(*function, call->settings, call->change) : function.error();
+}
+
+result<receipt> client::deposit(text user, whole_number value, const change_options& options) const {
+    const auto call = state_->to_call(user, value, options, "amount", allowed::payment);
+    return call ? state_->run(&accounts::deposit, call->settings, call->change) : call.error();
+}
+
+result<receipt> client::transfer(text source, text target, whole_number value,
+                                 const change_options& options) const {
+    const auto from = state_->to_call(source, value, options, "amount", allowed::payment);
+    const auto to = state_->to_call(target);
+    if (!from || !to) return from ? to.error() : from.error();
+    const auto& [keys, sent, key] = from->change;
+    auto request = accounts::request_of(keys, -sent, key, from->settings.floor);
+    request.budgets.push_back(accounts::request_of(to->change.keys, sent).budgets.front());
+    if (auto sorted = accounts::sort_budgets(request.budgets); !sorted) return sorted.error();
+    const auto moved = state_->run(&accounts::move, from->settings, request);
+    if (!moved) return moved.error();
+    return static_cast<const receipt&>(*moved);
+}
+
+result<std::optional<amount>> client::balance(text user) const {
+    const auto call = state_->to_call(user);
+    return call ? state_->run(&accounts::balance, call->settings, call->change.keys) : call.error();
+}
+
+result<std::vector<history_entry>> client::history(text user, whole_number limit) const {
+    auto call = state_->to_call(user, limit, {}, "limit", allowed::history_limit);
+    if (!call) return call.error();
+    call->settings.history_limit = static_cast<std::uint32_t>(limit.number);
+    return state_->run(&accounts::history, call->settings, call->change.keys);
+}
+
+result<health_report> client::health() const { return state_->run(&accounts::health); }
+
+}  // namespace redislock
