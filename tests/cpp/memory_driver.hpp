@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "accounts/operations.hpp"
+#include "accounts/strategies/strategies.hpp"
 #include "engine/reactor.hpp"
 #include "long_limit.hpp"
 #include "memory/memory_backend.hpp"
