@@ -56,8 +56,8 @@ engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, co
         writes.push_back(std::to_string(each.size()));
         writes.insert(writes.end(), each.begin(), each.end());
     }
-    const auto reply = co_await ctx_.execute_script(withdrawal.policy(), scripts::commit_under_lock, keys,
-                                                    token, decision.balance_read, writes);
+    const auto reply = co_await ctx_.execute_script(withdrawal.resend_policy(), scripts::commit_under_lock,
+                                                    keys, token, decision.balance_read, writes);
     if (!reply) co_return reply.error();
     if (reply->text == "lock_lost" || reply->text == "changed" || reply->text == "refused") co_return false;
     if (reply->text != "ok") co_return wire::unexpected_reply(*reply);

@@ -127,7 +127,7 @@ engine::task<result<engine::batch_replies>> watch_connection::read(engine::reque
     co_return replies;
 }
 
-engine::task<result<std::optional<wire::reply>>> watch_connection::commit(engine::request_ptr transaction) {
+engine::task<result<exec_reply>> watch_connection::commit(engine::request_ptr transaction) {
     is_repeatable_ = transaction->batch.policy != engine::resend::never;
     if (ctx_.server().has_slots()) {
         if (auto slot = wire::key_slot(transaction->batch.commands); !slot) co_return std::move(slot.error());
@@ -138,8 +138,8 @@ engine::task<result<std::optional<wire::reply>>> watch_connection::commit(engine
     connection_.watching = (*replies)[0].is_failure();
     auto applied = read_exec(*replies);
     if (!applied) co_return std::move(applied.error());
-    if (!*applied) co_return std::optional<wire::reply>{};
-    co_return std::optional(std::move((*replies)[replies->size() - 1].items.front()));
+    if (!*applied) co_return exec_reply{true, {}};
+    co_return exec_reply{false, std::move((*replies)[replies->size() - 1].items.front())};
 }
 
 }  // namespace redislock::accounts

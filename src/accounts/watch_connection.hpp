@@ -15,6 +15,11 @@ namespace redislock::accounts {
 /// nothing.
 using attempt_outcome = engine::task<result<std::optional<receipt>>>;
 
+struct exec_reply {
+    bool is_conflict = false;  ///< a watched key has changed, so nothing was applied
+    wire::reply first_reply;   ///< otherwise: the reply to the first command after MULTI
+};
+
 /// WATCH applies to a connection, so this takes one from the pool that no other caller uses. The arguments of
 /// the constructor must outlive this object.
 class watch_connection {
@@ -32,9 +37,9 @@ public:
     engine::request_ptr make_read();
     /// Sends it. An error reply to WATCH is an error.
     engine::task<result<engine::batch_replies>> read(engine::request_ptr request);
-    /// Sends MULTI ... EXEC. Returns the reply to the first command between them; nothing after a conflict.
-    /// After an error other than outcome_unknown, nothing was applied.
-    engine::task<result<std::optional<wire::reply>>> commit(engine::request_ptr transaction);
+    /// Sends MULTI ... EXEC. If one of several commands between them fails, the error is outcome_unknown.
+    /// After other errors, nothing was applied.
+    engine::task<result<exec_reply>> commit(engine::request_ptr transaction);
 
 private:
     engine::task<result<done>> connect();

@@ -41,7 +41,7 @@ withdrawal::withdrawal(const engine::context& ctx, const settings& settings, con
     unusual_keys_.insert(unusual_keys_.end(), foreign.begin(), foreign.end());
 }
 
-engine::resend withdrawal::policy() const noexcept { return policy_of(change_.idempotency_key); }
+engine::resend withdrawal::resend_policy() const noexcept { return policy_of(change_.idempotency_key); }
 
 // EXISTS comes first. Otherwise, the money of an expired reservation could return between GET and EXISTS, and
 // the withdrawal would be refused because of a balance that lacks this money.
@@ -117,7 +117,12 @@ void withdrawal::add_ledger_call(const engine::context& ctx, engine::batch& tran
     add_call(ctx, transaction, settings_, request_of(keys(), -change_.amount, id, settings_.floor), changing);
 }
 
-result<std::optional<receipt>> withdrawal::read_ledger_reply(const wire::reply& reply) const {
+result<std::optional<receipt>> withdrawal::result_of(const decision& decision,
+                                                     const wire::reply& reply) const {
+    if (!has_change_stream()) {
+        if (reply.is_failure()) return wire::to_error(reply);
+        return std::optional(decision.result);
+    }
     if (reply.is_failure() || reply.type == wire::reply::kind::status) return std::optional<receipt>{};
     auto decided = decode_outcome(reply, change_.idempotency_key);
     if (!decided) return std::move(decided.error());

@@ -44,7 +44,7 @@ public:
     /// and the hashes which show that other clients use recovery.
     const std::vector<std::string>& unusual_keys() const noexcept { return unusual_keys_; }
     /// Whether the writes may be sent again after a lost connection: only with an idempotency key.
-    engine::resend policy() const noexcept;
+    engine::resend resend_policy() const noexcept;
 
     /// Appends the reads. They must be the last commands of their request.
     void add_reads(wire::commands& out) const;
@@ -56,8 +56,9 @@ public:
     outcome ask_ledger(engine::context& ctx, std::string_view lock_token = {}) const;
     /// Appends the same call to a transaction.
     void add_ledger_call(const engine::context& ctx, engine::batch& transaction) const;
-    /// Reads the reply to this call. Empty if the ledger has not decided, for example after NOSCRIPT.
-    result<std::optional<receipt>> read_ledger_reply(const wire::reply& reply) const;
+    /// The result of a transaction, from the reply to its first write or to this call. Empty if the ledger
+    /// has not decided, for example after NOSCRIPT.
+    result<std::optional<receipt>> result_of(const decision& decision, const wire::reply& reply) const;
 
 private:
     decision refuse(receipt refusal) const;

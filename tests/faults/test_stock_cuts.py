@@ -195,7 +195,9 @@ def make_clients(module_server, admin, make_proxy, connect):
     """Make a proxy, a client behind it whose ACL has this rule, and a direct one with all permissions."""
 
     def make(rule):
-        admin.execute_command("ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", *rule.split())
+        admin.execute_command(
+            "ACL", "SETUSER", "shop", "reset", "on", ">x", "~*", "&*", "+@all", *rule.split()
+        )
         proxy = make_proxy(module_server)
         return proxy, connect(proxy.url, username="shop", password="x"), connect(module_server.url)
 

@@ -1,9 +1,9 @@
 // The strategy `lock`: acquire the account's lock, read the balance, decide here in the client, write, and
-// release the lock. Other callers of this strategy wait meanwhile. With a free lock, it takes two round
-// trips.
+// release the lock. Other callers of this strategy wait meanwhile. A free lock takes two round trips.
 //
-// `withdrawal` reads, decides and lists the writes, as for the strategy `watch`. It handles the usual case.
-// The ledger, our general Lua code for balances, handles all others, such as money that is reserved.
+// The class `withdrawal` reads, decides and lists the writes, as for `watch`. It leaves unusual cases to the
+// ledger, our general Lua code for balances: for example reserved money, and refusals that must be stored
+// for an idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
 #include <algorithm>
 
 #include "accounts/account_lock.hpp"
@@ -15,23 +15,24 @@ namespace {
 constexpr nanos min_lock_pause = 1 * millisecond;
 constexpr nanos max_lock_pause = 32 * millisecond;
 
-outcome decide_and_write(account_lock& lock, const withdrawal& withdrawal, const engine::batch_replies& read);
+outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engine::batch_replies& read);
 
 outcome withdraw_under_lock(engine::context& ctx, const settings& settings, const change& change) {
-    const withdrawal withdrawal(ctx, settings, change, "lock");
+    const withdrawal plan(ctx, settings, change, "lock");
     account_lock lock(ctx, settings, change);  // its destructor releases the lock after an error
     for (std::uint32_t attempts = 1;; ++attempts) {
-        // Step 1: acquire the lock, and read the account in the same round trip.
-        // The lock expires after its lease, in case this process crashes.
+        // Step 1: acquire the lock. It expires after its lease, in case this process crashes.
+        // The same round trip reads the account: EXISTS reservations, GET balance, LLEN history, TIME.
+        // After a lost connection, the request is sent again; GET lock then shows whether the lock is ours.
         auto acquire = ctx.make_request(engine::resend::idempotent, "SET", lock.key, lock.token, "NX", "PX",
                                         settings.lock_lease / millisecond);
-        const auto attempt = co_await lock.send_with_reads(std::move(acquire), withdrawal);
+        const auto attempt = co_await lock.send_with_reads(std::move(acquire), plan);
         if (!attempt) co_return attempt.error();
 
         // If the idempotency key was used before, the ledger returns its stored result. This needs no lock.
-        if (attempt->is_repetition) co_return with_attempts(co_await lock.ask_ledger(withdrawal), attempts);
+        if (attempt->is_repetition) co_return with_attempts(co_await lock.ask_ledger(plan), attempts);
         if (attempt->is_acquired)
-            co_return with_attempts(co_await decide_and_write(lock, withdrawal, attempt->replies), attempts);
+            co_return with_attempts(co_await decide_and_write(lock, plan, attempt->replies), attempts);
 
         // Somebody else holds the lock. Try again after a random pause, which grows with each attempt.
         const nanos time_left = settings.lock_wait - ctx.elapsed();
@@ -43,37 +44,36 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
 }
 
 // The caller holds the lock. `release`, `ask_ledger` and a successful `commit` each release it.
-outcome decide_and_write(account_lock& lock, const withdrawal& withdrawal,
-                         const engine::batch_replies& read) {
+outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engine::batch_replies& read) {
     // If the client also appends each change to a Redis stream, only the ledger can write.
-    if (withdrawal.has_change_stream()) co_return co_await lock.ask_ledger(withdrawal);
+    if (plan.has_change_stream()) co_return co_await lock.ask_ledger(plan);
 
     // Step 2: decide whether the balance is sufficient.
-    const auto decision = withdrawal.decide(read);
+    const auto decision = plan.decide(read);
     if (!decision) co_return decision.error();
     if (decision->next == next_step::refuse) co_return co_await lock.release(decision->result);
-    if (decision->next == next_step::ask_ledger) co_return co_await lock.ask_ledger(withdrawal);
+    if (decision->next == next_step::ask_ledger) co_return co_await lock.ask_ledger(plan);
 
-    // Step 3: write the new balance and the history, and release the lock. A short script does this in one
-    // atomic step, but only if
+    // Step 3: write (DECRBY balance, LPUSH history, and SET of the result for an idempotency key), and
+    // release the lock. A short script does all of this or nothing, in one atomic step. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
     // - the account is as we have read it: deposits and other strategies do not use the lock.
-    const auto committed = co_await lock.commit(withdrawal, *decision);
-    if (!committed) co_return committed.error();
-    if (*committed) co_return decision->result;
+    const auto commit = co_await lock.commit(plan, *decision);
+    if (!commit) co_return commit.error();
+    if (const bool is_applied = *commit; is_applied) co_return decision->result;
 
-    // The script has written nothing. If the lock was lost, the ledger returns `lock_lost`. Otherwise it
-    // decides with the present balance.
-    co_return co_await lock.ask_ledger(withdrawal);
+    // A check has failed, or Redis has refused a write. If the lock was lost, the ledger returns `lock_lost`.
+    // Otherwise it decides with the present balance, or returns the error of Redis.
+    co_return co_await lock.ask_ledger(plan);
 }
 
 }  // namespace
 
 outcome withdraw_lock(engine::context& ctx, const settings& settings, const change& change) {
-    for (;;) {
+    for (;;) {  // at the latest, the timeout of the call ends this loop
         auto ended = co_await withdraw_under_lock(ctx, settings, change);
-        // A lost connection can delay step 3 until the lock has expired. With an idempotency key, it is safe
-        // to start again, because the server applies each key only once.
+        // Usually, `lock_lost` tells the caller that nothing was withdrawn. But if the connection was lost
+        // during step 3 (`in_doubt`), this is not certain. With an idempotency key, a new start finds out.
         const bool is_lost = ended && ended->status == status::lock_lost;
         if (!is_lost || !ctx.in_doubt || change.idempotency_key.empty()) co_return ended;
     }

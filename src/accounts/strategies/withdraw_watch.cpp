@@ -3,64 +3,61 @@
 // nothing, and the caller tries again. Each attempt takes two round trips.
 // https://redis.io/docs/latest/develop/using-commands/transactions/#optimistic-locking-using-check-and-set
 //
-// `withdrawal` reads, decides and lists the writes, as for the strategy `lock`. It handles the usual case.
-// The ledger, our general Lua code for balances, handles all others, such as money that is reserved.
+// The class `withdrawal` reads, decides and lists the writes, as for `lock`. It leaves unusual cases to the
+// ledger, our general Lua code for balances: for example reserved money, and refusals that must be stored
+// for an idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
 #include "accounts/strategies/strategies.hpp"
 #include "accounts/watch_connection.hpp"
 #include "accounts/withdrawal.hpp"
-#include "wire/server_error.hpp"
 
 namespace redislock::accounts {
 namespace {
 
 // Steps 1 to 3. Returns no receipt if the ledger must decide.
-attempt_outcome try_once(engine::context& ctx, watch_connection& connection, const withdrawal& withdrawal) {
-    // Step 1: watch the account, and read it in the same round trip. `unusual_keys` includes the stored
-    // result of the idempotency key. So if several callers use the same key, only one of them withdraws.
-    auto reading = connection.make_read();
-    reading->batch.commands.add("WATCH", withdrawal.keys().balance, withdrawal.keys().history(),
-                                withdrawal.unusual_keys());
-    withdrawal.add_reads(reading->batch.commands);
+attempt_outcome try_once(engine::context& ctx, watch_connection& connection, const withdrawal& plan) {
+    // Step 1: watch the account. `unusual_keys` are its reservations, and the stored result of the
+    // idempotency key. So if several callers use the same key, only one of them withdraws.
+    auto reading = connection.make_read();  // begins with UNWATCH if the last attempt has sent no EXEC
+    reading->batch.commands.add("WATCH", plan.keys().balance, plan.keys().history(), plan.unusual_keys());
+    plan.add_reads(reading->batch.commands);  // EXISTS unusual keys, GET balance, LLEN history, TIME
     const auto replies = co_await connection.read(std::move(reading));
     if (!replies) co_return replies.error();
 
     // Step 2: decide whether the balance is sufficient.
-    const auto decision = withdrawal.decide(*replies);
+    const auto decision = plan.decide(*replies);
     if (!decision) co_return decision.error();
     if (decision->next == next_step::refuse) co_return std::optional(decision->result);
     if (decision->next == next_step::ask_ledger) co_return std::optional<receipt>{};
 
-    // Step 3: write the new balance and the history, in a transaction.
-    auto transaction = ctx.make_request(withdrawal.policy(), "MULTI");
-    if (withdrawal.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
-        withdrawal.add_ledger_call(ctx, transaction->batch);
+    // Step 3: write (DECRBY balance, LPUSH history, and SET of the result for an idempotency key).
+    auto transaction = ctx.make_request(plan.resend_policy(), "MULTI");
+    if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
+        plan.add_ledger_call(ctx, transaction->batch);
     } else {
         for (const command& each : decision->writes) transaction->batch.commands.add(each);
     }
     transaction->batch.commands.add("EXEC");
-    const auto committed = co_await connection.commit(std::move(transaction));
-    if (!committed) co_return committed.error();
-
-    const std::optional<wire::reply>& first_reply = *committed;
-    if (!first_reply) co_return std::optional(receipt{status::conflict, {}});  // EXEC has replied nil
-    if (withdrawal.has_change_stream()) co_return withdrawal.read_ledger_reply(*first_reply);
-    if (first_reply->is_failure()) co_return wire::to_error(*first_reply);
-    co_return std::optional(decision->result);
+    // If Redis forbids one of the commands, it runs none. If one still fails, `commit` returns an error.
+    const auto exec = co_await connection.commit(std::move(transaction));
+    if (!exec) co_return exec.error();
+    if (exec->is_conflict) co_return std::optional(receipt{status::conflict, {}});  // EXEC has replied nil
+    co_return plan.result_of(*decision, exec->first_reply);
 }
 
 }  // namespace
 
 outcome withdraw_watch(engine::context& ctx, const settings& settings, const change& change) {
-    const withdrawal withdrawal(ctx, settings, change, "watch");
+    const withdrawal plan(ctx, settings, change, "watch");
     watch_connection connection(ctx, change.keys.balance);  // no other caller uses it meanwhile
     for (std::uint32_t attempts = 1;; ++attempts) {
-        // `run` repeats the attempt by itself if the connection is lost.
-        const auto tried = co_await connection.run([&] { return try_once(ctx, connection, withdrawal); });
+        // After a lost connection, `run` starts again at WATCH. But if EXEC was sent without an idempotency
+        // key, this could withdraw twice (`resend_policy`). Then the error says that the outcome is unknown.
+        const auto tried = co_await connection.run([&] { return try_once(ctx, connection, plan); });
         if (!tried) co_return tried.error();
         const std::optional<receipt>& result = *tried;
         if (!result) {  // the ledger decides and writes in one atomic step, so it needs no WATCH
             connection.release();
-            co_return with_attempts(co_await withdrawal.ask_ledger(ctx), attempts);
+            co_return with_attempts(co_await plan.ask_ledger(ctx), attempts);
         }
         const bool tries_again = result->status == status::conflict && attempts <= settings.max_retries;
         if (!tries_again) co_return with_attempts(*result, attempts);

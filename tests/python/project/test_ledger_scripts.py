@@ -124,8 +124,12 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         return [line for line in lines if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
 
     found = {name_of(path): reading(lines_of(path)) for path in SOURCES.glob("accounts/**/*.lua")}
-    for name in WITH_SHORT_PATH:  # the named keys, the arguments, and the keys that must not exist
-        assert len(found.pop(name)) == 3, name
+    for (
+        name
+    ) in WITH_SHORT_PATH:  # they read the request in one place, which ends with the keys that must not exist
+        code, lines = list(filter(is_code, lines_of(SOURCES / name))), found.pop(name)
+        assert "'EXISTS'" in lines[-1], name
+        assert code.index(lines[-1]) - code.index(lines[0]) <= 6, name
     assert {name for name, lines in found.items() if lines} == {
         "accounts/check.lua",
         "accounts/commit_under_lock.lua",
