@@ -8,6 +8,14 @@
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {
+namespace {
+
+// Whether commit_under_lock.lua has changed nothing.
+bool is_rejected(const wire::reply& commit) {
+    return commit.text == "lock_lost" || commit.text == "changed" || commit.text == "refused";
+}
+
+}  // namespace
 
 account_lock::account_lock(engine::context& ctx, const settings& settings, const change& change)
     : key(change.keys.lock()),
@@ -41,10 +49,10 @@ engine::task<result<account_lock::attempt>> account_lock::send_with_reads(engine
     for (std::size_t i = 0; i <= (has_id ? stored_result : holder); ++i) {
         if ((*replies)[i].is_failure()) co_return wire::to_error((*replies)[i]);
     }
-    const bool is_acquired = (*replies)[holder].text == token;
+    is_acquired_ = (*replies)[holder].text == token;
     const bool is_repetition = has_id && (*replies)[stored_result].integer > 0;
-    if (!is_acquired) guard_.disarm();
-    co_return attempt{is_acquired, is_repetition, std::move(*replies)};
+    if (!is_acquired_) guard_.disarm();
+    co_return attempt{is_acquired_, is_repetition, std::move(*replies)};
 }
 
 engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, const decision& decision) {
@@ -56,17 +64,24 @@ engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, co
         writes.push_back(std::to_string(each.size()));
         writes.insert(writes.end(), each.begin(), each.end());
     }
-    const auto reply = co_await ctx_.execute_script(withdrawal.resend_policy(), scripts::commit_under_lock,
-                                                    keys, token, decision.balance_read, writes);
-    if (!reply) co_return reply.error();
-    if (reply->text == "lock_lost" || reply->text == "changed" || reply->text == "refused") co_return false;
-    if (reply->text != "ok") co_return wire::unexpected_reply(*reply);
+    const auto request = ctx_.make_request();
+    request->batch.policy = withdrawal.resend_policy();
+    request->batch.evalsha(scripts::commit_under_lock, keys, token, decision.balance_read, writes);
+    const auto replies = co_await ctx_.send(request);
+    // `not_replicated` tells the caller that the money has moved. After a rejected commit, it has not.
+    const bool is_answered = replies || replies.error().code == errc::not_replicated;
+    if (is_answered && !request->replies.empty() && is_rejected(request->replies.front())) co_return false;
+    if (!replies) co_return replies.error();
+    const wire::reply& reply = (*replies)[0];
+    if (reply.is_failure()) co_return wire::to_error(reply);
+    if (reply.text != "ok") co_return wire::unexpected_reply(reply);
     guard_.disarm();
     co_return true;
 }
 
 outcome account_lock::ask_ledger(const withdrawal& withdrawal) {
-    auto ended = co_await withdrawal.ask_ledger(ctx_, token);
+    const std::string_view held_token = is_acquired_ ? std::string_view(token) : std::string_view();
+    auto ended = co_await withdrawal.ask_ledger(ctx_, held_token);
     if (ended) guard_.disarm();  // the ledger has released the lock, or it was lost before
     co_return ended;
 }
@@ -75,8 +90,7 @@ outcome account_lock::release(receipt refusal) {
     auto request = ctx_.make_request();
     unlock{*this}(request->batch);
     const auto reply = co_await ctx_.execute(std::move(request));
-    if (!reply) co_return reply.error();
-    guard_.disarm();
+    if (reply) guard_.disarm();
     co_return refusal;
 }
 

@@ -24,15 +24,13 @@ public:
     const std::string key;
     const std::string token;  ///< random, so that it identifies this caller
 
-    /// Sends a request that begins with `SET key token NX`. Adds commands that show its result, and the
-    /// reads.
+    /// Sends a request that begins with `SET key token NX`, with `GET key` and the reads appended.
     engine::task<result<attempt>> send_with_reads(engine::request_ptr request, const withdrawal& withdrawal);
-    /// Calls commit_under_lock.lua. True: it has applied the writes and released the lock. False: it has done
-    /// neither.
+    /// Calls commit_under_lock.lua. True: it has written and released the lock. False: it has done neither.
     engine::task<result<bool>> commit(const withdrawal& withdrawal, const decision& decision);
-    /// Calls the ledger, which releases the lock.
+    /// Calls the ledger, which releases the lock if it was acquired.
     outcome ask_ledger(const withdrawal& withdrawal);
-    /// Only releases the lock. Returns `refusal`.
+    /// Only releases the lock. Returns `refusal` even if this fails, because nothing was withdrawn.
     outcome release(receipt refusal);
 
 private:
@@ -44,6 +42,7 @@ private:
     engine::context& ctx_;
     const change& change_;
     engine::undo_guard<unlock> guard_;
+    bool is_acquired_ = false;
 };
 
 }  // namespace redislock::accounts

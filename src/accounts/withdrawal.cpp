@@ -33,7 +33,7 @@ result<std::uint64_t> to_history_length(const wire::reply& reply, const account_
 
 withdrawal::withdrawal(const engine::context& ctx, const settings& settings, const change& change,
                        std::string_view strategy)
-    : settings_(settings), change_(change), strategy_(strategy) {
+    : settings_(settings), change_(change), strategy_(strategy), has_acks_(ctx.acks() > 0) {
     const auto foreign = foreign_keys(ctx, settings, keys());
     unusual_keys_.reserve(2 + foreign.size());
     unusual_keys_.push_back(keys().reservations());
@@ -76,13 +76,14 @@ result<decision> withdrawal::decide(const engine::batch_replies& replies) const 
 }
 
 // The ledger has more to do for other refusals: it stores them, marks those of orders, and checks for
-// recovery.
+// recovery. With `acks`, its reply also waits until the replicas have the balance that it has read.
 decision withdrawal::refuse(receipt refusal) const {
-    if (has_idempotency_key() || has_change_stream() || keys().is_stock()) return {next_step::ask_ledger};
+    if (has_idempotency_key() || has_change_stream() || has_acks_ || keys().is_stock())
+        return {next_step::ask_ledger};
     return {next_step::refuse, std::move(refusal)};
 }
 
-// The same data as the ledger writes. LTRIM comes last, because it cannot be undone.
+// The same data as the ledger writes. The record comes last, see ledger/undo.lua.
 std::vector<command> withdrawal::list_writes(amount new_balance, std::int64_t time_ms,
                                              std::uint64_t history_length) const {
     const std::string& id = change_.idempotency_key;
@@ -93,14 +94,14 @@ std::vector<command> withdrawal::list_writes(amount new_balance, std::int64_t ti
                                   std::string(strategy_), id,          settings_.memo};
         writes.push_back({"LPUSH", keys().history(), encode_entry(entry)});
     }
+    // The same rule as `save_history` in ledger/save.lua.
+    if (limit > 0 && static_cast<double>(history_length + 1) > 1.1 * limit)
+        writes.push_back({"LTRIM", keys().history(), "0", std::to_string(limit - 1)});
     if (has_idempotency_key()) {
         writes.push_back({"SET", keys().record(id),
                           encode_record(keys(), -change_.amount, new_balance, settings_.memo), "PX",
                           std::to_string(settings_.idempotency_ttl / millisecond)});
     }
-    if (limit > 0 &&
-        static_cast<double>(history_length + 1) > 1.1 * limit)  // see `save_history` in ledger/save.lua
-        writes.push_back({"LTRIM", keys().history(), "0", std::to_string(limit - 1)});
     return writes;
 }
 

@@ -68,6 +68,7 @@ private:
     const settings& settings_;
     const change& change_;
     std::string_view strategy_;
+    bool has_acks_;
     std::vector<std::string> unusual_keys_;
 };
 

@@ -243,6 +243,18 @@ def test_commit_changes_nothing_if_recovery_was_switched_on_after_the_read(conne
     assert raw.get(client.keys("ann")["balance"]) == "100"
 
 
+def test_repetition_whose_result_has_just_expired_has_lost_no_lock(client, direct, keys, proxy, raw, user):
+    direct.withdraw_lua(user, 1, idempotency_key="order")
+    raw.set(keys["lock"], "another")
+    before = proxy.received["reply"]
+    proxy.hold("reply")
+    call = in_background(lambda: client.withdraw_lock(user, 1, idempotency_key="order"))
+    proxy.wait_for_bytes("reply", before)
+    raw.delete(keys["once"] + "order", keys["lock"])
+    proxy.release()
+    assert call.result(10).status == "ok"
+
+
 def lose_commit(client, proxy, raw, user, *, applied):
     """Lose a commit with an idempotency key before or after it ran, then give the lock to somebody else."""
     acquire_size = acquire_reply_size(client, proxy, user) + len(":0\r\n")  # the key has no stored result

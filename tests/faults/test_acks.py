@@ -11,7 +11,7 @@ from waiting import in_background, wait_until
 
 import redislock
 from redislock._servers.group import read_info
-from redislock._servers.redis import TemporaryServer
+from redislock._servers.redis import TemporaryServer, send_command
 
 pytestmark = pytest.mark.ci
 
@@ -178,6 +178,35 @@ def test_extension_of_a_lock_needs_its_acks(servers, name):
         held = client.lock(name, acks=1).acquire()
         with stopped_replica(servers), pytest.raises(redislock.NotReplicatedError):
             held.extend(60)
+
+
+def test_error_of_lock_means_applied_although_its_commit_has_changed_nothing(servers, name):
+    prepare(servers, [name])
+    with (
+        Proxy(servers[0].port) as proxy,
+        redislock.Client(proxy.url, acks_timeout=0.05, timeout=30, lock_lease=60) as client,
+        redislock.Client(servers[0].url) as direct,
+        stopped_replica(servers),
+    ):
+        client.balance(name)
+        proxy.hold("reply")
+        call = in_background(lambda: client.withdraw_lock(name, 10, acks=1))
+        wait_until(lambda: direct.locks(direct.keys(name)["lock"])[0].holders)
+        direct.deposit(name, 1)
+        proxy.release()
+        with pytest.raises(redislock.NotReplicatedError):
+            call.result(30)
+        assert direct.balance(name) == 91
+
+
+def test_full_server_can_refuse_a_withdrawal_with_acks(servers, name):
+    prepare(servers, [name])
+    send_command(servers[0].socket, "CONFIG SET maxmemory 1")
+    try:
+        with redislock.Client(servers[0].url, acks=1, acks_timeout=10) as client:
+            assert client.withdraw_watch(name, 101).status == "insufficient"
+    finally:
+        send_command(servers[0].socket, "CONFIG SET maxmemory 0")
 
 
 def test_reads(servers, client, request):

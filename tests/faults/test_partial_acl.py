@@ -127,22 +127,31 @@ def test_refused_write_of_the_short_path_undoes_the_others(start_server, connect
 def test_refused_write_of_a_withdrawal_undoes_the_others(start_server, connect, strategy):
     server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
     owner = connect(server.url, history_limit=1)
-    client = connect(server.url, username="u", password="pw", history_limit=1)
+    client, unlimited = (
+        connect(server.url, username="u", password="pw", history_limit=each) for each in (1, 9)
+    )
     owner.init("ann", 100, expires_at=datetime.now(UTC) + timedelta(hours=5))
     assert client.withdraw("ann", 1, strategy=strategy)
     keys = owner.keys("ann")
     with redis.Redis.from_url(server.url, decode_responses=True) as raw:
         before = contents(raw)
-        # The history is full, so LTRIM is the last write. The selector allows only the SET of the lock.
-        for rules in ("-lpush", "-ltrim", "-ltrim -del", f"-set (+set ~{keys['lock']})"):
+        # The history is full, so it must be trimmed. The selector allows only the SET of the lock.
+        for rules in ("-lpush", "-ltrim", "-ltrim -del -pexpireat", f"-set (+set ~{keys['lock']})"):
             if "(" in rules and raw.info()["redis_version"] < "7":
                 continue
-            raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split(" ", 1))
+            raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split(" ", 1 if "(" in rules else -1))
+            chosen = unlimited if rules.startswith("-set") else client  # trimming cannot be undone
             with pytest.raises(redislock.PermissionDeniedError):
-                client.withdraw("ann", 1, strategy=strategy, idempotency_key="key")
+                chosen.withdraw("ann", 1, strategy=strategy, idempotency_key="key")
             raw.delete(keys["lock"])
             assert contents(raw) == before, rules
     assert before[keys["balance"]] == ("99", 5)  # with its expiry
+
+
+def test_refusal_under_a_lock_that_cannot_be_released_is_still_a_result(start_server, connect):
+    server = start_server(port=0, config={"user": "u on >pw ~* +@all -del"})
+    connect(server.url).init("ann", 1)
+    assert connect(server.url, username="u", password="pw").withdraw_lock("ann", 2).status == "insufficient"
 
 
 def test_full_server_applies_a_call_completely_or_not_at_all(own_server, connect):

@@ -4,9 +4,9 @@ local function is_refused(reply)
   return type(reply) == 'table' and reply.err
 end
 
--- Undoes a write. A SET must have created its key. If an ACL forbids the usual command, another one has the same effect.
+-- Undoes a change of the balance, or a new entry of the history. Trimmed entries cannot be restored. The record must be the last
+-- write: if it could not be deleted again, it would tell a repeated request that the money has moved.
 local function undo_write(command, key, value)
   if command == 'INCRBY' or command == 'DECRBY' then redis.pcall(command, key, string.format('%.0f', -value)) end
   if command == 'LPUSH' and is_refused(redis.pcall('LTRIM', key, 1, -1)) then redis.pcall('LPOP', key) end
-  if command == 'SET' and is_refused(redis.pcall('DEL', key)) then redis.pcall('PEXPIREAT', key, 1) end
 end

@@ -1,6 +1,7 @@
 // The strategies for withdrawals, each in a file of its own.
 //
-// Arguments passed by reference must outlive the task.
+// These functions do not check their arguments. Callers get them from `prepare_withdrawal` in checks.hpp,
+// which does. Arguments passed by reference must outlive the task.
 #pragma once
 
 #include "accounts/operations.hpp"

@@ -22,8 +22,10 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
     account_lock lock(ctx, settings, change);  // its destructor releases the lock after an error
     for (std::uint32_t attempts = 1;; ++attempts) {
         // Step 1: acquire the lock. It expires after its lease, in case this process crashes.
-        // The same round trip reads the account: EXISTS reservations, GET balance, LLEN history, TIME.
-        // After a lost connection, the request is sent again; GET lock then shows whether the lock is ours.
+        // `send_with_reads` appends these commands to the same round trip:
+        // - GET lock: is it ours? SET alone cannot tell, because it is sent again after a lost connection.
+        // - EXISTS reservations and GET balance, for the decision.
+        // - LLEN history and TIME: must the history be trimmed, and which time does its new entry get?
         auto acquire = ctx.make_request(engine::resend::idempotent, "SET", lock.key, lock.token, "NX", "PX",
                                         settings.lock_lease / millisecond);
         const auto attempt = co_await lock.send_with_reads(std::move(acquire), plan);
@@ -54,7 +56,7 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     if (decision->next == next_step::refuse) co_return co_await lock.release(decision->result);
     if (decision->next == next_step::ask_ledger) co_return co_await lock.ask_ledger(plan);
 
-    // Step 3: write (DECRBY balance, LPUSH history, and SET of the result for an idempotency key), and
+    // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key), and
     // release the lock. A short script does all of this or nothing, in one atomic step. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
     // - the account is as we have read it: deposits and other strategies do not use the lock.
@@ -72,8 +74,9 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
 outcome withdraw_lock(engine::context& ctx, const settings& settings, const change& change) {
     for (;;) {  // at the latest, the timeout of the call ends this loop
         auto ended = co_await withdraw_under_lock(ctx, settings, change);
-        // Usually, `lock_lost` tells the caller that nothing was withdrawn. But if the connection was lost
-        // during step 3 (`in_doubt`), this is not certain. With an idempotency key, a new start finds out.
+        // `lock_lost` must mean that nothing was withdrawn. If the connection was lost during step 3
+        // (`in_doubt`), this is not certain. With an idempotency key, a new start finds out. Without one,
+        // the lost connection has already ended the call with an error: the outcome is unknown.
         const bool is_lost = ended && ended->status == status::lock_lost;
         if (!is_lost || !ctx.in_doubt || change.idempotency_key.empty()) co_return ended;
     }

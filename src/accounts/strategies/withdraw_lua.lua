@@ -27,25 +27,25 @@ local function record_in_history(history_key, entry)
   return type(length) == 'number' and length
 end
 
--- If the request is repeated with the same idempotency key, the ledger returns this result, and withdraws nothing.
-local function record_result(result_key, result, ttl)
-  return not result or not redis.pcall('SET', result_key, result, 'PX', ttl).err
-end
-
 -- Trims only if the history is a tenth too long, which saves most calls of LTRIM.
 local function trim_history(history_key, length, max_entries)
   return length <= 1.1 * max_entries or not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err
 end
 
--- The request. `negative_amount` is '-3' to withdraw 3. `result_key` is sent only with an idempotency key.
+-- If the request is repeated with the same idempotency key, the ledger returns this result, and withdraws nothing.
+local function record_result(result_key, result, ttl)
+  return not result or not redis.pcall('SET', result_key, result, 'PX', ttl).err
+end
+
+-- The request. `negative_amount` is '-3' to withdraw 3. KEYS are: 1 the balance, 2 the history, 3 the account's reservations,
+-- 4 only with an idempotency key: its result. Then follow keys that exist only while the ledger must handle all requests.
 local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]
 local strategy, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
 local needs_ledger = #ARGV > 8  -- further arguments ask for features of the ledger, such as a stream of all changes
 local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
-local is_subtracted, history_length, is_recorded  -- how far the writes have come
+local is_subtracted, history_length  -- how far the writes have come
 
--- Step 1: read. In the usual case, none of the keys from the third on exists: the account's reservations, a stored result, and
--- keys which show that the account is copied to a database.
+-- Step 1: read. In the usual case, none of the keys from the third on exists.
 local is_usual = not needs_ledger and redis.pcall('EXISTS', unpack(KEYS, 3)) == 0
 local old_balance = is_usual and read_balance(balance_key)
 
@@ -61,8 +61,8 @@ elseif old_balance then
   -- Step 3: subtract. Step 4: record. Each write runs only if the one before it has succeeded.
   is_subtracted = subtract(balance_key, negative_amount)
   history_length = is_subtracted and record_in_history(history_key, entry)
-  is_recorded = history_length and record_result(result_key, result, result_ttl)
-  if is_recorded and trim_history(history_key, history_length, max_entries) then
+  local is_trimmed = history_length and trim_history(history_key, history_length, max_entries)
+  if is_trimmed and record_result(result_key, result, result_ttl) then  -- last, so that it never has to be undone
     return 'status=ok balances=' .. new_balance .. ' amounts=' .. negative_amount
   end
 end
@@ -71,9 +71,9 @@ end
 -- include ledger/undo
 -- include ledger/change
 
--- If a write was refused, undo the earlier ones, because Redis does not roll a script back. The balance is restored with INCRBY,
--- which Redis has just allowed. The ledger then tries the same writes, and returns the error of the refused one.
-if is_recorded and has_id then undo_write('SET', result_key) end
+-- If a write was refused, undo the earlier ones, because Redis does not roll a script back. The balance is always restored,
+-- because Redis has just allowed INCRBY. An entry can remain in the history only if an ACL forbids all ways to remove it.
+-- The ledger then tries the same writes, and returns the error of the refused one.
 if history_length and has_history then undo_write('LPUSH', history_key) end
 if is_subtracted then undo_write('INCRBY', balance_key, negative_amount) end
 return change_in_ledger()

@@ -19,7 +19,8 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     // idempotency key. So if several callers use the same key, only one of them withdraws.
     auto reading = connection.make_read();  // begins with UNWATCH if the last attempt has sent no EXEC
     reading->batch.commands.add("WATCH", plan.keys().balance, plan.keys().history(), plan.unusual_keys());
-    plan.add_reads(reading->batch.commands);  // EXISTS unusual keys, GET balance, LLEN history, TIME
+    // EXISTS unusual keys and GET balance, for the decision. LLEN history and TIME, for the history's entry.
+    plan.add_reads(reading->batch.commands);
     const auto replies = co_await connection.read(std::move(reading));
     if (!replies) co_return replies.error();
 
@@ -29,7 +30,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     if (decision->next == next_step::refuse) co_return std::optional(decision->result);
     if (decision->next == next_step::ask_ledger) co_return std::optional<receipt>{};
 
-    // Step 3: write (DECRBY balance, LPUSH history, and SET of the result for an idempotency key).
+    // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key).
     auto transaction = ctx.make_request(plan.resend_policy(), "MULTI");
     if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
         plan.add_ledger_call(ctx, transaction->batch);
@@ -37,10 +38,12 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
         for (const command& each : decision->writes) transaction->batch.commands.add(each);
     }
     transaction->batch.commands.add("EXEC");
-    // If Redis forbids one of the commands, it runs none. If one still fails, `commit` returns an error.
+    // If an ACL forbids one of the commands, Redis runs none. If one fails while it runs, Redis keeps the
+    // others, so `commit` returns the error that the outcome is unknown.
     const auto exec = co_await connection.commit(std::move(transaction));
     if (!exec) co_return exec.error();
     if (exec->is_conflict) co_return std::optional(receipt{status::conflict, {}});  // EXEC has replied nil
+    // The result is that of the decision. With a change stream, it is the ledger's reply inside EXEC.
     co_return plan.result_of(*decision, exec->first_reply);
 }
 

@@ -227,7 +227,8 @@ TEST_F(lock_strategy, repeated_request_is_answered_by_the_ledger_without_waiting
                                          std::pair{"status=mismatch", "idempotency_mismatch"}}) {
         auto call = start("id");
         reply("somebody else", bulk("50"), 1, 1);
-        ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
+        const auto without_token = reactor.shared().oldest();
+        ASSERT_TRUE(without_token.ends_with(" lock a -3 0 1000 id 86400000")) << without_token;
         answer({bulk(answered)});
         EXPECT_EQ(call->code(), text);
         EXPECT_TRUE(reactor.shared().sent.empty());

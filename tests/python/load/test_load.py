@@ -87,7 +87,7 @@ def test_single_user_has_no_conflicts_and_round_trips_and_statements_are_counted
     assert report.attempts == report.statuses["ok"] == 50
     assert load.NO_CONFLICT in report.notes
     if strategy in SAFE_STRATEGIES:
-        round_trips, statements = {"lua": (1, 1), "lock": (2, 4), "watch": (2, None)}[strategy]
+        round_trips, statements = {"lua": (1, 1), "lock": (2, 7), "watch": (2, None)}[strategy]
         assert report.round_trips == 50 * round_trips
         # watch may also send UNWATCH or LTRIM. MULTI and EXEC count as statements.
         assert report.statements == 50 * statements if statements else report.statements >= 50 * 8
