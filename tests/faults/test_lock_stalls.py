@@ -11,19 +11,20 @@ from server_changes import pause, resume
 
 pytestmark = pytest.mark.ci
 
-SLOW_SCRIPT = """
-local function now() local time = redis.call('TIME') return time[1] + time[2] / 1e6 end
-local finish = now() + ARGV[1]
-while now() < finish do end
-"""
+
+def make_slow_script(raw, seconds):
+    """Return a script that runs for about this time. It counts, because TIME does not advance in scripts."""
+    start, rounds = time.monotonic(), 10**7
+    raw.eval(f"for _ = 1, {rounds} do end", 0)
+    return f"for _ = 1, {round(rounds * seconds / (time.monotonic() - start))} do end"
 
 
 def test_slow_commands_of_others_let_no_second_caller_in(own_server, own_raw, tmp_path):
-    log = tmp_path / "turns"
+    log, slow_script = tmp_path / "turns", make_slow_script(own_raw, 0.35)
     processes = start_processes([own_server.url] * 3, log, 0, callers=1, kinds=["lock"], durations=[0.6])
     for _ in range(3):
         for _ in range(3):
-            own_raw.eval(SLOW_SCRIPT, 0, 0.35)
+            own_raw.eval(slow_script, 0)
         time.sleep(0.3)
     assert finish_processes(processes, log)["lock"] >= 3
 

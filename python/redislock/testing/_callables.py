@@ -26,6 +26,8 @@ def is_async(function: Any) -> bool:
 
 def name_of(function: Any) -> str:
     """Return the name of a callable for reports."""
+    if inspect.ismethod(function) and not inspect.isclass(function.__self__):
+        return f"{type(function.__self__).__qualname__}.{function.__name__}"  # not the base class that has it
     return str(getattr(function, "__qualname__", None) or function)
 
 

@@ -24,14 +24,14 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
         // Step 1: acquire the lock. It expires after its lease, in case this process crashes.
         // `send_with_reads` appends these commands to the same round trip:
         // - GET lock: is it ours? SET alone cannot tell, because it is sent again after a lost connection.
-        // - EXISTS reservations and GET balance, for the decision.
+        // - EXISTS stored result of the idempotency key, EXISTS reservations, GET balance: for the decision.
         // - LLEN history and TIME: must the history be trimmed, and which time does its new entry get?
         auto acquire = ctx.make_request(engine::resend::idempotent, "SET", lock.key, lock.token, "NX", "PX",
                                         settings.lock_lease / millisecond);
         const auto attempt = co_await lock.send_with_reads(std::move(acquire), plan);
         if (!attempt) co_return attempt.error();
 
-        // If the idempotency key was used before, the ledger returns its stored result. This needs no lock.
+        // If the idempotency key was used before, the ledger returns its stored result, whoever has the lock.
         if (attempt->is_repetition) co_return with_attempts(co_await lock.ask_ledger(plan), attempts);
         if (attempt->is_acquired)
             co_return with_attempts(co_await decide_and_write(lock, plan, attempt->replies), attempts);
@@ -60,6 +60,7 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     // release the lock. A short script does all of this or nothing, in one atomic step. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
     // - the account is as we have read it: deposits and other strategies do not use the lock.
+    // Callers of this strategy take turns, so among them the account is always as we have read it.
     const auto commit = co_await lock.commit(plan, *decision);
     if (!commit) co_return commit.error();
     if (const bool is_applied = *commit; is_applied) co_return decision->result;
@@ -75,8 +76,8 @@ outcome withdraw_lock(engine::context& ctx, const settings& settings, const chan
     for (;;) {  // at the latest, the timeout of the call ends this loop
         auto ended = co_await withdraw_under_lock(ctx, settings, change);
         // `lock_lost` must mean that nothing was withdrawn. If the connection was lost during step 3
-        // (`in_doubt`), this is not certain. With an idempotency key, a new start finds out. Without one,
-        // the lost connection has already ended the call with an error: the outcome is unknown.
+        // (`in_doubt`), this is not certain. With an idempotency key, we start again: this returns the stored
+        // result, or withdraws now. Without one, `ended` is already the error that the outcome is unknown.
         const bool is_lost = ended && ended->status == status::lock_lost;
         if (!is_lost || !ctx.in_doubt || change.idempotency_key.empty()) co_return ended;
     }

@@ -38,8 +38,8 @@ local function record_result(result_key, result, ttl)
 end
 
 -- The request. `negative_amount` is '-3' to withdraw 3. KEYS are: 1 the balance, 2 the history, 3 the account's reservations,
--- 4 only with an idempotency key: its result. Then follow keys that exist only while the ledger must handle all requests.
-local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]
+-- 4 only with an idempotency key: its result. Further keys are flags: if one exists in Redis, the ledger must handle the request.
+local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is used only if `has_id`
 local strategy, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
 local needs_ledger = #ARGV > 8  -- further arguments ask for features of the ledger, such as a stream of all changes
 local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
@@ -67,6 +67,7 @@ elseif old_balance then
   end
 end
 
+-- The script gets here in an unusual case, for a refusal that must be stored, and after a refused write.
 -- These files come last, because Lua spends time on each definition that it reaches.
 -- include ledger/undo
 -- include ledger/change

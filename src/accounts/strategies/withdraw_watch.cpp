@@ -16,7 +16,7 @@ namespace {
 // Steps 1 to 3. Returns no receipt if the ledger must decide.
 attempt_outcome try_once(engine::context& ctx, watch_connection& connection, const withdrawal& plan) {
     // Step 1: watch the account. `unusual_keys` are its reservations, and the stored result of the
-    // idempotency key. So if several callers use the same key, only one of them withdraws.
+    // idempotency key. If two callers send the same request, the first one's result aborts the other's EXEC.
     auto reading = connection.make_read();  // begins with UNWATCH if the last attempt has sent no EXEC
     reading->batch.commands.add("WATCH", plan.keys().balance, plan.keys().history(), plan.unusual_keys());
     // EXISTS unusual keys and GET balance, for the decision. LLEN history and TIME, for the history's entry.
