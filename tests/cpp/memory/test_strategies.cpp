@@ -85,8 +85,8 @@ TEST_P(memory_safe_strategies, history_of_another_type_is_an_error) {
     c("SET", ann.keys().history(), "x");
     EXPECT_EQ(withdraw(3), "-wrong_type");
     EXPECT_EQ(ann.deposit(1), "-wrong_type");
-    // The script does not look at the history if it refuses the withdrawal.
-    EXPECT_EQ(withdraw(30), GetParam() == strategy::watch ? "-wrong_type" : "insufficient 10");
+    // No strategy looks at the history if it refuses the withdrawal.
+    EXPECT_EQ(withdraw(30), "insufficient 10");
     EXPECT_EQ(c("GET", ann.keys().balance), "'10'");
     ann.rules.history_limit = 0;
     EXPECT_EQ(withdraw(3), "ok 7");
