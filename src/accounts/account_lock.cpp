@@ -1,6 +1,7 @@
 #include "accounts/account_lock.hpp"
 
 #include <array>
+#include <concepts>
 #include <utility>
 
 #include "accounts/scripts.hpp"
@@ -9,6 +10,21 @@
 
 namespace redislock::accounts {
 namespace {
+
+// Commands as arguments of commit_under_lock.lua: for each, the number of its words, and then the words.
+struct script_writes {
+    script_writes() { words.reserve(usual_size); }
+
+    void add(const auto&... command) {
+        add_word(sizeof...(command));
+        (add_word(command), ...);
+    }
+    void add_word(std::string_view text) { words.emplace_back(text); }
+    void add_word(std::integral auto number) { words.push_back(std::to_string(number)); }
+
+    static constexpr std::size_t usual_size = 14;  // DECRBY, LPUSH and SET
+    std::vector<std::string> words;
+};
 
 // Whether commit_under_lock.lua has changed nothing.
 bool is_rejected(const wire::reply& commit) {
@@ -56,17 +72,13 @@ engine::task<result<account_lock::attempt>> account_lock::send_with_reads(engine
 }
 
 engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, const decision& decision) {
-    const std::string history = withdrawal.keys().history();
-    std::vector<std::string_view> keys{withdrawal.keys().balance, history, key};
+    std::vector<std::string_view> keys{withdrawal.keys().balance, withdrawal.history_key(), key};
     keys.insert(keys.end(), withdrawal.unusual_keys().begin(), withdrawal.unusual_keys().end());
-    std::vector<std::string> writes;
-    for (const command& each : decision.writes) {
-        writes.push_back(std::to_string(each.size()));
-        writes.insert(writes.end(), each.begin(), each.end());
-    }
+    script_writes writes;
+    withdrawal.add_writes(writes, decision);
     const auto request = ctx_.make_request();
     request->batch.policy = withdrawal.resend_policy();
-    request->batch.evalsha(scripts::commit_under_lock, keys, token, decision.balance_read, writes);
+    request->batch.evalsha(scripts::commit_under_lock, keys, token, decision.balance_read, writes.words);
     const auto replies = co_await ctx_.send(request);
     // `not_replicated` tells the caller that the money has moved. After a rejected commit, it has not.
     const bool is_answered = replies || replies.error().code == errc::not_replicated;

@@ -33,7 +33,11 @@ result<std::uint64_t> to_history_length(const wire::reply& reply, const account_
 
 withdrawal::withdrawal(const engine::context& ctx, const settings& settings, const change& change,
                        std::string_view strategy)
-    : settings_(settings), change_(change), strategy_(strategy), has_acks_(ctx.acks() > 0) {
+    : settings_(settings),
+      change_(change),
+      strategy_(strategy),
+      has_acks_(ctx.acks() > 0),
+      history_key_(change.keys.history()) {
     const auto foreign = foreign_keys(ctx, settings, keys());
     unusual_keys_.reserve(2 + foreign.size());
     unusual_keys_.push_back(keys().reservations());
@@ -48,7 +52,7 @@ engine::resend withdrawal::resend_policy() const noexcept { return policy_of(cha
 void withdrawal::add_reads(wire::commands& out) const {
     out.add("EXISTS", unusual_keys_);
     out.add("GET", keys().balance);
-    out.add("LLEN", keys().history());
+    out.add("LLEN", history_key_);
     out.add("TIME");
 }
 
@@ -61,18 +65,14 @@ result<decision> withdrawal::decide(const engine::batch_replies& replies) const 
     const auto balance = decode_balance(read.balance, keys());
     if (!balance) return balance.error();
     if (!*balance) return refuse({status::missing, {}});
-    const amount new_balance = **balance - change_.amount;
-    if (new_balance < settings_.floor) return refuse({status::insufficient, *balance});
+    if (**balance - change_.amount < settings_.floor) return refuse({status::insufficient, *balance});
 
     const auto length = settings_.history_limit > 0 ? to_history_length(read.history_length, keys())
                                                     : result<std::uint64_t>(0);
     if (!length) return length.error();
     const auto time_ms = wire::to_time_ms(read.time);
     if (!time_ms) return time_ms.error();
-    return decision{.next = next_step::write,
-                    .result = {.balance = new_balance, .amount = -change_.amount},
-                    .balance_read = **balance,
-                    .writes = list_writes(new_balance, *time_ms, *length)};
+    return accept(**balance, *time_ms, *length);
 }
 
 // The ledger has more to do for other refusals: it stores them, marks those of orders, and checks for
@@ -83,26 +83,20 @@ decision withdrawal::refuse(receipt refusal) const {
     return {next_step::refuse, std::move(refusal)};
 }
 
-// The same data as the ledger writes. The record comes last, see ledger/undo.lua.
-std::vector<command> withdrawal::list_writes(amount new_balance, std::int64_t time_ms,
-                                             std::uint64_t history_length) const {
-    const std::string& id = change_.idempotency_key;
-    const std::uint32_t limit = settings_.history_limit;
-    std::vector<command> writes{{"DECRBY", keys().balance, std::to_string(change_.amount)}};
-    if (limit > 0) {
-        const history_entry entry{-change_.amount,        new_balance, time_ms,
-                                  std::string(strategy_), id,          settings_.memo};
-        writes.push_back({"LPUSH", keys().history(), encode_entry(entry)});
+// The same data as the ledger writes. The rule for trimming is that of `save_history` in ledger/save.lua.
+decision withdrawal::accept(amount balance, std::int64_t time_ms, std::uint64_t history_length) const {
+    const amount new_balance = balance - change_.amount;
+    decision accepted{.next = next_step::write,
+                      .result = {.balance = new_balance, .amount = -change_.amount},
+                      .balance_read = balance};
+    if (settings_.history_limit > 0) {
+        accepted.history_entry = encode_entry({-change_.amount, new_balance, time_ms, std::string(strategy_),
+                                               change_.idempotency_key, settings_.memo});
+        accepted.trims_history = static_cast<double>(history_length + 1) > 1.1 * settings_.history_limit;
     }
-    // The same rule as `save_history` in ledger/save.lua.
-    if (limit > 0 && static_cast<double>(history_length + 1) > 1.1 * limit)
-        writes.push_back({"LTRIM", keys().history(), "0", std::to_string(limit - 1)});
-    if (has_idempotency_key()) {
-        writes.push_back({"SET", keys().record(id),
-                          encode_record(keys(), -change_.amount, new_balance, settings_.memo), "PX",
-                          std::to_string(settings_.idempotency_ttl / millisecond)});
-    }
-    return writes;
+    if (has_idempotency_key())
+        accepted.record = encode_record(keys(), -change_.amount, new_balance, settings_.memo);
+    return accepted;
 }
 
 outcome withdrawal::ask_ledger(engine::context& ctx, std::string_view lock_token) const {

@@ -11,9 +11,6 @@
 
 namespace redislock::accounts {
 
-/// The words of one Redis command.
-using command = std::vector<std::string>;
-
 enum class next_step : std::uint8_t {
     write,       ///< the balance is sufficient
     refuse,      ///< the account is missing, or its balance is too low
@@ -25,7 +22,9 @@ struct decision {
     next_step next = next_step::ask_ledger;
     receipt result = {};  ///< of the refusal, or of the withdrawal if its writes are applied
     amount balance_read = 0;
-    std::vector<command> writes = {};
+    std::string history_entry = {};  ///< empty if the client keeps no history
+    bool trims_history = false;
+    std::string record = {};  ///< the result to store; empty without an idempotency key
 };
 // NOLINTEND(readability-redundant-member-init)
 
@@ -37,6 +36,7 @@ public:
                std::string_view strategy);
 
     const account_keys& keys() const noexcept { return change_.keys; }
+    const std::string& history_key() const noexcept { return history_key_; }
     bool has_idempotency_key() const noexcept { return !change_.idempotency_key.empty(); }
     /// Also true with recovery. Only the ledger writes the entries of the change stream.
     bool has_change_stream() const noexcept { return !settings_.client->stream.empty(); }
@@ -50,6 +50,16 @@ public:
     void add_reads(wire::commands& out) const;
     /// Decides with the replies to this request.
     result<decision> decide(const engine::batch_replies& replies) const;
+    /// Appends the writes of a decision, with `out.add`. The record comes last, see ledger/undo.lua.
+    void add_writes(auto& out, const decision& decision) const {
+        out.add("DECRBY", keys().balance, change_.amount);
+        if (!decision.history_entry.empty()) out.add("LPUSH", history_key_, decision.history_entry);
+        if (decision.trims_history) out.add("LTRIM", history_key_, 0, settings_.history_limit - 1);
+        if (has_idempotency_key()) {
+            out.add("SET", keys().record(change_.idempotency_key), decision.record, "PX",
+                    settings_.idempotency_ttl / millisecond);
+        }
+    }
 
     /// Lets the ledger decide and withdraw, in one atomic step. With a `lock_token`, it does so only if this
     /// token holds the account's lock, and then releases the lock.
@@ -62,13 +72,13 @@ public:
 
 private:
     decision refuse(receipt refusal) const;
-    std::vector<command> list_writes(amount new_balance, std::int64_t time_ms,
-                                     std::uint64_t history_length) const;
+    decision accept(amount balance, std::int64_t time_ms, std::uint64_t history_length) const;
 
     const settings& settings_;
     const change& change_;
     std::string_view strategy_;
     bool has_acks_;
+    std::string history_key_;
     std::vector<std::string> unusual_keys_;
 };
 

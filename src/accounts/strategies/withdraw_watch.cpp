@@ -18,7 +18,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     // Step 1: watch the account. `unusual_keys` are its reservations, and the stored result of the
     // idempotency key. If two callers send the same request, the first one's result aborts the other's EXEC.
     auto reading = connection.make_read();  // begins with UNWATCH if the last attempt has sent no EXEC
-    reading->batch.commands.add("WATCH", plan.keys().balance, plan.keys().history(), plan.unusual_keys());
+    reading->batch.commands.add("WATCH", plan.keys().balance, plan.history_key(), plan.unusual_keys());
     // EXISTS unusual keys and GET balance, for the decision. LLEN history and TIME, for the history's entry.
     plan.add_reads(reading->batch.commands);
     const auto replies = co_await connection.read(std::move(reading));
@@ -35,7 +35,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
         plan.add_ledger_call(ctx, transaction->batch);
     } else {
-        for (const command& each : decision->writes) transaction->batch.commands.add(each);
+        plan.add_writes(transaction->batch.commands, *decision);
     }
     transaction->batch.commands.add("EXEC");
     // If an ACL forbids one of the commands, Redis runs none. If one fails while it runs, Redis keeps the
