@@ -72,7 +72,9 @@ engine::task<result<account_lock::attempt>> account_lock::send_with_reads(engine
 }
 
 engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, const decision& decision) {
-    std::vector<std::string_view> keys{withdrawal.keys().balance, withdrawal.history_key(), key};
+    std::vector<std::string_view> keys;
+    keys.reserve(3 + withdrawal.unusual_keys().size());
+    keys.assign({withdrawal.keys().balance, withdrawal.history_key(), key});
     keys.insert(keys.end(), withdrawal.unusual_keys().begin(), withdrawal.unusual_keys().end());
     script_writes writes;
     withdrawal.add_writes(writes, decision);

@@ -43,8 +43,13 @@ result<bool> read_exec(const engine::batch_replies& replies) {
 attempt_outcome watch_connection::run(std::function<attempt_outcome()> attempt) {
     for (;;) {
         result<done> step = done{};
-        if (!connection_) step = co_await connect();
-        if (!step) co_return with_cause(std::move(step.error()), last_loss_);
+        if (!connection_) {
+            if (losses_ > 1 || !knows_server()) step = co_await wait_for_server();
+            if (!step) co_return with_cause(std::move(step.error()), last_loss_);
+            auto granted = co_await ctx_.exclusive(key_);
+            if (!granted) co_return with_cause(std::move(granted.error()), last_loss_);
+            connection_ = std::move(*granted);
+        }
         if (ctx_.acks() > 0 && !connection_.channel().allows_wait) step = co_await check_wait();
         if (step) {
             is_repeatable_ = true;
@@ -63,7 +68,7 @@ attempt_outcome watch_connection::run(std::function<attempt_outcome()> attempt) 
     }
 }
 
-engine::task<result<done>> watch_connection::connect() {
+engine::task<result<done>> watch_connection::wait_for_server() {
     if (losses_ > 1) {  // after the first loss, there is no pause
         auto slept = co_await ctx_.sleep(ctx_.loop().reconnect_backoff(losses_ - 2));
         if (!slept) co_return slept;
@@ -71,13 +76,10 @@ engine::task<result<done>> watch_connection::connect() {
     // A request on the shared connection finds the server that has the key, and waits until it is
     // available. But a server that accepts few clients may have refused the shared connection, too.
     const bool unavailable = losses_ > 1 && !wire::is_full(last_loss_);
-    if (unavailable || ctx_.server().server_of(key_) == nullptr) {
+    if (unavailable || !knows_server()) {
         auto found = co_await ctx_.execute(engine::resend::read, "EXISTS", key_);
         if (!found) co_return std::move(found.error());
     }
-    auto granted = co_await ctx_.exclusive(key_);
-    if (!granted) co_return std::move(granted.error());
-    connection_ = std::move(*granted);
     co_return done{};
 }
 

@@ -42,7 +42,8 @@ public:
     engine::task<result<exec_reply>> commit(engine::request_ptr transaction);
 
 private:
-    engine::task<result<done>> connect();
+    bool knows_server() const { return ctx_.server().server_of(key_) != nullptr; }
+    engine::task<result<done>> wait_for_server();
     engine::task<result<done>> check_wait();
     engine::task<result<done>> wait_for_replicas();
 
