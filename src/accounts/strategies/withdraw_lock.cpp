@@ -31,7 +31,8 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
         const auto attempt = co_await lock.send_with_reads(std::move(acquire), plan);
         if (!attempt) co_return attempt.error();
 
-        // If the idempotency key was used before, the ledger returns its stored result, whoever has the lock.
+        // If the idempotency key was used before, the ledger returns its stored result. It looks for this
+        // result before it checks a token, so we need not wait for the lock.
         if (attempt->is_repetition) co_return with_attempts(co_await lock.ask_ledger(plan), attempts);
         if (attempt->is_acquired)
             co_return with_attempts(co_await decide_and_write(lock, plan, attempt->replies), attempts);
@@ -59,8 +60,8 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key), and
     // release the lock. A short script does all of this or nothing, in one atomic step. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
-    // - the account is as we have read it: deposits and other strategies do not use the lock.
-    // Callers of this strategy take turns, so among them the account is always as we have read it.
+    // - the balance is as we have read it, and no reservation or stored result has appeared.
+    // The lock makes this true among its callers. But deposits and other strategies do not use the lock.
     const auto commit = co_await lock.commit(plan, *decision);
     if (!commit) co_return commit.error();
     if (const bool is_applied = *commit; is_applied) co_return decision->result;
@@ -76,8 +77,8 @@ outcome withdraw_lock(engine::context& ctx, const settings& settings, const chan
     for (;;) {  // at the latest, the timeout of the call ends this loop
         auto ended = co_await withdraw_under_lock(ctx, settings, change);
         // `lock_lost` must mean that nothing was withdrawn. If the connection was lost during step 3
-        // (`in_doubt`), this is not certain. With an idempotency key, we start again: this returns the stored
-        // result, or withdraws now. Without one, `ended` is already the error that the outcome is unknown.
+        // (`in_doubt`), our own commit may have released the lock. With an idempotency key, we start again:
+        // this returns the stored result, or withdraws now. Without one, `ended` is already an error.
         const bool is_lost = ended && ended->status == status::lock_lost;
         if (!is_lost || !ctx.in_doubt || change.idempotency_key.empty()) co_return ended;
     }
