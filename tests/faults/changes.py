@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -99,6 +100,12 @@ def warm_up(client: Client, operation: str) -> None:
         assert client.balance("nobody") is None
 
 
+def wait_for_six_digits() -> None:
+    """Wait until the reply to TIME has six digits of microseconds. Other replies are 0 to 5 bytes shorter."""
+    while not 0.1 < time.time() % 1 < 0.9:
+        time.sleep(0.01)
+
+
 def count_bytes(
     client: Client, proxy: Proxy, operation: str, user: str, key: str | None
 ) -> dict[Direction, int]:
@@ -107,6 +114,7 @@ def count_bytes(
     client.outcome(user, "unused")  # a rule with a key calls this script first
     prepare(client, operation, user, key)
     warm_up(client, operation)
+    wait_for_six_digits()
 
     def change_successfully() -> None:
         assert change(client, operation, user, key).status == "ok"

@@ -55,7 +55,7 @@ def client(keys, connect, proxy):
 def acquire_reply_size(client, proxy, user):
     """Return the size of the replies to the first request of `withdraw_lock`, which acquires the lock.
 
-    The second one commits the change; its reply is `ok`.
+    The second one commits the change; its reply is `ok`. The size varies, see `wait_for_six_digits`.
     """
     size = count_bytes(client, proxy, "lock", user, None)["reply"]
     return size - len("$2\r\nok\r\n")
@@ -163,7 +163,7 @@ def test_lost_commit_is_unknown_and_releases_the_lock(direction, client, keys, p
     if direction == "reply":
         proxy.cut("reply", acquire_size)
     else:
-        proxy.hold_after("reply", acquire_size - 1)
+        proxy.hold_after("reply", acquire_size - 6)
     call = in_background(lambda: client.withdraw_lock(user, 1))
     if direction == "request":
         proxy.wait_for_bytes("request", before)
@@ -183,7 +183,7 @@ def test_lost_cleanup_reply_still_releases_the_lock(client, keys, proxy, connect
     warm_up(connect(proxy.url), "lock")
     handshake_size = proxy.received["reply"] - before - len("_\r\n:0\r\n")
     warm_up(client, "lock")
-    proxy.hold_after("reply", acquire_size - 1)
+    proxy.hold_after("reply", acquire_size - 6)
     call = in_background(lambda: client.withdraw_lock(user, 1))
     wait_until(lambda: not proxy.cut_pending)
     # Cut two connections: the first loses the commit, the second the reply to the release of the lock.
@@ -259,7 +259,7 @@ def lose_commit(client, proxy, raw, user, *, applied):
     """Lose a commit with an idempotency key before or after it ran, then give the lock to somebody else."""
     acquire_size = acquire_reply_size(client, proxy, user) + len(":0\r\n")  # the key has no stored result
     warm_up(client, "lock")
-    proxy.hold_after("reply", acquire_size - 1)
+    proxy.hold_after("reply", acquire_size - 6)
     call = in_background(lambda: client.withdraw_lock(user, 1, idempotency_key="order"))
     wait_until(lambda: not proxy.cut_pending)
     proxy.refuse()

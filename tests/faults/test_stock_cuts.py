@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import pytest
 import redis
-from changes import HOLD
+from changes import HOLD, wait_for_six_digits
 from waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
@@ -117,6 +117,7 @@ def count_bytes(proxy, client, direct, user, operation):
     fill(direct, user)
     for _ in range(2):  # the first call loads the script
         name = prepare(client, direct, user, operation)
+        wait_for_six_digits()
         sizes = proxy.count_bytes(functools.partial(operation.call, client, user, name))
     return sizes
 
