@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import sys
 import weakref
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +19,9 @@ if TYPE_CHECKING:
 
     from redislock._base.acks import Acks
     from redislock._core import Operation
+
+_this_thread = find_unpatched("_local")()
+"""Its attribute `anchor` is an object that lives as long as the current thread."""
 
 
 class LoopWaiter:
@@ -42,7 +44,7 @@ class LoopWaiter:
         context = contextvars.Context()
         context.run(loop.add_reader, self._core.fileno(), on_ready, weakref.ref(self), anchor)
         self._closer = Closer()
-        self._thread: int = find_unpatched("get_ident")()
+        self._thread = weakref.ref(vars(_this_thread).setdefault("anchor", Anchor()))
         weakref.finalize(self, _close_driver, loop, self._thread, self._core, self._closer).atexit = False
 
     def pump(self) -> None:
@@ -164,7 +166,7 @@ def _end_if_closed(
 
 
 def _close_driver(
-    loop: asyncio.AbstractEventLoop, thread: int, driver: _core.AsyncioDriver, closer: Closer
+    loop: asyncio.AbstractEventLoop, thread: weakref.ref[Anchor], driver: _core.AsyncioDriver, closer: Closer
 ) -> None:
     """Close a driver, from any thread. `thread` is the one in which it was created."""
     if loop.is_closed():
@@ -177,9 +179,9 @@ def _close_driver(
             loop.call_soon_threadsafe(_close_in_loop, loop, driver, closer)
 
 
-def _is_other_thread(thread: int) -> bool:
+def _is_other_thread(thread: weakref.ref[Anchor]) -> bool:
     """Return whether this thread still runs, and is not the current one."""
-    return thread != find_unpatched("get_ident")() and thread in sys._current_frames()  # noqa: SLF001
+    return thread() not in (None, getattr(_this_thread, "anchor", None))
 
 
 def _close_in_loop(loop: asyncio.AbstractEventLoop, driver: _core.AsyncioDriver, closer: Closer) -> None:
