@@ -68,7 +68,7 @@ engine::task<result<account_lock::attempt>> account_lock::send_with_reads(engine
     is_acquired_ = (*replies)[holder].text == token;
     const bool is_repetition = has_id && (*replies)[stored_result].integer > 0;
     if (!is_acquired_) guard_.disarm();
-    co_return attempt{is_acquired_, is_repetition, std::move(*replies)};
+    co_return attempt{is_repetition, std::move(*replies)};
 }
 
 engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, const decision& decision) {
@@ -82,7 +82,7 @@ engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, co
     request->batch.policy = withdrawal.resend_policy();
     request->batch.evalsha(scripts::commit_under_lock, keys, token, decision.balance_read, writes.words);
     const auto replies = co_await ctx_.send(request);
-    // `not_replicated` tells the caller that the money has moved. After a rejected commit, it has not.
+    // `not_replicated` says that the money has moved. After a rejected commit, it has not.
     const bool is_answered = replies || replies.error().code == errc::not_replicated;
     if (is_answered && !request->replies.empty() && is_rejected(request->replies.front())) co_return false;
     if (!replies) co_return replies.error();

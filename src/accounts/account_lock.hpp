@@ -14,7 +14,6 @@ class account_lock {
 public:
     /// What a request for the lock has found.
     struct attempt {
-        bool is_acquired = false;
         bool is_repetition = false;  ///< the idempotency key has a stored result
         engine::batch_replies replies;
     };
@@ -24,6 +23,7 @@ public:
     const std::string key;
     const std::string token;  ///< random, so that it identifies this caller
 
+    bool is_acquired() const noexcept { return is_acquired_; }
     /// Sends a request that begins with `SET key token NX`, with `GET key` and the reads appended.
     engine::task<result<attempt>> send_with_reads(engine::request_ptr request, const withdrawal& withdrawal);
     /// Calls commit_under_lock.lua. True: it has written and released the lock. False: it has done neither.

@@ -36,6 +36,12 @@ engine::task<result<wire::reply>> read_history(engine::context& ctx, const setti
 
 }  // namespace
 
+outcome run_script(engine::context& ctx, const settings& settings, request request, call call) {
+    const auto reply = co_await run_call(ctx, settings, request, call);
+    if (!reply) co_return reply.error();
+    co_return decode_outcome(*reply, request.id);
+}
+
 outcome init(engine::context& ctx, const settings& settings, const change& change, bool if_missing,
              std::int64_t expires_at_ms) {
     call creating{.script = &scripts::init,
@@ -46,18 +52,14 @@ outcome init(engine::context& ctx, const settings& settings, const change& chang
     add_field(creating.options, "replaces");
     if (if_missing) add_field(creating.options, "if_missing");
     if (expires_at_ms != 0) add_field(creating.options, "expires_at", digits(expires_at_ms).view());
-    const request account = request_of(change.keys, change.amount, if_missing ? random_token() : "");
-    const auto reply = co_await run_call(ctx, settings, account, creating);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply, account.id);
+    const std::string id = if_missing ? random_token() : "";
+    return run_script(ctx, settings, request_of(change.keys, change.amount, id), std::move(creating));
 }
 
 outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
                          call changing) {
-    const request account = request_of(change.keys, added, change.idempotency_key, settings.floor);
-    const auto reply = co_await run_call(ctx, settings, account, changing);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply, account.id);
+    request account = request_of(change.keys, added, change.idempotency_key, settings.floor);
+    return run_script(ctx, settings, std::move(account), std::move(changing));
 }
 
 outcome deposit(engine::context& ctx, const settings& settings, const change& change) {
@@ -76,10 +78,7 @@ outcome expire(engine::context& ctx, const settings& settings, const account_key
     call expiring{
         .script = &scripts::expire, .action = "expire", .policy = engine::resend::never, .has_trials = true};
     if (expires_at_ms != 0) add_field(expiring.options, "expires_at", digits(expires_at_ms).view());
-    const request account = request_of(keys);
-    const auto reply = co_await run_call(ctx, settings, account, expiring);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply);
+    return run_script(ctx, settings, request_of(keys), std::move(expiring));
 }
 
 engine::task<result<std::optional<std::int64_t>>> expiry(engine::context& ctx, const settings& settings,
@@ -96,9 +95,7 @@ outcome remove(engine::context& ctx, const settings& settings, const request& re
     call removing{
         .script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .has_trials = true};
     add_field(removing.options, "replaces");
-    const auto reply = co_await run_call(ctx, settings, request, removing);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply);
+    return run_script(ctx, settings, request, std::move(removing));
 }
 
 engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const settings& settings,

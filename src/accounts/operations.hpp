@@ -16,6 +16,9 @@ namespace redislock::accounts {
 
 using outcome = engine::task<result<receipt>>;
 
+/// Calls a script of the ledger whose result has one balance.
+outcome run_script(engine::context& ctx, const settings& settings, request request, call call);
+
 /// Adds `added` to an account or a stock, with a call from `change_call`.
 outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
                          call changing);

@@ -2,7 +2,6 @@
 
 #include "accounts/budgets.hpp"
 #include "accounts/call.hpp"
-#include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/operations.hpp"
 
@@ -22,14 +21,11 @@ engine::task<result<std::optional<amount>>> read_for_rule(engine::context& ctx, 
 
 outcome commit_rule(engine::context& ctx, const settings& settings, const change& change,
                     const rule_commit& commit) {
-    const request account = request_of(change.keys, change.amount, change.idempotency_key, settings.floor);
-    call committing = change_call(settings, to_string(commit.chosen), account.id);
+    call committing = change_call(settings, to_string(commit.chosen), change.idempotency_key);
     add_field(committing.options, "expected", commit.expected ? digits(*commit.expected).view() : "-");
     committing.lock_token = commit.token;
     committing.obeys_backlog = change.amount != 0;
-    const auto reply = co_await run_call(ctx, settings, account, committing);
-    if (!reply) co_return reply.error();
-    co_return decode_outcome(*reply, account.id);
+    return change_by_script(ctx, settings, change, change.amount, std::move(committing));
 }
 
 }  // namespace redislock::accounts

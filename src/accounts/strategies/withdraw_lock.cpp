@@ -23,7 +23,7 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
     for (std::uint32_t attempts = 1;; ++attempts) {
         // Step 1: acquire the lock. It expires after its lease, in case this process crashes.
         // `send_with_reads` appends these commands to the same round trip:
-        // - GET lock: is it ours? SET alone cannot tell, because it is sent again after a lost connection.
+        // - GET lock: is it ours? If SET is sent again after a lost connection, it fails on our own lock.
         // - EXISTS stored result of the idempotency key, EXISTS reservations, GET balance: for the decision.
         // - LLEN history and TIME: must the history be trimmed, and which time does its new entry get?
         auto acquire = ctx.make_request(engine::resend::idempotent, "SET", lock.key, lock.token, "NX", "PX",
@@ -31,10 +31,9 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
         const auto attempt = co_await lock.send_with_reads(std::move(acquire), plan);
         if (!attempt) co_return attempt.error();
 
-        // If the idempotency key was used before, the ledger returns its stored result. It looks for this
-        // result before it checks a token, so we need not wait for the lock.
+        // A repeated request needs no lock: the ledger returns the stored result of its idempotency key.
         if (attempt->is_repetition) co_return with_attempts(co_await lock.ask_ledger(plan), attempts);
-        if (attempt->is_acquired)
+        if (lock.is_acquired())
             co_return with_attempts(co_await decide_and_write(lock, plan, attempt->replies), attempts);
 
         // Somebody else holds the lock. Try again after a random pause, which grows with each attempt.
@@ -61,7 +60,7 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     // release the lock. A short script does all of this or nothing, in one atomic step. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
     // - the balance is as we have read it, and no reservation or stored result has appeared.
-    // The lock makes this true among its callers. But deposits and other strategies do not use the lock.
+    // Among callers of `lock`, the second check never fails. But deposits and other strategies take no lock.
     const auto commit = co_await lock.commit(plan, *decision);
     if (!commit) co_return commit.error();
     if (const bool is_applied = *commit; is_applied) co_return decision->result;
@@ -76,9 +75,9 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
 outcome withdraw_lock(engine::context& ctx, const settings& settings, const change& change) {
     for (;;) {  // at the latest, the timeout of the call ends this loop
         auto ended = co_await withdraw_under_lock(ctx, settings, change);
-        // `lock_lost` must mean that nothing was withdrawn. If the connection was lost during step 3
-        // (`in_doubt`), our own commit may have released the lock. With an idempotency key, we start again:
-        // this returns the stored result, or withdraws now. Without one, `ended` is already an error.
+        // After a lost connection (`in_doubt`), a commit that is sent again can report `lock_lost`, although
+        // the first one has succeeded. Only a commit with an idempotency key is sent again, so it is safe to
+        // start anew: this returns the stored result, or withdraws now.
         const bool is_lost = ended && ended->status == status::lock_lost;
         if (!is_lost || !ctx.in_doubt || change.idempotency_key.empty()) co_return ended;
     }

@@ -39,7 +39,7 @@ local function record_result(result_key, result, ttl)
 end
 
 -- The request. `negative_amount` is '-3' to withdraw 3. KEYS are: 1 the balance, 2 the history, 3 the account's reservations,
--- 4 only with an idempotency key: its result. The remaining keys exist in Redis only if the account is copied to a database.
+-- 4 only with an idempotency key: its result. Further keys mark an account that is copied to a database: a case for the ledger.
 local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is used only if `has_id`
 local strategy, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
 local needs_ledger = #ARGV > 8  -- further arguments ask for features of the ledger, such as a stream of all changes
@@ -73,8 +73,8 @@ end
 -- include ledger/undo
 -- include ledger/change
 
--- If a write was refused, undo the earlier ones, because Redis does not roll a script back. The balance is always restored,
--- because its undo is an INCRBY, too. An entry can remain in the history only if an ACL forbids all ways to remove it.
+-- If a write was refused, undo the earlier ones, because Redis does not roll a script back. An ACL that has allowed INCRBY
+-- also allows its undo. An entry can remain in the history only if an ACL forbids all ways to remove it.
 -- The ledger then tries the same writes, and returns the error of the refused one.
 if history_length and has_history then undo_write('LPUSH', history_key) end
 if is_subtracted then undo_write('INCRBY', balance_key, negative_amount) end

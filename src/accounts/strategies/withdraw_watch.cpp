@@ -53,8 +53,8 @@ outcome withdraw_watch(engine::context& ctx, const settings& settings, const cha
     const withdrawal plan(ctx, settings, change, "watch");
     watch_connection connection(ctx, change.keys.balance);  // no other caller uses it meanwhile
     for (std::uint32_t attempts = 1;; ++attempts) {
-        // After a lost connection, `run` starts again at WATCH, unless EXEC was sent without an idempotency
-        // key (`resend_policy`). Then it returns the error that the outcome is unknown.
+        // After a lost connection, `run` starts again at WATCH. But if EXEC was sent without an idempotency
+        // key, it returns the error that the outcome is unknown.
         const auto tried = co_await connection.run([&] { return try_once(ctx, connection, plan); });
         if (!tried) co_return tried.error();
         const std::optional<receipt>& result = *tried;
