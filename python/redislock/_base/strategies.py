@@ -25,8 +25,6 @@ class StrategyInfo:
     """One strategy, with its backends."""
 
     name: str
-    summary: str
-    """How the strategy changes a balance, for help texts."""
     backends: tuple[Backend, ...]
     can_lose: str = ""
     """What can be lost under contention. Empty for correct strategies."""
@@ -37,20 +35,17 @@ class StrategyInfo:
 _POSTGRESQL: Final[tuple[Backend, ...]] = ("postgresql",)
 
 _ALL: Final = (
-    StrategyInfo("lua", "one Lua script", _REDIS),
-    StrategyInfo("lock", "read and write under a lock", _REDIS),
-    StrategyInfo("watch", "WATCH and EXEC", _REDIS),
-    StrategyInfo("lua_no_history", "one Lua script, without a history", _REDIS, writes_history=False),
-    StrategyInfo("increx", "the command INCREX", _REDIS, writes_history=False),
-    StrategyInfo("for_update", "SELECT ... FOR UPDATE", _POSTGRESQL),
-    StrategyInfo("version", "a version column", _SQL),
-    StrategyInfo("atomic", "one conditional UPDATE", _SQL),
-    StrategyInfo("serializable", "a SERIALIZABLE transaction", _POSTGRESQL),
+    StrategyInfo("lua", _REDIS),
+    StrategyInfo("lock", _REDIS),
+    StrategyInfo("watch", _REDIS),
+    StrategyInfo("lua_no_history", _REDIS, writes_history=False),
+    StrategyInfo("increx", _REDIS, writes_history=False),
+    StrategyInfo("for_update", _POSTGRESQL),
+    StrategyInfo("version", _SQL),
+    StrategyInfo("atomic", _SQL),
+    StrategyInfo("serializable", _POSTGRESQL),
     StrategyInfo(
-        "naive",
-        "read, compute, write",
-        _REDIS + _SQL,
-        can_lose="updates that other callers make between its read and its write",
+        "naive", _REDIS + _SQL, can_lose="updates that other callers make between its read and its write"
     ),
 )
 

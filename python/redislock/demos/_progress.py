@@ -7,7 +7,6 @@ class Progress(NamedTuple):
     """The progress of the bank or of a sale. Only a sale has a level and a backlog."""
 
     done: int
-    ok: int
     elapsed: float
     level: int | None = None
     backlog: int | None = None

@@ -55,7 +55,7 @@ class SharedWorkload:
 
     def __init__(self, environment: Environment, count: int) -> None:
         self.environment = environment
-        self.strategy = STRATEGY.text(environment) or STRATEGY.default
+        self.strategy = STRATEGY.text(environment)
         if self.strategy not in ON_REDIS:
             raise ConfigurationError(f"{STRATEGY.shown} must be {or_list(ON_REDIS)}, not {self.strategy!r}")
         self.count = count

@@ -133,7 +133,7 @@ def _progress(plan: Plan, *, json: bool) -> Iterator[Callable[[int, float], None
         yield None
         return
     with show_progress(plan.count, "operations", err=json) as update:
-        yield lambda done, elapsed: update(Progress(done, done, elapsed))
+        yield lambda done, elapsed: update(Progress(done, elapsed))
 
 
 def _read_plan(path: str | None) -> Plan:

@@ -173,7 +173,6 @@ def _progress(
     ok = sum(each.statuses["ok"] for each in processes)
     return Progress(
         done=sum(each.statuses.total() for each in processes),
-        ok=ok,
         elapsed=elapsed,
         level=min((each.level for each in processes if each.level is not None), default=None),
         backlog=None if relay.relay is None else max(0, ok - relay.relay.moved),

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from redislock import Client, ConfigurationError, Error, OutcomeUnknownError
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
-from redislock._base.options import environment_prefix, read_default
+from redislock._base.options import environment_prefix
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock._servers.resp import decode
 from redislock.demos.race.buyer import open_buyers
@@ -46,7 +46,7 @@ _UNSUPPORTED: Final = {
 
 
 def run(
-    url: str | None = None,
+    url: str,
     *,
     strategy: str = "naive",
     balance: int = 5,
@@ -62,7 +62,7 @@ def run(
     The buyers take turns: the first round trip of each, then the second, until all have finished.
 
     Args:
-        url: a single Redis server without TLS. Default: that of `Client`.
+        url: a single Redis server without TLS.
         strategy: the strategy of all withdrawals.
         balance: initial balance.
         amount: amount that each buyer withdraws.
@@ -86,8 +86,6 @@ def run(
     if lost_reply is not None and strategy != "lua":
         raise ValueError(f"lost_reply needs the strategy lua, not {strategy}")
     race = Race(strategy, balance, amount, name_buyers(buyers), lost_reply=lost_reply)
-    if url is None:
-        _, url = read_default("url")
     base = environment_prefix() if prefix is None else prefix
     working_prefix = f"{base}:race-{secrets.token_hex(6)}"
     with Client(url, prefix=working_prefix, timeout=timeout) as client:
