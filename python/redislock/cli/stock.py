@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from redislock._base.limits import MAX_AMOUNT, MAX_NAME_LENGTH
 from redislock.cli._common import Output, argument, integer
 from redislock.cli._group import AmountCommand, Group, show_help
 from redislock.cli.accounts import IfMissing, show_change, show_result, with_stock
@@ -14,15 +15,12 @@ from redislock.cli.accounts import IfMissing, show_change, show_result, with_sto
 if TYPE_CHECKING:
     import redislock
 
-MAX_STOCK: Final = 10**15 - 1
-_MAX_NAME: Final = 1024  # bytes
-
 
 def _name(value: object) -> str:
     text = str(value)
-    if 0 < len(text.encode(errors="surrogateescape")) <= _MAX_NAME:
+    if 0 < len(text.encode(errors="surrogateescape")) <= MAX_NAME_LENGTH:
         return text
-    raise typer.BadParameter(f"must be 1 to {_MAX_NAME:,} bytes long")
+    raise typer.BadParameter(f"must be 1 to {MAX_NAME_LENGTH:,} bytes long")
 
 
 Sku = Annotated[str, argument("SKU", "Name of the item.", _name)]
@@ -50,7 +48,7 @@ def level(client: redislock.Client, sku: Sku) -> Output:
 def set_level(
     client: redislock.Client,
     sku: Sku,
-    units: Annotated[int, argument("N", "Units in stock, at least 0.", integer(0, MAX_STOCK))],
+    units: Annotated[int, argument("N", "Units in stock, at least 0.", integer(0, MAX_AMOUNT))],
     if_missing: IfMissing = False,
 ) -> Output:
     """Set the number of units, including reserved ones. Open reservations end; the limits of customers stay.
@@ -69,7 +67,7 @@ def add(
     client: redislock.Client,
     sku: Sku,
     units: Annotated[
-        int, argument("N", "Number of units; negative for lost ones.", integer(-MAX_STOCK, MAX_STOCK))
+        int, argument("N", "Number of units; negative for lost ones.", integer(-MAX_AMOUNT, MAX_AMOUNT))
     ],
     delivery_id: Annotated[str, argument("ID", "Id of the delivery, which is added only once.", _name)],
 ) -> Output:

@@ -18,6 +18,7 @@ from redislock.demos._cli import (
     chosen_strategies,
     is_fault_expected,
     print_reports,
+    report_invalid_options,
     runs_on_sql,
 )
 from redislock.demos._progress import Progress
@@ -80,10 +81,12 @@ def bank(
         redislock bank --reset
     """
     from redislock.demos.bank import run as scenario
+    from redislock.demos.bank.plan import choose_plan
 
     strategies = chosen_strategies(strategy, url)
     on_sql = runs_on_sql(strategies[0], url)
-    plan = _read_plan(plan_file)
+    with report_invalid_options():
+        plan = choose_plan(plan_file)
     check_environment(prefix)
     if reset:
         if keep or (on_sql and url is None):
@@ -134,19 +137,6 @@ def _progress(plan: Plan, *, json: bool) -> Iterator[Callable[[int, float], None
         return
     with show_progress(plan.count, "operations", err=json) as update:
         yield lambda done, elapsed: update(Progress(done, elapsed))
-
-
-def _read_plan(path: str | None) -> Plan:
-    from redislock.demos.bank.plan import BUILT_IN, read_plan
-
-    if path is None:
-        return BUILT_IN
-    try:
-        return read_plan(path)
-    except ValueError as error:
-        return invalid("--plan", f"{path}: {error}")
-    except OSError as error:
-        return invalid("--plan", f"{path}: {error.strerror}")
 
 
 def _print_repeat(report: BankReport) -> None:

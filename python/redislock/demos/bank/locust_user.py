@@ -9,8 +9,9 @@ from locust import task
 import redislock
 from redislock import ConfigurationError
 from redislock._base.strategies import UNSAFE
+from redislock.demos._backends import InvalidOptionError
 from redislock.demos._shared_workload import STRATEGY, UNKNOWN, SharedWorkload
-from redislock.demos.bank.plan import BUILT_IN, account_of, read_plan
+from redislock.demos.bank.plan import account_of, choose_plan
 from redislock.demos.bank.report import BankReport, BankUser
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Argument
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from locust.env import Environment
 
     from redislock._base.strategies import Strategy
-    from redislock.demos.bank.plan import Plan, PlannedUser
+    from redislock.demos.bank.plan import PlannedUser
 
 __all__ = ["Bank", "PlanUser", "add_bank_arguments"]
 
@@ -42,7 +43,10 @@ class Bank(SharedWorkload):
     retried = ("lock_busy", "conflict", "lock_lost")
 
     def __init__(self, environment: Environment) -> None:
-        self.plan = _read_plan(_PLAN.text(environment)).adapt(STRATEGY.text(environment))
+        try:
+            self.plan = choose_plan(_PLAN.text(environment) or None).adapt(STRATEGY.text(environment))
+        except InvalidOptionError as error:
+            raise ConfigurationError(f"{_PLAN.shown}: {error.reason}") from None
         self.operations = self.plan.operations()
         super().__init__(environment, len(self.operations))
 
@@ -100,17 +104,6 @@ class PlanUser(RedisLockUser):
             return UNKNOWN if result is None else str(result.status)
 
         bank.execute(self, call)
-
-
-def _read_plan(path: str) -> Plan:
-    if not path:
-        return BUILT_IN
-    try:
-        return read_plan(path)
-    except ValueError as error:
-        raise ConfigurationError(f"{_PLAN.shown}: {path}: {error}") from None
-    except OSError as error:
-        raise ConfigurationError(f"{_PLAN.shown}: {path}: {error.strerror}") from None
 
 
 def _read_account(client: redislock.Client, planned: PlannedUser) -> BankUser:

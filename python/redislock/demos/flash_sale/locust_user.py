@@ -27,14 +27,10 @@ if TYPE_CHECKING:
 
 __all__ = ["FlashSale", "SaleUser", "add_sale_arguments"]
 
-_MAX: Final = 10**15 - 1  # the largest stock
-_STOCK: Final = Argument("stock", "10", "Units for sale", largest=_MAX)
-_ORDERS: Final = Argument("orders", "40", "Total number of orders", smallest=1, largest=_MAX)
+_STOCK: Final = Argument("stock", "10", "Units for sale")
+_ORDERS: Final = Argument("orders", "40", "Total number of orders", smallest=1)
 _LIMIT: Final = Argument(
-    "per_user_limit",
-    "0",
-    "lua: maximum units per customer, each of whom orders twice; 0: no limit",
-    largest=_MAX,
+    "per_user_limit", "0", "lua: maximum units per customer, each of whom orders twice; 0: no limit"
 )
 _SKU: Final = Argument("sku", "flash-sale", "Name of the item")
 _RETRIED: Final = "undecided"
@@ -57,7 +53,7 @@ class FlashSale(SharedWorkload):
         super().__init__(environment, int(_ORDERS.default) if orders is None else orders)
         self.sale = Sale(
             self.strategy,
-            sku=_SKU.text(environment) or _SKU.default,
+            sku=_SKU.text(environment),
             stock=int(_STOCK.default) if stock is None else stock,
             orders=self.count,
             per_user_limit=_LIMIT.integer(environment) or None,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.text import align
+from redislock.load.multi_process import add_counts
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -185,9 +185,7 @@ class SaleReport:
 
 def table(processes: Sequence[ProcessReport]) -> Iterator[str]:
     """Yield a table with a line for each process, and a total."""
-    total: Counter[str] = Counter()
-    for each in processes:
-        total.update(each.statuses)
+    total = add_counts(each.statuses for each in processes)
     reports = (*processes, ProcessReport("total", total))
     rows = [(each.name, f"{each.ok:,}", f"{each.failed:,}") for each in reports]
     failures = ["", *map(_describe_failures, reports)]
