@@ -32,19 +32,15 @@ class PrivateFolder:
             self.path.rmdir()
             self.path = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=_SHORT))
         fresh = self.path / "fresh"
-        self._lock = os.open(fresh, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
-        fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        fresh.rename(self.path / _LOCK)  # visible to others only once it is locked
-
-    @property
-    def lock(self) -> int:
+        self.lock = os.open(fresh, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
         """The file descriptor of the lock, which is held until all processes that inherited it end."""
-        return self._lock
+        fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fresh.rename(self.path / _LOCK)  # visible to others only once it is locked
 
     def remove(self) -> None:
         """Remove the folder and its contents."""
         shutil.rmtree(self.path, ignore_errors=True)
-        os.close(self._lock)
+        os.close(self.lock)
 
 
 def _remove_abandoned(parent: Path) -> None:

@@ -12,26 +12,16 @@ from __future__ import annotations
 
 import dataclasses
 from itertools import pairwise
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-__all__ = ["AccountRecord", "Consistency", "Entry", "Finding", "check_account", "combine"]
+    from redislock import HistoryEntry
+
+__all__ = ["AccountRecord", "Consistency", "Finding", "check_account", "combine"]
 
 _MAX_DETAILS = 3  # accounts that are described in the result
-
-
-class Entry(Protocol):
-    """One entry of a history, such as a `HistoryEntry`."""
-
-    @property
-    def amount(self) -> int:
-        """Negative for a withdrawal, positive for a deposit."""
-
-    @property
-    def balance(self) -> int:
-        """The balance after the change."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,7 +42,7 @@ class AccountRecord:
     deposits: int = 0
     floor: int = 0
     """The lowest allowed balance."""
-    entries: Sequence[Entry] = ()
+    entries: Sequence[HistoryEntry] = ()
     """The stored history, newest first."""
     history_limit: int = 0
     """Maximum number of stored entries; 0: the history is not checked."""

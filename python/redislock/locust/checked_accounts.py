@@ -155,15 +155,11 @@ def _complete(record: AccountRecord, client: Balances, history_limit: int | None
             before, end = end, _read_money(client, record.user)
             if before == end:
                 break
-        entries = _read_history(client, record.user)
+        entries = client.history(record.user) if isinstance(client, Client) else []
     except (CorruptBalanceError, WrongTypeError) as error:
         return dataclasses.replace(record, unreadable=str(error))
     limit = len(entries) if history_limit is None else history_limit
     return dataclasses.replace(record, end=end, entries=entries, history_limit=limit)
-
-
-def _read_history(client: Balances, user: str) -> list[redislock.HistoryEntry]:
-    return client.history(user) if isinstance(client, Client) else []
 
 
 def _read_reserved(client: Balances, user: str) -> int:

@@ -27,7 +27,7 @@ REQUEST_TYPE: Final = "redislock"
 # Statuses after a conflict with another user. They count as failed requests, but do not fail the run.
 CONTENTION: Final = ("conflict", "lock_busy", "lock_lost")
 
-# Only the results of these requests tell how each account has changed: by their `amounts` with this sign.
+# Only the results of these requests show how each account has changed: by their `amounts` with this sign.
 _SIGNS: Final = {"move": 1, "confirm": -1, "refund": 1}
 
 
@@ -57,13 +57,8 @@ class StoppedError(redislock.OutcomeUnknownError):
 
 
 # One exception per status. Locust stores them, and counts errors by their text.
-_refused: Final = {status: RefusedError(status) for status in EXPECTED}
+REFUSED_ERRORS: Final = {status: RefusedError(status) for status in EXPECTED}
 _stopped: Final = StoppedError("the user was stopped before the reply arrived")
-
-
-def refused_error(status: str) -> RefusedError:
-    """Return the exception that counts a request as failed because of that status."""
-    return _refused[status]
 
 
 class Meter:
@@ -173,7 +168,7 @@ class Meter:
         elif result is None and name in ("balance", "stock_level"):
             status = "missing"
         if status != "ok" and status in self._failure_statuses:
-            error = _refused[status]
+            error = REFUSED_ERRORS[status]
         self._report(name, status, seconds, result, error)
 
     def _report(

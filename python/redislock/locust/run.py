@@ -22,7 +22,7 @@ import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.text import align
 from redislock.locust.checked_accounts import CheckedAccounts
-from redislock.locust.meter import CONTENTION, REQUEST_TYPE, StoppedError, refused_error
+from redislock.locust.meter import CONTENTION, REFUSED_ERRORS, REQUEST_TYPE, StoppedError
 from redislock.locust.outcomes import ERROR, UNKNOWN, Recorder, Totals
 from redislock.locust.summary import NOTE, tabulate
 from redislock.locust.workload import DEFAULT_BALANCE
@@ -291,7 +291,7 @@ def _is_benign(error: StatsError) -> bool:
         return False
     # Exceptions of workers arrive as text.
     text = StatsError.parse_error(error.error)
-    conflicts = {repr(refused_error(status)) for status in CONTENTION}
+    conflicts = {repr(REFUSED_ERRORS[status]) for status in CONTENTION}
     return text in conflicts or text.startswith(f"{StoppedError.__name__}(")
 
 

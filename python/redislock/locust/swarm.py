@@ -19,7 +19,7 @@ from locust.stats import StatsEntry, StatsError, bucket_response_time
 
 from redislock import _core
 from redislock._base.options import environment_retries
-from redislock.locust.meter import REQUEST_TYPE, refused_error
+from redislock.locust.meter import REFUSED_ERRORS, REQUEST_TYPE
 from redislock.locust.outcomes import ERROR, UNKNOWN, Money
 from redislock.locust.run import run_of
 from redislock.locust.user import RedisLockUser
@@ -169,7 +169,7 @@ class _Swarm:
     def _log(self, requests: int, batch: dict[str, Any]) -> None:
         """Add a batch to Locust's statistics, as if each request had been reported separately."""
         failed: list[tuple[Exception | str, int]] = [
-            (refused_error(status), number)
+            (REFUSED_ERRORS[status], number)
             for status, number in batch["statuses"].items()
             if status in self._failures
         ]

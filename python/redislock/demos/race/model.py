@@ -14,8 +14,7 @@ from redislock.load.consistency import AccountRecord, Consistency, check_account
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from redislock import Result
-    from redislock.load.consistency import Entry
+    from redislock import HistoryEntry, Result
 
 MAX_BUYERS: Final = len(string.ascii_uppercase)
 HISTORY_LIMIT: Final = 1000
@@ -104,7 +103,7 @@ class Race:
         """Sum of the successful withdrawals."""
         return self.amount * sum(map(bool, self.results.values()))
 
-    def finish(self, end: int | None, entries: Sequence[Entry], unknown: int) -> Race:
+    def finish(self, end: int | None, entries: Sequence[HistoryEntry], unknown: int) -> Race:
         """Return the race with its final balance and the consistency check.
 
         `unknown` is the number of withdrawals that may or may not have been applied.
