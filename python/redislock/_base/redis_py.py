@@ -41,7 +41,7 @@ _OPENERS = (
 def url_from_redis(client: Any, *, remap: bool, authenticate: bool) -> tuple[str, dict[str, object]]:
     """Return the URL and the options of a redis-py client, blocking or asyncio.
 
-    `remap` tells whether to return an `address_map` for the `address_remap` of a cluster's client,
+    `remap` says whether to return an `address_map` for the `address_remap` of a cluster's client,
     `authenticate` whether to return user name and password.
     """
     connection_class, settings = _connection_of(client)

@@ -4,7 +4,7 @@ A value of a type that JSON lacks is stored as an object with one name, such as 
 dict that looks like this, or has keys that are not strings, is stored as ``{"$dict": [[key, value], ...]}``.
 
 Dataclasses and Pydantic models are stored as ``{"$object": {...}}``, and enums and named tuples as their
-value. No class is named there: the return annotation of the function tells which one to create. Without it,
+value. No class is named there: the return annotation of the function says which one to create. Without it,
 an enum of strings becomes a string, and a named tuple a tuple. Other enums and objects are refused.
 """
 

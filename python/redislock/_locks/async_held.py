@@ -1,4 +1,4 @@
-"""`HeldLock`, the result of acquiring a lock: tells whether the lock is still held, and releases it."""
+"""`HeldLock`, the result of acquiring a lock: shows whether the lock is still held, and releases it."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 # Generated from async_held.py by tools/make_sync.py. Do not edit.
-"""`HeldLock`, the result of acquiring a lock: tells whether the lock is still held, and releases it."""
+"""`HeldLock`, the result of acquiring a lock: shows whether the lock is still held, and releases it."""
 
 from __future__ import annotations
 

@@ -166,7 +166,7 @@ class StepDescriber:
         return StepText("script again: stored result", request, reply, prevented=prevented)
 
     def _describe_lock(self, buyer: str, token: str, stored: str | None, read: str | None) -> StepText:
-        request = "SET lock NX, GET balance"  # between them, GET lock tells whether SET succeeded
+        request = "SET lock NX, GET balance"  # between them, GET lock shows whether SET succeeded
         if stored == token:
             self._lock_holder = buyer
             self._remember(buyer, read)
