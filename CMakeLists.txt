@@ -3,6 +3,16 @@
 # get the target redislock::client with add_subdirectory.
 cmake_minimum_required(VERSION 3.22)
 
+# Before project(), which would fail with a less helpful message.
+if(CMAKE_HOST_WIN32 OR CMAKE_SYSTEM_NAME STREQUAL "Windows")
+  message(FATAL_ERROR "redislock needs Linux or macOS. On Windows, install it in WSL: "
+    "https://learn.microsoft.com/windows/wsl/install")
+endif()
+if(CMAKE_CURRENT_BINARY_DIR MATCHES "[\";]")
+  message(FATAL_ERROR "CMake cannot build in a path with a double quote or a semicolon. Use another folder than "
+    "${CMAKE_CURRENT_BINARY_DIR}")
+endif()
+
 # The version is defined in pyproject.toml only.
 file(STRINGS pyproject.toml version_line REGEX "^version = \"" LIMIT_COUNT 1)
 string(REGEX MATCH "[0-9]+(\\.[0-9]+)*" version "${version_line}")
@@ -23,6 +33,8 @@ if(NOT PROJECT_IS_TOP_LEVEL)
 endif()
 
 list(APPEND CMAKE_MODULE_PATH "${CMAKE_CURRENT_SOURCE_DIR}/cmake")
+include(cmake/glob.cmake)
+redislock_escape_glob(in_src "${PROJECT_SOURCE_DIR}/src")
 include(cmake/third_party.cmake)
 if(SKBUILD_STATE STREQUAL "sdist")
   return() # nothing to compile: an sdist only needs the downloaded sources, which pyproject.toml adds to it

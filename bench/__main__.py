@@ -6,6 +6,9 @@
     python -m bench --save                       also save the results, and update README and docs
     python -m bench --render                     only update the tables
 
+The tables are updated only if all saved results come from one commit. The benchmark `server-cost` runs last,
+because it needs Redis 8.8 or newer as the first `redis-server` on the PATH.
+
 Compare two builds, for example before and after a change:
 
     git worktree add ../old COMMIT && python -m venv ../old/.venv && ../old/.venv/bin/pip install ../old
@@ -52,13 +55,14 @@ def main() -> None:
             if options.save:
                 sys.exit(message)
             print(message, file=sys.stderr)
+        commit = report.current_commit() if options.save else ""
         check_commands()
         for name in options.only:
             row = ROWS[name].with_builds(options.old_build) if options.old_build else ROWS[name]
             conditions, samples = run_row(row, options)
             print(report.describe(row.title, samples), flush=True)
             if options.save:
-                report.save(name, conditions, samples)
+                report.save(name, commit, conditions, samples)
     if options.save or options.render:
         report.update_pages()
 

@@ -15,8 +15,8 @@ from bench import loops
 from bench.work import AMOUNT, BALANCE, user_name
 from redislock import Client
 from redislock import asyncio as redislock_asyncio
-from redislock.recovery.reconcile import trust_redis
 from redislock.recovery.relay import Relay
+from redislock.recovery.switching import enable
 from redislock.testing import TemporaryPostgres
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def _open_relay(url: str, *, postgres: bool = False, recovery: bool = True) -> I
         client = stack.enter_context(Client(url, change_stream=True, timeout=TIMEOUT))
         relay = stack.enter_context(Relay(client, database))
         if recovery:
-            trust_redis(relay, print)
+            enable(relay, new=True)
         yield relay
 
 

@@ -8,6 +8,8 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured.
 
 README also has a sentence with the rates of PostgreSQL and Redis, which `DATABASES` finds.
+
+All saved results must come from one commit, so that the tables cannot contradict each other.
 """
 
 from __future__ import annotations
@@ -15,6 +17,8 @@ from __future__ import annotations
 import json
 import re
 import statistics
+import subprocess
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -84,18 +88,41 @@ def median(cuts: list[float]) -> float:
 
 
 def load() -> dict[str, Any]:
-    """Return the saved results by the names of the benchmarks."""
+    """Return the saved results by the names of the benchmarks. Exit if they come from different commits."""
+    results = _read()
+    commits = {name: each["commit"] for name, each in results.items()}
+    if len(set(commits.values())) > 1:
+        groups = {
+            commit: [name for name in commits if commits[name] == commit] for commit in commits.values()
+        }
+        listing = "".join(f"\n  {commit}: {' '.join(names)}" for commit, names in groups.items())
+        sys.exit(f"the results come from different commits; measure the older ones again:{listing}")
+    return results
+
+
+def _read() -> dict[str, Any]:
     results: dict[str, Any] = json.loads(RESULTS.read_text(encoding="utf-8"))
     return results
 
 
-def save(name: str, conditions: str, samples: dict[str, list[Sample]]) -> None:
+def current_commit() -> str:
+    """Return the commit of this clone. Exit if code that is measured has changed since."""
+
+    def git(*arguments: str) -> str:
+        return subprocess.check_output(["git", *arguments], cwd=TOP, text=True).strip()
+
+    if changed := git("status", "--porcelain", "src", "python", "cmake", "bench/*.py"):
+        sys.exit(f"commit these changes and install them before you save results:\n{changed}")
+    return git("rev-parse", "--short=10", "HEAD")
+
+
+def save(name: str, commit: str, conditions: str, samples: dict[str, list[Sample]]) -> None:
     """Replace the saved result of a benchmark."""
     clients = {
         client: {figure: quartiles([run[figure] for run in runs]) for figure in FIGURES if figure in runs[0]}
         for client, runs in samples.items()
     }
-    write({**load(), name: {"conditions": conditions, "clients": clients}})
+    write({**_read(), name: {"commit": commit, "conditions": conditions, "clients": clients}})
 
 
 def write(results: dict[str, Any]) -> None:
@@ -109,7 +136,9 @@ def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
     results = load()
     if figures == ["conditions"]:
-        return "\n\n".join(dict.fromkeys(results[name]["conditions"] for name in names))
+        return "\n\n".join(
+            dict.fromkeys("Commit {commit}, {conditions}".format(**results[each]) for each in names)
+        )
 
     def cells(benchmark: str, client: str, *figures: str) -> list[str]:
         """Return the medians of a client, and - for figures that were not measured."""

@@ -235,14 +235,13 @@ ROWS: Final = {
     "locust": _locust("64 Locust users", "redislock"),
     "swarm": _locust("64 Locust users, `RedisLockSwarmUser`", "redislock swarm"),
     "server": Row(
-        "a withdrawal (redis-py: with a minimal script)",
+        "a withdrawal",
         (
             Client("redislock", "server_cost", "client", {"strategy": "lua", "client": {}, "keyed": False}),
-            Client("redis-py", "server_cost", "command", {"command": "script"}, ("hiredis",)),
+            Client("short script", "server_cost", "command", {"command": "script"}, ("hiredis",)),
         ),
         users=1,
     ),
-    "server-cost": _server_cost(),
     "server-key": _batches(
         "a withdrawal with an idempotency key", "client", strategy="lua", client={}, keyed=True
     ),
@@ -255,7 +254,15 @@ ROWS: Final = {
     ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
-    "server-reserve": _batches("`reserve` and `confirm`", "budgets", accounts=1),
+    "server-reserve": Row(
+        "`reserve` and `confirm`",
+        (
+            Client("redislock", "server_cost", "budgets", {"accounts": 1}),
+            Client("short script", "server_cost", "reservations", needs=("hiredis",)),
+        ),
+        users=1,
+        check_balance=False,
+    ),
     "order": _batches("an order of one item", "orders", sold_out=False, limit=False),
     "order-refused": _batches("a refused order", "orders", sold_out=True, limit=False),
     "order-limit": _batches("an order with `limit=`", "orders", sold_out=False, limit=True),
@@ -297,4 +304,5 @@ ROWS: Final = {
     "recovery-results": _wait_for_recovery("... and 1,000,000 stored results", 100_000, 1_000_000),
     "databases": _databases("16 callers, one account", 1),
     "databases-accounts": _databases("16 callers, 1,000 accounts", 1000),
+    "server-cost": _server_cost(),
 }

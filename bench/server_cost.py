@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 import redis
@@ -33,6 +34,22 @@ WITH_HISTORY: Final = f"""{SCRIPT}
 redis.call('LPUSH', KEYS[2], '-' .. ARGV[1] .. ' ' .. string.format('%.0f', balance))
 redis.call('LTRIM', KEYS[2], 0, {HISTORY - 1})
 """
+# What somebody would write by hand. KEYS: the balance, the open reservations, and the state of this request.
+# ARGV: the amount, and the request's id.
+RESERVE: Final = """
+if redis.call('EXISTS', KEYS[3]) == 1 then return 'replayed' end
+if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end
+redis.call('DECRBY', KEYS[1], ARGV[1])
+redis.call('ZADD', KEYS[2], redis.call('TIME')[1] + 60, ARGV[2])
+redis.call('SET', KEYS[3], ARGV[1], 'EX', 86400)
+return 'ok'
+"""
+CONFIRM: Final = """
+if redis.call('ZREM', KEYS[2], ARGV[2]) == 0 then return 'missing' end
+redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[3]) - ARGV[1])
+redis.call('SET', KEYS[3], 'confirmed', 'EX', 86400)
+return 'ok'
+"""
 COMMANDS: Final = {
     "script": ["EVAL", SCRIPT + "return balance", 1, keys_of(USER).balance, AMOUNT],
     "script with history": [
@@ -55,6 +72,27 @@ def run_command(job: Job) -> Sample:
                 for _ in range(BATCH):
                     pipeline.execute_command(name, *arguments)
                 return pipeline.execute()
+
+        return _per_request(loops.run_sync(lambda _: send_batch, bool, job))
+
+
+def run_reservations(job: Job) -> Sample:
+    """Reserve and confirm with the short scripts, with the same amounts and batches as `run_budgets`."""
+    numbers = itertools.count(time.time_ns())  # no run on this server has used them
+    with redis.Redis.from_url(job.url) as client:
+        client.mset({f"short:{index}": BALANCE for index in range(BATCH)})
+        steps = [(client.script_load(RESERVE), AMOUNT + 1), (client.script_load(CONFIRM), AMOUNT)]
+
+        def send_batch() -> bool:
+            requests = list(itertools.islice(numbers, BATCH))
+            for script, amount in steps:
+                with client.pipeline(transaction=False) as pipeline:
+                    for index, request in enumerate(requests):
+                        keys = [f"short:{index}{end}" for end in ("", ":open", f":{request}")]
+                        pipeline.evalsha(script, len(keys), *keys, amount, request)
+                    if set(pipeline.execute()) != {b"ok"}:
+                        raise ConsistencyError("a short script has refused a request")
+            return True
 
         return _per_request(loops.run_sync(lambda _: send_batch, bool, job))
 

@@ -3,7 +3,9 @@
 # NAME" is replaced with the file NAME.lua, which can be in a subfolder. Always quote variables that contain a
 # script: otherwise CMake interprets semicolons, brackets and backslashes.
 
-file(GLOB paths "${FOLDER}/*.lua" "${FOLDER}/strategies/*.lua") # sorted
+include("${CMAKE_CURRENT_LIST_DIR}/glob.cmake")
+redislock_escape_glob(in_folder "${FOLDER}")
+file(GLOB paths "${in_folder}/*.lua" "${in_folder}/strategies/*.lua") # sorted
 set(header "// Generated from src/${LAYER}/*.lua by cmake/embed_lua.cmake. Do not edit.
 #pragma once
 

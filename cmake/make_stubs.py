@@ -9,11 +9,13 @@ import enum
 import importlib
 import re
 import sys
+import types
 from pathlib import Path
 
 import pybind11_stubgen
 
 NAME = "redislock._core"
+SOURCES = Path(__file__).parents[1] / "python"
 METACLASS = "class _pybind11_type(type): ...\n\n"
 ANY = "self, *args: typing.Any, **kwargs: typing.Any"
 INIT = "    def __init__({}) -> None:\n        ...\n"
@@ -24,8 +26,9 @@ def main(stage: str, stubs: str) -> None:
     """Import the module from `stage` and write its stub below `stubs`."""
     # In an editable install, scikit-build's finder would import the installed module, not the new one.
     sys.meta_path[:] = [finder for finder in sys.meta_path if "ScikitBuild" not in type(finder).__name__]
-    # Keep the other entries, because pip's isolated build environment is among them.
-    sys.path.insert(0, stage)
+    # The bindings import some Python modules of the package. Its __init__ is not needed.
+    package = sys.modules["redislock"] = types.ModuleType("redislock")
+    package.__path__ = [str(Path(folder, "redislock")) for folder in (stage, SOURCES)]
     pybind11_stubgen.main([NAME, "--exit-code", "-o", stubs])
     stub = Path(stubs, *NAME.split(".")).with_suffix(".pyi")
     stub.write_text(correct(stub.read_text(encoding="utf-8")), encoding="utf-8")

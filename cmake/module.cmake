@@ -15,7 +15,7 @@ set(PYBIND11_FINDPYTHON ON)
 set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF) # otherwise pybind11 spends time on finding the flags for it
 find_package(pybind11 3.0 CONFIG REQUIRED)
 
-file(GLOB bindings CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/src/bindings/*.cpp")
+file(GLOB bindings CONFIGURE_DEPENDS "${in_src}/bindings/*.cpp")
 if(NOT bindings)
   message(FATAL_ERROR "src/bindings has no sources; configure with -DREDISLOCK_MODULE=OFF")
 endif()
@@ -49,15 +49,12 @@ install(TARGETS redislock_core LIBRARY DESTINATION redislock COMPONENT redislock
 file(WRITE "${PROJECT_BINARY_DIR}/stage/redislock/py.typed" "")
 install(FILES "${PROJECT_BINARY_DIR}/stage/redislock/py.typed" DESTINATION redislock)
 
-# To write the stubs, the module is imported from a package whose __init__ only adds the Python sources to
-# its path, because the bindings import some of them.
+# To write the stubs, the module must be imported.
 if(CMAKE_CROSSCOMPILING)
   message(STATUS "redislock: no stubs, because a cross-compiled module cannot be imported")
 elseif(REDISLOCK_SANITIZE)
   message(STATUS "redislock: no stubs, because a module with sanitizers cannot be imported here")
 else()
-  file(CONFIGURE OUTPUT "${PROJECT_BINARY_DIR}/stage/redislock/__init__.py"
-    CONTENT "__path__.append(r'${PROJECT_SOURCE_DIR}/python/redislock')\n" @ONLY)
   set(stub "${PROJECT_BINARY_DIR}/stubs/redislock/_core.pyi")
   set(program "${PROJECT_SOURCE_DIR}/cmake/make_stubs.py")
   # Depends on the object files of the bindings, not on the module: the module is linked again after every change

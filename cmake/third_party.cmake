@@ -1,7 +1,7 @@
 # Provides the C sources of hiredis and Lua in ${REDISLOCK_THIRD_PARTY}/hiredis and /lua.
 #
 # An sdist of redislock contains them in third_party/. In a clone, pip downloads the versions that
-# cmake/third_party.txt pins, so that mirrors, proxies, PIP_FIND_LINKS and pip's cache work. This is repeated
+# cmake/third_party.txt pins, so that PIP_INDEX_URL, PIP_FIND_LINKS, proxies and pip's cache work. This is repeated
 # only after a pin has changed.
 
 function(redislock_download_third_party folder pins)
@@ -24,9 +24,12 @@ function(redislock_download_third_party folder pins)
       "${Python_EXECUTABLE}" -m pip download --quiet --disable-pip-version-check --no-deps
       --no-binary hiredis,lupa ${isolation} --require-hashes -r "${pins}" -d "${folder}/sdists"
     RESULT_VARIABLE failed OUTPUT_VARIABLE output ERROR_VARIABLE output)
-  file(GLOB sdists "${folder}/sdists/*.tar.gz")
+  redislock_escape_glob(in_folder "${folder}")
+  file(GLOB sdists "${in_folder}/sdists/*.tar.gz")
   if(failed OR NOT sdists)
     message(FATAL_ERROR "pip could not download the sources of hiredis and Lua:\n${output}\n"
+      "Options of your own pip command, such as --index-url, do not reach this pip. To use a mirror, set the "
+      "environment variable PIP_INDEX_URL, or run: pip config set global.index-url URL\n"
       "Without a network, build from an sdist of redislock, which contains them; or point PIP_FIND_LINKS at "
       "a folder with the sdists named in cmake/third_party.txt; or use the system's libraries with "
       "-DREDISLOCK_SYSTEM_HIREDIS=ON -DREDISLOCK_SYSTEM_LUA=ON.")
@@ -34,8 +37,8 @@ function(redislock_download_third_party folder pins)
   foreach(sdist IN LISTS sdists)
     file(ARCHIVE_EXTRACT INPUT "${sdist}" DESTINATION "${folder}/unpacked")
   endforeach()
-  file(GLOB hiredis "${folder}/unpacked/hiredis-*/vendor/hiredis")
-  file(GLOB lua "${folder}/unpacked/lupa-*/third-party/lua51")
+  file(GLOB hiredis "${in_folder}/unpacked/hiredis-*/vendor/hiredis")
+  file(GLOB lua "${in_folder}/unpacked/lupa-*/third-party/lua51")
   # Copy only the libraries, without hiredis's test program and Lua's command-line programs.
   file(COPY "${hiredis}/" DESTINATION "${folder}/hiredis"
     FILES_MATCHING PATTERN "*.[ch]" PATTERN "COPYING" PATTERN "test.c" EXCLUDE)

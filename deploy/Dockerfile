@@ -6,7 +6,7 @@
 # Two stages: only the first one contains the compiler. Only the files that are named here are copied.
 ARG PYTHON=3.13
 
-FROM python:${PYTHON}-slim-bookworm AS build
+FROM python:${PYTHON}-slim-trixie AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends g++ libssl-dev pkg-config \
     && rm -rf /var/lib/apt/lists/*
@@ -20,7 +20,7 @@ COPY python python
 RUN python -m venv /opt/redislock \
     && /opt/redislock/bin/pip install --no-cache-dir '.[cli,locust,sql]' fastapi uvicorn
 
-FROM python:${PYTHON}-slim-bookworm
+FROM python:${PYTHON}-slim-trixie
 # tini runs as process 1 and passes signals on. If Python were process 1, SIGTERM would not end it.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends tini \

@@ -17,8 +17,8 @@
 # The default password is not secret: set POSTGRES_PASSWORD.
 name: redislock
 
+# Without `image`, each service gets its own tag: Compose fails if several build the same one. They share all layers.
 x-redislock: &redislock
-  image: redislock
   build:
     context: ..
     dockerfile: deploy/Dockerfile

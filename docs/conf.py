@@ -10,6 +10,7 @@ from pathlib import Path
 from sphinx.application import Sphinx
 
 project = "redislock"
+copyright = "2026 redislock contributors"  # noqa: A001 - the name of the setting
 version = release = importlib.metadata.version(project)
 extensions = [
     "myst_parser",

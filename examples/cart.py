@@ -1,37 +1,54 @@
 """A shop reserves all items of a cart, waits for the payment, and then confirms the order.
 
-The payment provider reports the result with a webhook, which can arrive late and more than once.
+The payment provider reports the result with a webhook, which can arrive late and more than once. Create the
+payment with the order's id as the provider's idempotency key, so that two browser tabs cannot pay twice.
 
 Connects to REDISLOCK_URL, else to localhost:6379, where `redislock serve` starts a server.
 """
 
 import uuid
 
-from redislock import Client, Result, Stock
+from redislock import Client, Stock
 
 TIME_TO_PAY = 15 * 60  # seconds
 
-client = Client()  # knows an order for a day; if webhooks can come later, pass a longer idempotency_ttl
+client = Client(idempotency_ttl=30 * 86_400)  # knows an order for 30 days: never check out an older id
 
 
 def stocks_of(items: dict[str, int]) -> dict[Stock, int]:
     return {client.stock(sku): quantity for sku, quantity in items.items()}
 
 
-def check_out(order: str, items: dict[str, int]) -> Result:
-    """Reserve all items while the customer pays, or none. A changed cart or a new attempt needs a new id."""
-    earlier = client.outcome(stocks_of(items), order)
-    if earlier is not None and not earlier:  # it has ended without a sale, or was refunded
-        return earlier  # `reserve` would open the order again, although its money may have been returned
-    return client.reserve(stocks_of(items), order, hold=TIME_TO_PAY).result
+def check_out(order: str, items: dict[str, int]) -> str:
+    """Reserve all items, or none. Ask for the payment only after "please pay".
+
+    A changed cart or a cancelled order needs a new id.
+    """
+    reservation = client.reserve(stocks_of(items), order, hold=TIME_TO_PAY)
+    result = reservation.result
+    if result.replayed and result.state == "reserved":  # the customer is back, and needs time to pay
+        result = reservation.extend(TIME_TO_PAY)
+    match result.state:
+        case "reserved":
+            return "please pay"
+        case "confirmed":  # this result is true, too, but the customer has paid already
+            return "ordered"
+        case "cancelled" | "refunded":
+            return result.state
+        case None if result.status in ("insufficient", "missing"):
+            return f"{result.refused_by.name} is sold out"
+        case _:  # for example, the reservation has expired just before `extend`
+            return "try again"
 
 
-def on_payment(order: str, items: dict[str, int], *, paid: bool) -> str:
+def on_payment(order: str, items: dict[str, int], event: str) -> str:
     """Handle a webhook of the payment provider. A second webhook for the same payment changes nothing.
 
     It gets the same answer, so return money with the order's id as the provider's idempotency key.
     """
-    settle = client.confirm if paid else client.cancel
+    if event not in ("paid", "abandoned"):  # after "declined", the customer can still pay with another card
+        return "ignored"
+    settle = client.confirm if event == "paid" else client.cancel
     match settle(stocks_of(items), order).state:
         case None:  # it may have been sold long ago: look it up in your database, and return no money
             return "unknown order"
@@ -40,19 +57,23 @@ def on_payment(order: str, items: dict[str, int], *, paid: bool) -> str:
         case "refunded":
             return "refunded"
         case _:  # the order was cancelled, or others have bought the items
-            return "return the money" if paid else "cancelled"
+            return "return the money" if event == "paid" else "cancelled"
 
 
 def main() -> None:
     client.stock("tee").set(3)
     client.stock("cap").set(1)
-    for items, paid in ({"tee": 1, "cap": 1}, True), ({"cap": 1, "tee": 1}, True), ({"tee": 2}, False):
+    for items, events in (
+        ({"tee": 1, "cap": 1}, ["declined", "paid", "paid"]),
+        ({"cap": 1, "tee": 1}, ["paid"]),
+        ({"tee": 2}, ["abandoned", "abandoned"]),
+    ):
         order = f"order-{uuid.uuid4()}"
-        if result := check_out(order, items):
-            webhooks = [on_payment(order, items, paid=paid) for _ in range(2)]
-            print(items, *webhooks)
+        answer = check_out(order, items)
+        if answer == "please pay":
+            print(items, *(on_payment(order, items, event) for event in events))
         else:
-            print(items, result.refused_by.name, "is sold out")
+            print(items, answer)
     print(client.stock("tee").level(), "tees left")
 
 

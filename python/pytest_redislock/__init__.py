@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from redislock.testing import (
         AsyncStrategyCheck,
         Race,
+        RacePostgres,
         StrategyCheck,
         TemporaryCluster,
         TemporarySentinel,
@@ -30,6 +31,7 @@ __all__ = [
     "check_strategy",
     "check_strategy_async",
     "race",
+    "race_postgres",
     "redislock_client",
     "redislock_cluster",
     "redislock_sentinel",
@@ -133,16 +135,29 @@ def check_strategy_async(redislock_client: Client) -> AsyncStrategyCheck:
     return functools.partial(check_strategy_async, bank=redislock_client)
 
 
+@pytest.fixture(scope="session")
+def race_postgres() -> Iterator[RacePostgres]:
+    """Provide the PostgreSQL server of `race`, for frameworks that create their test database themselves.
+
+    It has `host`, `port`, `user`, `password` and `url`. The first use of `port` or `url` starts it.
+    """
+    from redislock.testing import RacePostgres
+
+    with RacePostgres() as server:
+        yield server
+
+
 @pytest.fixture
-def race(request: pytest.FixtureRequest) -> Iterator[Race]:
+def race(request: pytest.FixtureRequest, race_postgres: RacePostgres) -> Iterator[Race]:
     """Provide a `redislock.testing.Race`, which finds lost updates and double charges in your code.
 
     During the test, functions such as `redislock.withdraw` and new clients without a URL use its proxy. Other
-    clients need `race.url`. It deletes all data, so it has its own server, even with ``--redislock-url``.
+    clients need `race.url` or `race.postgres_url`. It deletes all data, so it has its own servers, even with
+    ``--redislock-url``.
     """
     from redislock.testing import Race
     from redislock.testing._redirect import redirect_test
 
-    with Race() as instance:
+    with Race(race_postgres) as instance:
         redirect_test(request, instance.url)
         yield instance

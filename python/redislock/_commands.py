@@ -64,6 +64,7 @@ for panel, modules in _PANELS.items():
         for each in module.app.registered_commands:
             each.rich_help_panel = panel
 app.add_typer(stock.app, name="stock", rich_help_panel="Accounts and stock")
+app.add_typer(recovery.switch, name="recovery", rich_help_panel="Database")
 
 
 def _read_docstrings(group: typer.Typer) -> None:
@@ -73,6 +74,7 @@ def _read_docstrings(group: typer.Typer) -> None:
             command.cls = Command
         text, _, examples = (inspect.getdoc(command.callback) or "").partition("\n\nExamples:\n")
         command.help = "\n\n".join(" ".join(each.split()) for each in text.split("\n\n"))
+        command.short_help = command.help.partition("\n\n")[0]  # otherwise, the site would cut it off
         command.epilog = "\b\nExamples:\n" + textwrap.indent(textwrap.dedent(examples), "  ")
     for each in group.registered_groups:
         if each.typer_instance is not None:

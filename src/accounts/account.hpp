@@ -58,7 +58,9 @@ struct settings {
     std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
     bool waits_for_database = false;           ///< acks="database"
     std::string memo;                          ///< for history and change stream; empty: none
-    bool is_memo_buyer = false;                ///< then a repetition must have the same memo
+    std::optional<std::string> buyer;          ///< from `Stock`; a repetition must have the same one, or ""
+
+    bool has_buyer() const noexcept { return buyer && !buyer->empty(); }
 };
 
 /// A request to change a balance.
@@ -89,7 +91,7 @@ struct receipt {
     bool created = false;   ///< the request has created the account
     std::optional<redislock::amount> amount = std::nullopt;  ///< the change of the balance, if there was one
     request_state state = request_state::none;
-    bool is_refused_order = false;  ///< the server has not stored this refusal
+    bool is_unstored_refusal = false;  ///< of an order or a refund: the same request can still succeed
     stream_entry entry = {};
 };
 

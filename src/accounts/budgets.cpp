@@ -55,11 +55,22 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
     co_return reply;
 }
 
+// The options that confirm.lua and refund.lua share.
+void add_charge_options(std::string& options, const request& request, const charges& charges) {
+    if (charges.is_one_number) add_field(options, "same");
+    if (charges.floor) add_field(options, "floor", digits(*charges.floor).view());
+    std::string requested;  // only if the caller has named the request by its dict
+    for (const auto& each : request.budgets) {
+        if (each.amount) add_item(requested, std::abs(*each.amount));
+    }
+    if (!requested.empty()) add_field(options, "requested", requested);
+}
+
 // Calls a script that needs all budgets of a stored request. If the caller has not named them all, the script
 // names them, and is called again.
 budget_outcome call_stored(engine::context& ctx, const settings& settings, request current, call planned,
                            const charges* charges = nullptr) {
-    if (charges != nullptr && charges->is_one_number) add_field(planned.options, "same");
+    if (charges != nullptr) add_charge_options(planned.options, current, *charges);
     for (bool is_stored = false;; is_stored = true) {
         call calling = planned;
         result<done> checked = done{};
@@ -85,6 +96,15 @@ budget_outcome call_stored(engine::context& ctx, const settings& settings, reque
 
 }  // namespace
 
+result<done> check_names(const std::vector<budget>& budgets, const charges& charges) {
+    for (const auto& [name, amount] : charges.by_budget) {
+        if (contains(budgets, name)) continue;
+        return {errc::invalid_argument, "amount names the budget '" + decode_name(name).value_or(name) +
+                                            "', which is not a part of this request; nothing was changed"};
+    }
+    return done{};
+}
+
 result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
     const auto find_charge = [&](const budget& budget) -> std::optional<amount> {
         for (const auto& [name, amount] : charges.by_budget) {
@@ -102,12 +122,7 @@ result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
         }
         if (!each.amount) each.amount = charges.others;
     }
-    for (const auto& [name, amount] : charges.by_budget) {
-        if (contains(budgets, name)) continue;
-        return {errc::invalid_argument, "amount names the budget '" + decode_name(name).value_or(name) +
-                                            "', which is not a part of this request; nothing was changed"};
-    }
-    return done{};
+    return check_names(budgets, charges);
 }
 
 budget_outcome reserve(engine::context& ctx, const settings& settings, const request& request) {
@@ -132,6 +147,7 @@ budget_outcome reserve(engine::context& ctx, const settings& settings, const req
 
 budget_outcome confirm(engine::context& ctx, const settings& settings, const request& request,
                        const charges& charges) {
+    ctx.keeps_waiting = true;
     return call_stored(ctx, settings, request, reservation_call(scripts::confirm, settings, request),
                        &charges);
 }
@@ -140,19 +156,16 @@ budget_outcome refund(engine::context& ctx, const settings& settings, const requ
                       const charges& refunds, const std::string& key) {
     call refunding{.script = &scripts::refund, .action = "refund", .ttl = settings.idempotency_ttl};
     if (!key.empty()) add_field(refunding.options, "key", encode_name(key, " /;"));
-    std::string requested;  // only if the caller has named the charge by its dict
-    for (const auto& each : request.budgets) {
-        if (each.amount) add_item(requested, std::abs(*each.amount));
-    }
-    if (!requested.empty()) add_field(refunding.options, "requested", requested);
     return call_stored(ctx, settings, request, std::move(refunding), &refunds);
 }
 
 budget_outcome cancel(engine::context& ctx, const settings& settings, const request& request) {
+    ctx.keeps_waiting = true;
     return call_stored(ctx, settings, request, reservation_call(scripts::cancel, settings, request));
 }
 
 budget_outcome extend(engine::context& ctx, const settings& settings, const request& request) {
+    ctx.keeps_waiting = true;
     return call_stored(ctx, settings, request, reservation_call(scripts::extend, settings, request));
 }
 
@@ -199,7 +212,8 @@ budget_outcome use_quota(engine::context& ctx, const settings& settings, const r
     call counting{.script = &scripts::quota,
                   .action = "quota",
                   .policy = only_peeks ? engine::resend::read : engine::resend::recorded,
-                  .ttl = settings.idempotency_ttl};
+                  .ttl = settings.idempotency_ttl,
+                  .obeys_backlog = true};
     if (only_peeks) add_field(counting.options, "peek");
     const auto reply = co_await run_call(ctx, settings, request, counting);
     if (!reply) co_return reply.error();

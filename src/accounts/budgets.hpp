@@ -17,8 +17,9 @@ namespace redislock::accounts {
 
 using budget_outcome = engine::task<result<budget_receipt>>;
 
-/// Reserves the amounts of all budgets, or none. Status: ok, insufficient, missing or retry_later. If the
-/// caller gives up before it has the result, the reservation is cancelled.
+/// Reserves the amounts of all budgets, or none. Status: ok, insufficient, missing or retry_later; for a
+/// repetition also partial or refunded. If the caller gives up before it has the result, the reservation is
+/// cancelled.
 budget_outcome reserve(engine::context& ctx, const settings& settings, const request& request);
 
 /// What a confirmation charges, or a refund gives back.
@@ -26,10 +27,15 @@ struct charges {
     std::optional<redislock::amount> others;  ///< for the budgets that are not named; see `budget::amount`
     bool is_one_number = false;               ///< then the budgets must have reserved or paid the same
     std::vector<std::pair<std::string, redislock::amount>> by_budget;  ///< by `identity_of`
+    /// Of accounts that pay. Empty: that of `reserve`, or else 0.
+    // NOLINTNEXTLINE(readability-redundant-member-init): callers can omit this member without a warning
+    std::optional<redislock::amount> floor = {};
 };
 
-/// Sets the amount of each budget. That of a stock also applies to the buyer's limits, unless they are named.
 /// An error if a charge is for another budget.
+result<done> check_names(const std::vector<budget>& budgets, const charges& charges);
+/// Sets the amount of each budget, after `check_names`. That of a stock also applies to the buyer's limits,
+/// unless they are named.
 result<done> set_charges(std::vector<budget>& budgets, const charges& charges);
 
 /// Charges all budgets, also if the reservation has expired. Status: ok, partial, missing, overflow,
@@ -38,8 +44,8 @@ result<done> set_charges(std::vector<budget>& budgets, const charges& charges);
 budget_outcome confirm(engine::context& ctx, const settings& settings, const request& request,
                        const charges& charges);
 
-/// Gives back what the request has charged. `key` is the idempotency key of the refund, or empty. Status: ok,
-/// partial, insufficient, missing or overflow.
+/// Gives back what the request has charged, and takes back what it has added. `key` is the idempotency key of
+/// the refund, or empty. Status: ok, partial, insufficient, missing or overflow.
 budget_outcome refund(engine::context& ctx, const settings& settings, const request& request,
                       const charges& refunds, const std::string& key);
 
@@ -63,7 +69,7 @@ engine::task<result<std::vector<open_reservation>>> open_reservations(engine::co
                                                                       const account_keys& keys);
 
 /// Uses the only quota of the request, unless it `only_peeks`. The request needs a random id, which is
-/// remembered for `settings.idempotency_ttl`. Status: ok or insufficient.
+/// remembered for `settings.idempotency_ttl`. Status: ok, insufficient, missing or retry_later.
 budget_outcome use_quota(engine::context& ctx, const settings& settings, const request& request,
                          bool only_peeks);
 

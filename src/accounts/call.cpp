@@ -8,6 +8,7 @@
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/scripts.hpp"
+#include "types/hash_slot.hpp"
 
 namespace redislock::accounts {
 namespace {
@@ -60,7 +61,7 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
 std::string options_of(const settings& settings, const request& request, const call& call) {
     std::string options = call.options;
     if (call.has_trials) add_field(options, "trials");
-    if (settings.is_memo_buyer) add_field(options, "same_memo");
+    if (settings.buyer) add_field(options, "buyer", encode_memo(*settings.buyer));
     if (!uses_stream(*settings.client, request)) return options;
     add_field(options, "stream");
     if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
@@ -79,10 +80,15 @@ result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::
         if (!layout) return std::move(layout.error());
         client->recovery_key = recovery_key_of(stream);
         add_field(client->unchecked, "layout", *layout);
-        client->check = std::make_shared<engine::connection_check>(engine::connection_check{
-            &scripts::check, client->recovery_key, std::move(*layout), "recovering",
-            "recovery: run `redislock relay --database URL`; only if recovery was never switched "
-            "on for this server, run `redislock reconcile --trust redis --database URL`"});
+        const auto tag = hash_tag(stream);
+        const std::string options =
+            " --database URL" + (tag.empty() ? "" : " --stream '{" + std::string(tag) + "}'");
+        client->check = std::make_shared<engine::connection_check>(
+            engine::connection_check{&scripts::check, client->recovery_key, std::move(*layout), "recovering",
+                                     "recovery: run `redislock relay" + options +
+                                         "`; if recovery was never switched on for this server, "
+                                         "run `redislock recovery enable" +
+                                         options + "`"});
     }
     client->scheme = std::move(scheme);
     client->stream = std::move(stream);

@@ -1,6 +1,7 @@
--- Returns the money of a reservation. Afterwards it cannot be confirmed, even if it had expired.
+-- Returns the money of a reservation. Afterwards it cannot be confirmed, even if it had expired. An order cannot be reserved again.
 --
--- With the option `token`, only if this call of `reserve` has made the reservation, and no other call has repeated it.
+-- With the option `token`, only if this call of `reserve` has made the reservation, and no other call has repeated it. Then the
+-- id of an order stays usable; see `forbid_reuse`.
 -- include ledger/run
 -- include ledger/reservations
 
@@ -9,17 +10,20 @@ local function check_record(request)
   if refusal then return refusal end
   if token and token ~= record.token or is_charged(record.state) then return {status = 'missing', state = record.state} end
   if record.state ~= 'cancelled' then return nil end
-  if record.status ~= 'ok' then return {status = 'missing', state = state_of(request)} end  -- it had ended otherwise
+  if not token then forbid_reuse(request) end
+  if record.status == 'missing' then return {status = 'missing', state = 'expired'} end  -- as the first `cancel` did
+  if record.status ~= 'ok' then return {status = 'missing', state = 'cancelled'} end  -- `confirm` has cancelled it
   request.is_replayed = true
   return record
 end
 
 local function cancel(request)
-  if not end_reservation(request) then  -- the caller learns that it had expired; the record forbids a late `confirm`
-    store_settlement(request, {status = 'missing', state = 'cancelled'})
+  local token = request.has_stock and request.options.token
+  if not end_reservation(request, split(request.record.floors)) then  -- the caller learns that it had expired
+    store_settlement(request, {status = 'missing', state = 'cancelled', token = token})
     return {status = 'missing', state = 'expired'}
   end
-  return store_settlement(request, {status = 'ok', state = 'cancelled', balances = list_balances(request),
+  return store_settlement(request, {status = 'ok', state = 'cancelled', token = token, balances = list_balances(request),
                                     amounts = join(request.accounts, 'reserved')})
 end
 

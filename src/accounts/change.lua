@@ -8,7 +8,7 @@
 local function refuse_briefly(action, account, balance, has_id)
   local is_order = action ~= 'add' and string.find(account, '~stock$')
   if has_id and not is_order then return nil end
-  return 'status=insufficient balances=' .. balance .. (is_order and ' order=yes' or '')
+  return 'status=insufficient balances=' .. balance .. (is_order and ' unstored=yes' or '')
 end
 
 -- Returns whether the entry was added, and whether Redis has allowed all commands.
@@ -25,9 +25,9 @@ local action_name, account_name, signed_amount, lowest_balance, max_entries, req
 local has_id = (request_id or '') ~= ''
 local is_added, is_in_history, is_allowed  -- how far the writes have come
 
--- Only the action `move` can have several budgets, tuples or quotas.
+-- Only the action `move` can have several budgets, tuples or quotas. The only usual option is the buyer of an order.
 local is_usual = action_name ~= 'move' and (token_of_lock or '') == '' and
-    (not ledger_options or ledger_options == 'same_memo=yes') and redis.pcall('EXISTS', unpack(KEYS, 3)) == 0
+    (not ledger_options or string.find(ledger_options, '^buyer=[^ ]*$')) and redis.pcall('EXISTS', unpack(KEYS, 3)) == 0
 local stored_balance = is_usual and redis.pcall('GET', balance_key)
 local old_balance = to_balance(stored_balance)
 
@@ -38,6 +38,7 @@ elseif old_balance then
   local new_balance = string.format('%.0f', old_balance + signed_amount)
   local entry = max_entries ~= '0' and make_entry(signed_amount, new_balance, action_name, memo_text, request_id)
   local result = has_id and make_result(account_name, signed_amount, new_balance, memo_text)
+  if result and ledger_options and ledger_options ~= 'buyer=' then result = result .. ' ' .. ledger_options end
 
   is_added = type(redis.pcall('INCRBY', balance_key, signed_amount)) == 'number'
   if is_added then is_in_history, is_allowed = add_to_history(history_key, entry, max_entries) end

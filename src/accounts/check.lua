@@ -1,5 +1,5 @@
--- A connection of a client with recovery runs this script at first and once per second. It puts the reply into its next
--- requests, which then need no INFO; see `load_guard` in ledger/load.lua.
+-- A connection of a client with recovery runs this script at first and twice per second. It puts the reply into its
+-- next requests, which then need no INFO; see `load_guard` in ledger/load.lua.
 --
 -- KEYS  1 the recovery hash
 -- ARGV  1 the layout of the client

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "accounts/codec.hpp"
 #include "types/hash_slot.hpp"
 
 namespace redislock::accounts {
@@ -41,11 +42,14 @@ result<done> check_settings(const settings& settings) {
     if (settings.idempotency_ttl < second) return invalid("idempotency_ttl must be at least 1 second");
     if (settings.waits_for_database && !settings.client->has_recovery_option)
         return invalid("acks='database' needs recovery=True");
-    if (settings.memo.size() > 256)
-        return invalid(std::string(settings.is_memo_buyer ? "user" : "memo") +
-                       " must be at most 256 bytes long");
+    if (settings.memo.size() > 256) return invalid("memo must be at most 256 bytes long");
     auto checked = check_range(settings.history_limit, "history_limit", allowed::history_limit);
     return checked ? check_range(settings.floor, "floor", allowed::floor) : checked;
+}
+
+result<done> check_buyer(std::string_view buyer) {
+    if (buyer.size() > 256) return invalid("user must be at most 256 bytes long");
+    return done{};
 }
 
 result<done> check_idempotency_key(std::string_view key) {
@@ -78,9 +82,13 @@ result<done> check_naive(const client_state& client, const change& change, bool 
 
 result<done> check_tuple(const budget& tuple) {
     if (tuple.sources.empty()) return invalid("a tuple of accounts must not be empty");
-    const auto is_stock = [](const source& each) { return each.keys.is_stock(); };
-    if (std::none_of(tuple.sources.begin(), tuple.sources.end(), is_stock)) return done{};
-    return invalid("a tuple cannot contain a stock; make the stock a budget of its own in a dict");
+    for (const auto& each : tuple.sources) {
+        if (each.keys.is_stock())
+            return invalid("a tuple cannot contain a stock; make the stock a budget of its own in a dict");
+        if (each.keys.is_loaded_quota())
+            return invalid("a tuple cannot contain a quota with create=False; make it a budget of its own");
+    }
+    return done{};
 }
 
 result<done> check_amount(const budget& budget, amounts kind, const std::string& name) {
@@ -89,6 +97,9 @@ result<done> check_amount(const budget& budget, amounts kind, const std::string&
     const bool only_pays = budget.is_tuple || budget.sources.back().keys.is_quota();
     if (kind == amounts::changes && budget.amount > 0 && only_pays)
         return invalid(name + " must be negative, because quotas and tuples can only pay");
+    if (kind == amounts::changes && budget.amount > 0 && budget.sources.back().keys.is_stock())
+        return invalid(name +
+                       " must be negative, because move never adds to a stock; use Stock.add or refund");
     return check_range(budget.amount.value_or(0), name, range_of(kind));
 }
 
@@ -114,12 +125,21 @@ result<done> prepare_add(settings& settings, const change& change) {
     return checked;
 }
 
-result<done> prepare_refund(settings& settings, const charges& refunds, std::string_view key, nanos ttl) {
+result<done> check_confirm(const request& request, const charges& charges) {
+    const auto is_stock = [](const budget& each) { return each.sources.back().keys.is_stock(); };
+    if (charges.floor && std::any_of(request.budgets.begin(), request.budgets.end(), is_stock))
+        return invalid(no_floor_for_orders);
+    const bool is_dict = request.budgets.front().amount.has_value();  // then it names all budgets
+    return is_dict ? check_names(request.budgets, charges) : done{};
+}
+
+result<done> prepare_refund(settings& settings, charges& refunds, std::string_view key, nanos ttl) {
     if ((refunds.others || !refunds.by_budget.empty()) && key.empty())
         return invalid("a refund with an amount needs an idempotency_key, so that it counts only once");
     if (refunds.others == 0 && refunds.by_budget.empty())
         return invalid("amount must name a budget; omit it to refund all that is left");
     settings.idempotency_ttl = std::max(settings.idempotency_ttl, ttl);
+    if (settings.floor != 0) refunds.floor = settings.floor;
     return done{};
 }
 

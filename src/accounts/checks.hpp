@@ -18,6 +18,7 @@ result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
                                                       bool recovery, bool is_in_memory);
 
 result<done> check_settings(const settings& settings);
+result<done> check_buyer(std::string_view buyer);
 /// For a key that the caller has passed.
 result<done> check_idempotency_key(std::string_view key);
 /// An entry of the change stream is written together with the account, so both must be in one slot.
@@ -38,6 +39,7 @@ constexpr range range_of(amounts kind) {
 }
 /// Checks the amount of a budget. `name` is what messages call it.
 result<done> check_amount(const budget& budget, amounts kind, const std::string& name);
+result<done> check_confirm(const request& request, const charges& charges);
 
 // These functions check a call, and adapt its settings to it.
 
@@ -47,6 +49,6 @@ result<done> prepare_change(settings& settings, const change& change, std::strin
 result<withdraw_function> prepare_withdrawal(settings& settings, const change& change, strategy chosen);
 result<done> prepare_add(settings& settings, const change& change);
 /// The result is stored for at least `ttl`, the client's `idempotency_ttl`.
-result<done> prepare_refund(settings& settings, const charges& refunds, std::string_view key, nanos ttl);
+result<done> prepare_refund(settings& settings, charges& refunds, std::string_view key, nanos ttl);
 
 }  // namespace redislock::accounts

@@ -35,7 +35,7 @@ bool read_common_fields(std::string_view text, std::string_view id, receipt& rec
     receipt.status = status.value_or(status::ok);
     receipt.replayed = !field(text, "replayed").empty();
     receipt.entry = {std::string(field(text, "entry")), std::string(field(text, "guard")), !id.empty()};
-    receipt.is_refused_order = !field(text, "order").empty();
+    receipt.is_unstored_refusal = !field(text, "unstored").empty();
     const auto state = parse_enum<request_state>(request_state_names, field(text, "state"));
     receipt.state = state.value_or(request_state::none);
     return status && state;
@@ -61,23 +61,30 @@ struct refusal {
     const char* message;
 };
 
-constexpr std::array<refusal, 7> refusals{{
+constexpr std::array<refusal, 9> refusals{{
     {"different_amounts", errc::invalid_argument,
      "the amounts of the budgets differ, so amount must be a dict with one for each, e.g. {tokens: 900}"},
     {"more_than_reserved", errc::invalid_argument,
      "amount is more than this order has reserved; charge the difference with another request"},
     {"other_amounts", errc::invalid_argument,
-     "budget is a dict, but not that of the charge; pass one budget, and what to refund as amount"},
+     "budget is a dict, but not that of the request; pass one budget, and what to charge or refund as "
+     "amount"},
+    {"floor_for_order", errc::invalid_argument, no_floor_for_orders},
+    {"different_sizes", errc::invalid_argument,
+     "this request has added to an account, so amount must not be a dict, and may be a number only if all "
+     "its "
+     "budgets have changed by the same size; omit it to refund everything"},
     {"too_many_refunds", errc::invalid_argument,
      "this charge has 100 refunds with an idempotency_key; refund the rest without amount and key"},
-    {"no_charge", errc::idempotency_mismatch,
-     "the request with this id has added to a budget, so it cannot be refunded; use move with a new key"},
+    {"added_to_stock", errc::idempotency_mismatch,
+     "the request with this id has added to a stock, so it cannot be refunded; correct the level with "
+     "Stock.add and a negative qty"},
     {"no_info", errc::configuration,
      "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; "
      "allow it, or use only change_stream=True"},
     {"other_layout", errc::configuration,
      "recovery was switched on with another balance_key or stock_key, so this client's keys would not be "
-     "restored; use the same as `redislock reconcile`"},
+     "restored; use the same as `redislock recovery enable`"},
 }};
 
 }  // namespace
@@ -149,7 +156,7 @@ result<receipt> decode_outcome(const wire::reply& reply, std::string_view id) {
     return receipt;
 }
 
-std::string encode_record(const account_keys& keys, amount change, amount balance, std::string_view memo) {
+std::string encode_record(const account_keys& keys, amount change, amount balance, const settings& settings) {
     std::string text;
     add_field(text, "status", "ok");
     add_field(text, "operation", "change");
@@ -157,7 +164,8 @@ std::string encode_record(const account_keys& keys, amount change, amount balanc
     add_field(text, "requested", digits(change).view());
     add_field(text, "balances", digits(balance).view());
     add_field(text, "amounts", digits(change).view());
-    if (!memo.empty()) add_field(text, "memo", encode_memo(memo));
+    if (!settings.memo.empty()) add_field(text, "memo", encode_memo(settings.memo));
+    if (settings.has_buyer()) add_field(text, "buyer", encode_memo(*settings.buyer));
     return text;
 }
 

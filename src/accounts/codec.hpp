@@ -11,6 +11,9 @@
 
 namespace redislock::accounts {
 
+inline constexpr const char* no_floor_for_orders =
+    "floor is not for orders, which never charge more than they have reserved; pass it to reserve";
+
 /// Decodes the reply to a request with budgets.
 result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& settings,
                                       const request& request);
@@ -25,9 +28,9 @@ error mismatch_error(std::string_view id);
 error needs_recovery_error();
 
 /// The record of a successful withdrawal, as change.lua stores it.
-std::string encode_record(const account_keys& keys, amount change, amount balance, std::string_view memo);
+std::string encode_record(const account_keys& keys, amount change, amount balance, const settings& settings);
 
-/// A memo as it appears in requests, records and the history.
+/// A memo or a buyer as it appears in requests, records and the history.
 inline std::string encode_memo(std::string_view memo) { return encode_name(memo, " "); }
 
 /// "-3 97 1732222222222 lua:memo key"

@@ -40,8 +40,8 @@ std::optional<error> find_doubt(const engine::context& ctx, const error& failure
 }
 
 std::optional<error> find_doubt(const engine::context& ctx, const receipt& receipt) {
-    // No record would keep the earlier attempt of a refused order from succeeding.
-    const bool may_succeed = receipt.is_refused_order && ctx.may_arrive_late();
+    // No record would keep the earlier attempt of a refused order or refund from succeeding.
+    const bool may_succeed = receipt.is_unstored_refusal && ctx.may_arrive_late();
     if (!may_succeed && (!ctx.in_doubt || !is_uncertain(receipt.status))) return std::nullopt;
     const char* advice =
         may_succeed

@@ -5,7 +5,8 @@
 -- The amount of a budget is its charge, or '-' for what `reserve` has asked for. The option `same` means that the caller has
 -- given one charge for all budgets. The script refuses such a charge if the budgets have reserved different amounts, because
 -- they probably count different things, such as tokens and cents.
--- The floors of the request are ignored: those in the record apply.
+-- The floors in the record apply, even if the limit of a quota has changed since. The option `floor` replaces those of accounts
+-- outside tuples.
 -- include ledger/run
 -- include ledger/reservations
 
@@ -17,14 +18,16 @@ local function set_charges(request)
     budget.amount = budget.amount or requested[index]
     is_more = is_more or budget.amount > requested[index]
   end
-  request.charges, request.is_order = join(request.budgets, 'amount'), is_order(request)
-  if is_more and request.is_order then return {status = 'more_than_reserved'} end
+  request.charges = join(request.budgets, 'amount')
+  if is_more and request.has_stock then return {status = 'more_than_reserved'} end
 end
 
 -- Returns the result if nothing may be charged.
 local function check_record(request)
   local record, refusal = request.record, require_reservation(request)
   if refusal then return refusal end
+  if has_other_amounts(request) then return {status = 'other_amounts'} end
+  if request.options.floor and request.has_stock then return {status = 'floor_for_order'} end
   refusal = set_charges(request)
   if refusal then return refusal end
   local is_repeated = is_charged(record.state) and record.charges == request.charges
@@ -33,20 +36,23 @@ local function check_record(request)
     return record
   end
   if is_charged(record.state) then return {status = 'mismatch'} end
-  if record.state == 'cancelled' then return {status = 'missing', state = 'cancelled'} end
+  if record.state ~= 'cancelled' then return nil end
+  forbid_reuse(request)
+  return {status = 'missing', state = 'cancelled'}
 end
 
 -- `end_reservation` has returned all reserved money to the balances. The budget first pays as much as each account had
 -- reserved, then the rest, both in the order of its accounts. A quota also pays beyond its limit, except in a tuple or an
 -- order. Returns what the budget could not pay.
 local function charge(request, budget)
-  local rest = budget.amount
+  local rest, floor = budget.amount, request.options.floor
+  if floor and not budget.is_tuple and not budget.last.is_quota then budget.last.floor = tonumber(floor) end
   for _, account in ipairs(budget.accounts) do
     local part = math.min(rest, account.reserved)
     add(account, -part)
     rest = rest - part
   end
-  local may_exceed_limit = budget.last.is_quota and not budget.is_tuple and not request.is_order
+  local may_exceed_limit = budget.last.is_quota and not budget.is_tuple and not request.has_stock
   if not may_exceed_limit then return take(budget.accounts, rest) end
   add(budget.last, -rest)
   return 0
@@ -69,13 +75,13 @@ local function has_account(request)
 end
 
 local function confirm(request)
-  if not request.is_order and not has_account(request) then return {status = 'missing'} end
+  if not request.has_stock and not has_account(request) then return {status = 'missing'} end
   request.memo = request.memo or request.record.memo
-  end_reservation(request)
+  end_reservation(request, split(request.record.floors))
   local status = 'ok'
   for index, budget in ipairs(request.budgets) do
     budget.shortfall = charge(request, budget)
-    if budget.shortfall > 0 and request.is_order then return cancel_order(request, index) end
+    if budget.shortfall > 0 and request.has_stock then return cancel_order(request, index) end
     if budget.shortfall > 0 then status = 'partial' end
     for _, account in ipairs(budget.accounts) do account.paid = -account.added end
   end

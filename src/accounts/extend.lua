@@ -5,8 +5,13 @@
 local function extend(request)
   local record, refusal = request.record, require_reservation(request)
   if refusal then return refusal end
-  if not is_open(request) then return {status = 'missing', state = record.state == 'reserved' and 'expired' or record.state} end
-  prolong(request, request.now + request.options.hold)
+  if not is_open(request) then return {status = 'missing', state = state_of(request)} end
+  local time = request.now + request.options.hold
+  for _, account in ipairs(request.accounts) do
+    local old = account.reserved_until
+    if old and old > request.now and old < time then account.new_until = time end
+  end
+  request.new_record = record  -- it must outlive the reservation
   return {status = 'ok', state = 'reserved', amounts = record.reserved}
 end
 

@@ -13,6 +13,20 @@ namespace {
 
 constexpr std::int64_t keys_per_scan = 1000;
 
+// The limit whose usage is stored in `key`. `rest` is its end: "PER:BUYER" or "PER:BUYER:BEGIN-END".
+std::optional<source> find_limit(const key_scheme& scheme, const account_keys& stock, std::string_view key,
+                                 std::string_view rest) {
+    const std::string per(take_until(':', rest));
+    const std::string kind = "limit:" + per + ":" + decode_name(take_until(':', rest)).value_or("");
+    const auto begin = parse_canonical(take_until('-', rest));
+    const auto end = parse_canonical(rest);
+    const auto period = begin && end ? std::optional(quota_period{*begin, *end}) : std::nullopt;
+    auto limit = make_source(scheme, stock.name, kind, period, 0);
+    return limit && limit->keys.balance == key ? std::optional(std::move(*limit)) : std::nullopt;
+}
+
+}  // namespace
+
 engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string pattern,
                                          const std::string& cursor) {
     auto masters = co_await engine::find_masters(ctx);
@@ -36,20 +50,6 @@ engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string patte
     else if (number + 1 < masters->size()) page.cursor = std::to_string(number + 1) + " 0";
     co_return page;
 }
-
-// The limit whose usage is stored in `key`. `rest` is its end: "PER:BUYER" or "PER:BUYER:BEGIN-END".
-std::optional<source> find_limit(const key_scheme& scheme, const account_keys& stock, std::string_view key,
-                                 std::string_view rest) {
-    const std::string per(take_until(':', rest));
-    const std::string kind = "limit:" + per + ":" + decode_name(take_until(':', rest)).value_or("");
-    const auto begin = parse_canonical(take_until('-', rest));
-    const auto end = parse_canonical(rest);
-    const auto period = begin && end ? std::optional(quota_period{*begin, *end}) : std::nullopt;
-    auto limit = make_source(scheme, stock.name, kind, period, 0);
-    return limit && limit->keys.balance == key ? std::optional(std::move(*limit)) : std::nullopt;
-}
-
-}  // namespace
 
 engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start,
                                     const std::string& cursor) {

@@ -16,6 +16,10 @@ struct key_page {
     std::string cursor;  ///< for the next page; empty after the last one
 };
 
+/// Reads the next keys that match a pattern, on all masters.
+engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string pattern,
+                                         const std::string& cursor);
+
 /// Reads the next accounts whose name may begin with `start`. As with SCAN, a name can appear twice.
 engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& scheme, const std::string& start,
                                     const std::string& cursor);

@@ -34,6 +34,20 @@ engine::task<result<wire::reply>> read_history(engine::context& ctx, const setti
     co_return std::move((*replies)[0]);
 }
 
+outcome create(engine::context& ctx, const settings& settings, request account, bool if_missing,
+               std::int64_t expires_at_ms) {
+    call creating{.script = &scripts::init,
+                  .action = "init",
+                  .policy = if_missing ? engine::resend::recorded : engine::resend::never,
+                  .ttl = std::max(min_creation_ttl, 2 * ctx.timeout()),
+                  .has_trials = true};
+    add_field(creating.options, "replaces");
+    if (if_missing) add_field(creating.options, "if_missing");
+    if (expires_at_ms != 0) add_field(creating.options, "expires_at", digits(expires_at_ms).view());
+    if (if_missing) account.id = random_token();
+    return run_script(ctx, settings, std::move(account), std::move(creating));
+}
+
 }  // namespace
 
 outcome run_script(engine::context& ctx, const settings& settings, request request, call call) {
@@ -44,16 +58,12 @@ outcome run_script(engine::context& ctx, const settings& settings, request reque
 
 outcome init(engine::context& ctx, const settings& settings, const change& change, bool if_missing,
              std::int64_t expires_at_ms) {
-    call creating{.script = &scripts::init,
-                  .action = "init",
-                  .policy = if_missing ? engine::resend::recorded : engine::resend::never,
-                  .ttl = std::max(min_creation_ttl, 2 * ctx.timeout()),
-                  .has_trials = true};
-    add_field(creating.options, "replaces");
-    if (if_missing) add_field(creating.options, "if_missing");
-    if (expires_at_ms != 0) add_field(creating.options, "expires_at", digits(expires_at_ms).view());
-    const std::string id = if_missing ? random_token() : "";
-    return run_script(ctx, settings, request_of(change.keys, change.amount, id), std::move(creating));
+    return create(ctx, settings, request_of(change.keys, change.amount), if_missing, expires_at_ms);
+}
+
+outcome load_quota(engine::context& ctx, const settings& settings, const request& quota, bool if_missing) {
+    const auto& period = quota.budgets.front().sources.front().period;
+    return create(ctx, settings, quota, if_missing, period ? period->end * 1000 : 0);
 }
 
 outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,

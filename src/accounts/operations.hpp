@@ -29,6 +29,10 @@ outcome change_by_script(engine::context& ctx, const settings& settings, const c
 outcome init(engine::context& ctx, const settings& settings, const change& change, bool if_missing,
              std::int64_t expires_at_ms);
 
+/// The same for one period of a quota, whose amount is minus its usage. Status: ok, or missing if it is not
+/// the present period.
+outcome load_quota(engine::context& ctx, const settings& settings, const request& quota, bool if_missing);
+
 outcome deposit(engine::context& ctx, const settings& settings, const change& change);
 
 /// Adds to a stock, or subtracts from it, down to `settings.floor`. This is no order.

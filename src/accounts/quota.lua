@@ -33,7 +33,9 @@ local function decide(request)
   request.is_replayed = request.record
   if request.is_replayed then return 'ok' end
   if request.has_other_period then return 'other_period' end
+  if not quota.balance then return 'missing' end
   if available(quota) < -amount then return 'insufficient' end
+  if request.is_stream_full then return 'retry_later' end
   if request.options.peek then return 'ok' end
   add(quota, amount)
   request.new_record = {status = 'ok', operation = 'quota'}

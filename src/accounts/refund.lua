@@ -1,27 +1,13 @@
 -- Gives back what a withdrawal, a move or a confirmation has charged, or a part of it. No budget gets more than it has paid.
+-- The refund of a request that has added to an account is a reversal: each receiver pays back, and all budgets change or none.
 --
 -- The id is that of the charge. The amount of a budget is its refund, or '-' for all that is left. Options: `key` is the
--- idempotency key of the refund, and only a refund of all that is left has none. `same`: as in confirm.lua.
--- `requested`: the amounts in a call like `refund({"ann": 30}, id)`. They only identify the charge. If the charge had other
--- amounts, the script refuses, because the caller may have meant them as the amounts to refund.
+-- idempotency key of the refund, and only a refund of all that is left has none. `same`: as in confirm.lua. `floor`: that of
+-- the receivers; default: 0.
 -- include ledger/run
 -- include ledger/reservations
 
 local MAX_KEYS = 100  -- limits the size of the record
-
--- Load: for each quota, the sum of its open reservations.
-local function load_charge(request)
-  load_reservation(request)
-  for _, account in ipairs(request.accounts) do
-    if account.is_quota then
-      account.all_reserved = 0
-      for _, member in ipairs(call('ZRANGEBYSCORE', account.reservations_key, '(' .. request.now_text, '+inf')) do
-        local amount = string.match(member, '^%d+') or stop_at_key('wrong_type', account.reservations_key)
-        account.all_reserved = account.all_reserved + amount
-      end
-    end
-  end
-end
 
 -- The field `refunds` contains the results of all refunds of the charge, separated by ';', and with '/' instead of spaces.
 local function store_refund(record, result)
@@ -44,18 +30,23 @@ local function answer_repetition(request)
 end
 
 -- Sets the refund of each budget. Returns the result if a refund is not allowed.
-local function set_refunds(request)
+local function set_refunds(request, state)
   for _, budget in ipairs(request.budgets) do
-    budget.paid, budget.left = 0, 0
+    budget.size, budget.left = 0, 0
     for _, account in ipairs(budget.accounts) do
-      budget.paid, budget.left = budget.paid + account.paid, budget.left + account.paid - account.refunded
+      account.left = math.abs(account.paid) - account.refunded
+      budget.size, budget.left = budget.size + math.abs(account.paid), budget.left + account.left
     end
-    if request.options.same and budget.paid ~= request.budgets[1].paid then return {status = 'different_amounts'} end
+    if request.options.same and budget.size ~= request.budgets[1].size then
+      return {status = request.is_reversal and 'different_sizes' or 'different_amounts'}
+    end
   end
   for index, budget in ipairs(request.budgets) do
     budget.amount = budget.amount or budget.left
-    if budget.amount > budget.left then return {status = 'insufficient', state = state_of(request), refused_by = index} end
+    if budget.amount > budget.left then return {status = 'insufficient', state = state, refused_by = index} end
   end
+  -- After `ok`, a shop returns the card payment. So only one refund may report that it has completed the charge.
+  if state == 'refunded' then return {status = 'insufficient', state = state, refused_by = 1} end
 end
 
 local function check_record(request)
@@ -65,39 +56,55 @@ local function check_record(request)
   if not is_charged(state) then return {status = 'missing', state = state} end
   read_payments(request)
   for _, account in ipairs(request.accounts) do
-    if account.paid < 0 then return {status = 'no_charge'} end
+    if account.paid < 0 and account.kind == 'stock' then return {status = 'added_to_stock'} end
+    if account.paid < 0 then request.is_reversal, account.floor = true, tonumber(request.options.floor or 0) end
   end
-  local named, requested = request.options.requested, string.gsub(request.record.requested, '%-', '')
-  if named and named ~= requested then return {status = 'other_amounts'} end
-  return answer_repetition(request) or set_refunds(request)
+  if has_other_amounts(request) then return {status = 'other_amounts'} end
+  local is_dict = request.budgets[1].amount and not request.options.same
+  if is_dict and request.is_reversal then return {status = 'different_sizes'} end
+  return answer_repetition(request) or set_refunds(request, state)
 end
 
--- The last account that has paid is refunded first. Returns what was meant for accounts that do not exist any more.
-local function give_back(budget)
-  local rest, shortfall = budget.amount, 0
+-- Sets the `part` of each account. The last account that has paid is refunded first. The budget's `shortfall` is what is meant
+-- for accounts that have expired or were deleted. A quota whose period is over needs nothing.
+local function split_refund(budget)
+  local rest = budget.amount
+  budget.shortfall = 0
   for index = #budget.accounts, 1, -1 do
     local account = budget.accounts[index]
-    local part = math.min(rest, account.paid - account.refunded)
-    rest, account.refunded = rest - part, account.refunded + part
-    if not account.balance then  -- it has expired or was deleted, or it is a quota whose period is over
-      shortfall = shortfall + (account.is_quota and 0 or part)
-    elseif account.is_quota then  -- it may have been reset; its usage never falls below what is reserved
-      local used = -account.balance
-      add(account, math.min(part, math.max(0, used - account.all_reserved)))
-    else
-      add(account, part)
-    end
+    account.part = math.min(rest, account.left)
+    rest = rest - account.part
+    if not account.balance and not account.is_quota then budget.shortfall = budget.shortfall + account.part end
   end
-  return shortfall
+end
+
+-- Returns the result if a budget cannot do its part of a reversal. A receiver is never in a tuple.
+local function refuse_reversal(request, budget, index)
+  local cannot_pay = budget.last.paid < 0 and available(budget.last) < budget.amount
+  local status = budget.shortfall > 0 and 'missing' or cannot_pay and 'insufficient'
+  return status and {status = status, state = 'confirmed', balances = list_balances(request), refused_by = index, unstored = 'yes'}
+end
+
+local function give_back(account)
+  account.refunded = account.refunded + account.part
+  if not account.balance then return end
+  if account.is_quota then  -- it may have been reset, and its usage never falls below 0
+    add(account, math.min(account.part, math.max(0, -account.balance)))
+  else
+    add(account, account.paid < 0 and -account.part or account.part)
+  end
 end
 
 local function refund(request)
   local record, status, is_complete = request.record, 'ok', true
-  for _, budget in ipairs(request.budgets) do
-    budget.shortfall = give_back(budget)
+  for index, budget in ipairs(request.budgets) do
+    split_refund(budget)
+    local refusal = request.is_reversal and refuse_reversal(request, budget, index)
+    if refusal then return refusal end
     if budget.shortfall > 0 then status = 'partial' end
     is_complete = is_complete and budget.amount == budget.left
   end
+  for _, account in ipairs(request.accounts) do give_back(account) end
   local result = {
     status = status, state = is_complete and 'refunded' or 'confirmed', key = request.options.key, requested = request.amounts,
     balances = list_balances(request), amounts = join(request.accounts, 'added'),
@@ -110,4 +117,4 @@ local function refund(request)
   return result
 end
 
-return (run({load = load_charge, from_record = check_record, from_balances = refund}))
+return (run({load = load_reservation, from_record = check_record, from_balances = refund}))

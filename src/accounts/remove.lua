@@ -1,5 +1,5 @@
 -- Deletes accounts, or quotas in one period, with their histories and open reservations, whatever their types. The status
--- tells whether the first one existed.
+-- says whether the first one existed.
 -- include ledger/run
 
 local function remove(request)

@@ -1,5 +1,5 @@
 -- Reserves an amount in each budget, or in none: subtracts it from the balances until the request is confirmed or
--- cancelled, or expires. If the id is reserved already, lets that reservation last as long as a new one.
+-- cancelled, or expires. If the id is reserved already, returns the first result. Only extend.lua prolongs a reservation.
 --
 -- Options: `hold` in ms; the `token` of this call, which may undo it. The client omits the token only if it asks about the
 -- accounts in the record instead of the caller's; see "Reserving an id again" in protocols.md. Then nothing new is reserved.
@@ -10,8 +10,7 @@ local function repeat_open_reservation(request)
   local record = request.record
   if record.token and record.token == request.options.token then return record end  -- its reply was lost
   record.token = nil  -- two callers share the reservation now, so neither may undo it
-  prolong(request, math.max(request.reserved_until, request.now + request.options.hold))
-  request.is_replayed = true
+  request.new_record, request.is_replayed = record, true
   return record
 end
 
@@ -29,12 +28,14 @@ local function answer_repetition(request)
   if record.state == 'reserved' and record.budgets ~= request.names then return require_record(request) end
   local is_in_use = is_charged(record.state) or is_open(request)
   -- An order keeps its amounts even after its end. Otherwise a late webhook for the old amounts would confirm the new ones.
-  if record.requested ~= request.amounts and (is_in_use or is_order(request)) then return {status = 'mismatch'} end
+  if record.requested ~= request.amounts and (is_in_use or request.has_stock) then return {status = 'mismatch'} end
+  local is_cancelled_order = request.has_stock and record.state == 'cancelled' and not record.token  -- see `forbid_reuse`
+  if is_cancelled_order then return {status = 'missing', state = 'cancelled'} end
   if not is_in_use then return nil end  -- it was cancelled or has expired
   if record.state == 'reserved' then return repeat_open_reservation(request) end
   request.is_replayed = true
-  return {status = record.state == 'refunded' and 'refunded' or 'ok', state = record.state, budgets = record.budgets,
-          balances = record.reserve_balances, amounts = record.reserved}
+  return {status = record.status, state = record.state, budgets = record.budgets, balances = record.reserve_balances,
+          amounts = record.reserved, shortfalls = record.status == 'partial' and record.shortfalls}
 end
 
 -- For a call without a token: the reservation is over. The client will now reserve with the caller's accounts. That call
@@ -59,6 +60,9 @@ end
 
 -- A full change stream refuses `reserve`. It never refuses `confirm`, because by then the work that is paid for is done.
 local function reserve(request)
+  local has_open_part = request.reserved_until > request.now  -- of an order that lacks another part
+  if has_open_part then end_reservation(request, split(request.floors)) end
+  if not request.options.token then return report_end(request) end
   local refusal = find_refusal(request)
   if refusal then return refusal end
   for _, budget in ipairs(request.budgets) do reserve_in(request, budget) end
@@ -66,7 +70,7 @@ local function reserve(request)
   request.new_record = {
     status = 'ok', state = 'reserved', operation = 'reserve', budgets = request.names, floors = request.floors,
     requested = request.amounts, reserved = reserved, token = request.options.token, balances = list_balances(request),
-    amounts = reserved, memo = request.memo,
+    amounts = reserved, memo = request.memo, buyer = request.buyer or request.record and request.record.buyer,
   }
   return request.new_record
 end
@@ -74,7 +78,7 @@ end
 local function decide_with_record(request)
   local answer = answer_repetition(request)
   if answer then return answer end
-  if not request.options.token then return report_end(request) end
+  if not request.options.token and request.reserved_until <= request.now then return report_end(request) end
 end
 
 return (run({load = load_reservation, from_record = decide_with_record, from_balances = reserve}))

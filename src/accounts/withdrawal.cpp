@@ -95,7 +95,7 @@ decision withdrawal::accept(amount balance, std::int64_t time_ms, std::uint64_t 
         accepted.trims_history = static_cast<double>(history_length + 1) > 1.1 * settings_.history_limit;
     }
     if (has_idempotency_key())
-        accepted.record = encode_record(keys(), -change_.amount, new_balance, settings_.memo);
+        accepted.record = encode_record(keys(), -change_.amount, new_balance, settings_);
     return accepted;
 }
 

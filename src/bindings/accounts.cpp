@@ -119,9 +119,10 @@ public:
     // ---- stock
 
     // Only so that errors name the arguments of `Stock`.
-    static void check_order(const py::object& qty, const py::object& order_id) {
+    static void check_order(const py::object& qty, const py::object& order_id, const py::object& user) {
         to_amount(qty, "qty", allowed::payment, "an int");
         to_name(order_id, "order_id");
+        if (!user.is_none()) unwrap(accounts::check_buyer(to_name(user, "user")));
     }
 
     operation_ptr add(const py::object& stock, const py::object& qty, const py::object& delivery_id,
@@ -194,6 +195,10 @@ public:
 
     operation_ptr scan(const py::object& start, const std::string& cursor, const py::object& timeout) const {
         return make<page_as_tuple>(timeout, accounts::scan, scheme(), to_text(start, "start"), cursor);
+    }
+
+    operation_ptr scan_keys(std::string pattern, const std::string& cursor) const {
+        return make<page_as_tuple>(py::none(), accounts::scan_keys, std::move(pattern), cursor);
     }
 
     py::dict keys(const py::object& user) const {
@@ -276,6 +281,8 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Delete the balance, the history and open reservations.")
         .def("reset_quota", &accounts_factory::reset_quota, "quota"_a, timeout,
              "Set the usage in the period to 0, and end the reservations.")
+        .def("load_quota", &accounts_factory::load_quota, "quota"_a, "used"_a, "if_missing"_a, timeout,
+             "Create the period with this usage. If it exists, replace it, unless `if_missing` is true.")
         .def<1>("commit_rule", &accounts_factory::commit_rule, "strategy"_a, "user"_a, "amount"_a,
                 "expected"_a, "token"_a, key, timeout, overrides,
                 "Add the result of a custom rule if the balance is still `expected`.")
@@ -289,7 +296,7 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Add to the usage of a quota. The result is a BudgetReply.")
         .def("check_quota", &accounts_factory::check_quota, "quota"_a,
              "Raise an error if its name is invalid.")
-        .def_static("check_order", &accounts_factory::check_order, "qty"_a, "order_id"_a,
+        .def_static("check_order", &accounts_factory::check_order, "qty"_a, "order_id"_a, "user"_a,
                     "Only check these arguments.");
 
     type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "reservation_id"_a, "hold"_a,
@@ -349,6 +356,7 @@ void register_accounts(py::module_& m) {
              "Check the server and its settings. The result is a Health.")
         .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "timeout"_a = none,
              "Read the names of the next accounts, and the cursor of the next page, or ''.")
+        .def("scan_keys", &accounts_factory::scan_keys, "pattern"_a, "cursor"_a, "The same for any keys.")
         .def_property_readonly("changes", &accounts_factory::changes, "The key of the change stream, or ''.")
         .def_property_readonly("recovery_key", &accounts_factory::recovery_key, "The hash of this stream.")
         .def_property_readonly("layout", &accounts_factory::layout, "The patterns of the keys to restore.")

@@ -65,7 +65,7 @@ passed_request to_request(const client_state& client, amounts kind, const py::ob
     const auto add = [&](const py::object& object, const py::object& value) {
         auto& budget = passed.request.budgets.emplace_back(to_budget(client, object, floor));
         objects.append(object);
-        if (kind == amounts::earlier && !is_dict) return;
+        if (kind == amounts::earlier && value.is_none()) return;
         const std::string label = is_dict ? "the amount of " + std::string(py::repr(object)) : "amount";
         budget.amount = to_amount(value, label.c_str(), accounts::range_of(kind));
         unwrap(accounts::check_amount(budget, kind, label));

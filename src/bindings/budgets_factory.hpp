@@ -12,12 +12,14 @@ namespace redislock::bindings {
 
 using accounts::settings;
 
-// `memo` is a str, or a `Buyer` (_client/budgets.py).
-inline void set_memo(settings& settings, const py::object& memo) {
-    settings.is_memo_buyer = PyUnicode_Check(memo.ptr()) == 0 && py::hasattr(memo, "buyer");
-    if (!settings.is_memo_buyer) settings.memo = to_text(memo, "memo");
-    else if (const py::object buyer = memo.attr("buyer"); !buyer.is_none())
-        settings.memo = to_name(buyer, "user");
+// `memo` is a str, or an `OrderNotes` (_client/budgets.py).
+inline void set_memo(settings& settings, py::object memo) {
+    if (PyUnicode_Check(memo.ptr()) == 0 && py::hasattr(memo, "buyer")) {
+        const py::object buyer = memo.attr("buyer");
+        settings.buyer = buyer.is_none() ? "" : to_name(buyer, "user");
+        memo = memo.attr("memo");
+    }
+    if (!memo.is_none()) settings.memo = to_text(memo, "memo");
 }
 
 // The only list of the settings that a call can override. Python passes them in one dict, because pybind11
@@ -82,9 +84,10 @@ public:
                       const py::object& timeout, const py::dict& overrides) const {
         auto charges = to_charges(client(), amount, allowed::charge);
         auto passed = to_stored_request(budgets, id, "reservation_id");
-        if (is_mapping(budgets)) unwrap(accounts::set_charges(passed.request.budgets, charges));
-        return make_request(timeout, accounts::confirm, settings_with(overrides), std::move(passed),
-                            std::move(charges));
+        const auto settings = settings_with(overrides);
+        if (!overrides.attr("get")("floor").is_none()) charges.floor = settings.floor;
+        unwrap(accounts::check_confirm(passed.request, charges));
+        return make_request(timeout, accounts::confirm, settings, std::move(passed), std::move(charges));
     }
 
     py::tuple refund(const py::object& budgets, const py::object& id, const py::object& amount,
@@ -140,6 +143,13 @@ public:
 
     operation_ptr reset_quota(const py::object& quota, const py::object& timeout) const {
         return make(timeout, accounts::remove, settings_, accounts::request{{to_budget(client(), quota)}});
+    }
+
+    operation_ptr load_quota(const py::object& quota, const py::object& used, bool if_missing,
+                             const py::object& timeout) const {
+        accounts::request request{{to_budget(client(), quota)}};
+        request.budgets.front().amount = -to_amount(used, "used", allowed::charge, "an int");
+        return make(timeout, accounts::load_quota, settings_, std::move(request), if_missing);
     }
 
 protected:

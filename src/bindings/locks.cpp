@@ -151,6 +151,7 @@ private:
 // outages that the service notices first.
 engine::backend_factory make_service_backend_factory(client_options options) {
     options.outage = std::make_shared<engine::outage>();
+    options.server.fail_fast = false;  // all its requests finish something
     return make_backend_factory(options);
 }
 

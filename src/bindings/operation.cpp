@@ -134,6 +134,11 @@ py::object require_acks(py::object self, const py::object& acks) {
     return self;
 }
 
+operation_object continue_call(py::object self, bool has_sent) {
+    fields_of(self.ptr()).operation->keeps_waiting = has_sent;
+    return operation_object(std::move(self));
+}
+
 py::handle make_type() {
     static PyMethodDef methods[] = {
         {"add_done_callback", reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&add_done_callback)),
@@ -172,6 +177,8 @@ py::handle make_type() {
     define("__reduce__", &reject_pickling);
     define("with_acks", &require_acks, "acks"_a,
            "Return this operation. Its changes must be acknowledged by `acks` replicas.");
+    define("continuing", &continue_call, "has_sent"_a = true,
+           "Return this operation. If its call has sent a request, `fail_fast` does not apply to it.");
     define("cancel", &cancel_task, "msg"_a = py::none(), "Cancel the operation and the task that awaits it.");
     define("close", &close_coroutine,
            "Cancel the operation, because the coroutine that awaits it was closed.");

@@ -34,7 +34,7 @@ bool is_utf8(std::string_view text) {
 struct client::state {
     accounts::settings settings;
     nanos timeout;
-    std::unique_ptr<engine::thread_driver> driver;
+    std::shared_ptr<engine::thread_driver> driver;
 
     template <class T, class... Parameters, class... Arguments>
     result<T> run(engine::task<result<T>> (*function)(engine::context&, Parameters...), Arguments... values) {
@@ -89,7 +89,7 @@ result<client> client::open(std::string_view url, const client_settings& setting
         make_backend_factory(*server, is_in_memory ? memory::server::named(server->path) : nullptr,
                              std::make_shared<engine::outage>()));
     if (!reactor) return reactor.error();
-    auto driver = std::make_unique<engine::thread_driver>(std::move(*reactor));
+    auto driver = std::make_shared<engine::thread_driver>(std::move(*reactor));
     return client(std::make_shared<state>(state{rules, server->timeout, std::move(driver)}));
 }
 

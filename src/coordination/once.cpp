@@ -69,6 +69,7 @@ engine::task<result<std::optional<once_record>>> read_once(engine::context& ctx,
 }
 
 engine::task<result<bool>> store_once(engine::context& ctx, const once_store& store) {
+    ctx.keeps_waiting = true;
     const std::string record = store.space.key_of(record_of(store.key));
     const std::string lock = store.space.key_of(turn_of(store.key));
     const std::array<std::string, 3> keys{record, lock, side_key(lock, "fence")};

@@ -53,6 +53,7 @@ connection::~connection() {
 }
 
 void connection::on_event(bool readable, bool writable) {
+    if (state_ == state::connecting || state_ == state::handshaking) renew_connect_timeout();
     if (state_ == state::connecting) {
         if (!writable) return;
         auto connected = transport_->established(endpoint_.settings, endpoint_.tls.get());

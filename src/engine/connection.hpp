@@ -22,6 +22,7 @@ namespace redislock::engine {
 class connection;
 class liveness_check;
 class router;
+class shared_channel;
 
 /// What all connections of a server_backend share.
 struct endpoint {
@@ -32,6 +33,7 @@ struct endpoint {
     std::vector<wire::lost_client> lost;  ///< the next handshake kills them on the server
     std::vector<connection*> open;        ///< all connections that have not failed
     liveness_check* liveness = nullptr;   ///< started by connections on which replies are missing
+    shared_channel* shared = nullptr;     ///< with `fail_fast`: its attempts show whether the server is down
     nanos abandoned_since = 0;            ///< set by `connection::give_up`, for the liveness check
     std::shared_ptr<engine::outage> outage;
     engine::router* router = nullptr;    ///< if there can be several servers
@@ -125,6 +127,7 @@ private:
     void on_timer() override;
     void on_wake() override;
     void resolve_host();
+    void renew_connect_timeout();
     void try_next_address();
     void start_handshake();
     void finish_handshake();

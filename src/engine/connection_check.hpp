@@ -1,4 +1,4 @@
-// A script that each connection runs for certain requests: at first, after an error, and once per second.
+// A script that each connection runs for certain requests: at first, after an error, and twice per second.
 //
 // If the script replies with a text, the connection sends this text instead of the last argument of these
 // requests. Without such a text, they keep their argument, and must make the check themselves. So no request

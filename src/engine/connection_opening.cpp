@@ -55,6 +55,14 @@ void connection::resolve_host() {
     on_wake();
 }
 
+// With `fail_fast`, each step of an attempt gets the whole timeout. If the event loop runs only during calls,
+// an attempt makes only one step in each call, and must not fail for this reason. The loop handles events
+// before timers, so an attempt times out only if the server has not answered.
+void connection::renew_connect_timeout() {
+    if (endpoint_.shared == nullptr) return;
+    loop_.timers().arm(*this, loop_.now() + endpoint_.settings.effective_connect_timeout());
+}
+
 void connection::on_wake() {
     if (state_ != state::resolving || !lookup_->ready()) return;
     loop_.stop_listening(*this);
@@ -66,6 +74,7 @@ void connection::on_wake() {
     }
     endpoint_.addresses = addresses_ = std::move(*found);
     last_error_.message = "no answer";
+    renew_connect_timeout();
     try_next_address();
 }
 

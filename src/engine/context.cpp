@@ -47,6 +47,17 @@ void request_wait::await_suspend(std::coroutine_handle<> handle) {
     request_->listener = this;
     if (ctx_.armed()) request_->options.deadline = std::min(request_->options.deadline, ctx_.at());
     channel_.send(request_);
+    fail_if_down();
+}
+
+// The rule of the option `fail_fast`. It is applied to each new request, and after each failed attempt to
+// connect.
+void request_wait::fail_if_down() {
+    if (!waiting_for_reply_ || ctx_.keeps_waiting || request_->delivery.sent_on != 0) return;
+    const std::string_view reason = channel_.connect_failure(*request_);
+    if (reason.empty()) return;
+    const std::string text = "nothing was sent: fail_fast is set, and the last attempt to connect failed: ";
+    give_up({errc::connection_failed, text + std::string(reason)}, false);
 }
 
 void request_wait::on_complete(pending_request& /*request*/) {
@@ -68,15 +79,20 @@ void request_wait::interrupt(errc reason) {
         error.code = errc::outcome_unknown;
         error.message += "; the request was written, so it may or may not have been applied";
     }
+    give_up(std::move(error), reason == errc::timed_out);
+}
+
+void request_wait::give_up(error reason, bool timed_out) {
     waiting_for_reply_ = false;
-    channel_.abandon(*request_, reason == errc::timed_out);
+    channel_.abandon(*request_, timed_out);
     request_ = ctx_.make_request();  // the channel still owns the old request
-    request_->failure = std::move(error);
+    request_->failure = std::move(reason);
     resume();
 }
 
 result<batch_replies> request_wait::take_replies() {
     if (request_->delivery.in_doubt && request_->is_change()) ctx_.in_doubt = true;
+    if (request_->delivery.sent_on != 0) ctx_.keeps_waiting = true;
     if (request_->failure) return std::move(*request_->failure);
     return batch_replies(std::move(request_));
 }
@@ -180,7 +196,7 @@ void context::begin(nanos timeout, std::uint32_t acks) {
     begun_at_ = loop_.now();
     timeout_ = timeout;
     interrupted_.reset();
-    in_doubt = false;
+    in_doubt = keeps_waiting = false;
     unkilled_at_begin_ = loop_.unkilled_connections;
     stats_ = {};
     if (timeout != never) loop_.timers().arm(*this, begun_at_ + timeout);

@@ -43,6 +43,7 @@ private:
     friend class context;
     /// Ends the wait, because the operation timed out or was cancelled.
     virtual void interrupt(errc reason) = 0;
+    virtual void fail_if_down() {}
     std::coroutine_handle<> handle_;
 };
 
@@ -76,6 +77,8 @@ private:
     void on_complete(pending_request& request) override;
     void on_timer() override { resume(); }  // the simulated latency is over
     void interrupt(errc reason) override;
+    void fail_if_down() override;
+    void give_up(error reason, bool timed_out);
 
     channel& channel_;
     request_ptr request_;
@@ -238,6 +241,14 @@ public:
     /// Whether such a change may even reach the server after the reply to its repetition.
     bool may_arrive_late() const noexcept {
         return in_doubt && loop_.unkilled_connections != unkilled_at_begin_;
+    }
+
+    /// Whether the operation waits for a server that is down, even with the option `fail_fast`. Operations
+    /// that finish something set this. It also becomes true when a request has been sent.
+    bool keeps_waiting = false;
+    /// Call this after an attempt to connect has failed, see `request_wait::fail_if_down`.
+    void fail_if_down() {
+        if (current_ != nullptr) current_->fail_if_down();
     }
 
     /// Ends the current wait with an error. All later ones fail immediately.

@@ -3,12 +3,14 @@
 #include <algorithm>
 
 #include "engine/router.hpp"
+#include "engine/shared_channel.hpp"
 
 namespace redislock::engine {
 
 exclusive_channel::exclusive_channel(engine::loop& loop, endpoint& endpoint)
     : loop_(loop), endpoint_(endpoint) {
     connection_ = std::make_unique<connection>(loop_, endpoint_, static_cast<connection_owner&>(*this), true);
+    if (endpoint_.shared != nullptr) endpoint_.shared->keep_trying();
 }
 
 exclusive_channel::~exclusive_channel() { loop_.forget(*this); }
@@ -89,6 +91,7 @@ void exclusive_channel::abandon(pending_request& request, bool /*timed_out*/) {
         return;
     }
     std::erase_if(pending_, [&](const request_ptr& each) { return each.get() == &request; });
+    if (connection_ && !connection_->ready()) connection_.reset();  // a call that fails fast must not connect
 }
 
 bool exclusive_channel::reusable() const noexcept {
@@ -99,6 +102,11 @@ std::string exclusive_channel::condition(const pending_request& /*request*/) con
     if (!connection_) return "not connected to " + endpoint_.settings.redacted();
     if (connection_->ready()) return "waiting for " + endpoint_.settings.redacted();
     return "connecting to " + endpoint_.settings.redacted() + " (" + connection_->last_error() + ")";
+}
+
+std::string_view exclusive_channel::connect_failure(const pending_request& request) {
+    if (endpoint_.shared == nullptr || (connection_ && connection_->ready())) return {};
+    return endpoint_.shared->connect_failure(request);
 }
 
 }  // namespace redislock::engine

@@ -21,6 +21,7 @@ public:
     void abandon(pending_request& request, bool timed_out) override;
     bool reusable() const noexcept override;
     std::string condition(const pending_request& request) const override;
+    std::string_view connect_failure(const pending_request& request) override;
 
 private:
     void flush() override;

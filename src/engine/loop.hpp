@@ -68,6 +68,10 @@ public:
     /// How many lost connections with changes the server may not have closed: their requests can still
     /// arrive.
     std::uint64_t unkilled_connections = 0;
+    /// With `fail_fast`: the number of servers to which it keeps trying to connect.
+    int reconnecting = 0;
+    /// With `fail_fast`: one of these attempts has failed since the reactor's last flush.
+    bool has_failed_to_connect = false;
 
     /// The next `flush` of the loop will flush `target`.
     void mark_dirty(flushable& target);

@@ -26,6 +26,8 @@ public:
     bool has_pending_cleanup() const noexcept { return context_ && context_->has_pending_cleanup(); }
     /// How many replicas must acknowledge the changes. By default, the number in the options of the backend.
     std::optional<std::uint32_t> acks;
+    bool keeps_waiting =
+        false;               ///< it continues a call that has sent a request, see `context::keeps_waiting`
     void* waiter = nullptr;  ///< who waits for this operation; used by the driver that runs it
 
 private:

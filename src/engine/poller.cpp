@@ -49,6 +49,7 @@ public:
     }
     void drain() const noexcept {
         std::uint64_t count = 0;
+        // NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): EFD_NONBLOCK
         [[maybe_unused]] const auto bytes_read = read(fd_, &count, sizeof count);
     }
     int fd() const noexcept { return fd_; }
@@ -160,6 +161,7 @@ bool poller::dispatch() {
             woken = true;
         } else if (event.data.u64 == timer_token) {
             std::uint64_t expirations = 0;
+            // NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): TFD_NONBLOCK
             [[maybe_unused]] const auto bytes_read = read(native_->timer, &expirations, sizeof expirations);
         } else if (pollable* target = target_of(event.data.u64)) {
             const bool broken = (event.events & (EPOLLERR | EPOLLHUP)) != 0;

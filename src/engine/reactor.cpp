@@ -39,6 +39,7 @@ void reactor::submit(std::shared_ptr<operation> operation) {
     running_.push_back(std::move(operation));
     context& ctx = op.context_.emplace(loop_, *backend_, *connections_);
     ctx.begin(op.timeout_, op.acks.value_or(backend_->default_acks()));
+    ctx.keeps_waiting = op.keeps_waiting;
     op.launch(ctx, loop_.ready(),
               {[](void* self) {
                    auto& finished = *static_cast<engine::operation*>(self);
@@ -67,6 +68,9 @@ void reactor::cancel_all(errc reason) {
 }
 
 void reactor::flush() {
+    if (std::exchange(loop_.has_failed_to_connect, false)) {
+        for (const auto& each : running_) each->context_->fail_if_down();
+    }
     loop_.ready().run_batch();
     loop_.flush();
     for (operation* each : std::exchange(completed_, {})) finish(*each);

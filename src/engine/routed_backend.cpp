@@ -177,6 +177,18 @@ std::string routed_backend::condition(const pending_request& request) const {
            (reason.empty() ? "" : " (" + reason + ")");
 }
 
+// If the server of the request is not known, all those that could name it must be down.
+std::string_view routed_backend::connect_failure(const pending_request& request) {
+    if (request.routing.channel != nullptr) return request.routing.channel->connect_failure(request);
+    std::vector<server_backend*> sources = sentinels();
+    if (sources.empty()) {
+        for (node& each : nodes_) sources.push_back(&each.server);
+    }
+    const auto is_up = [&](server_backend* each) { return each->shared().connect_failure(request).empty(); };
+    if (std::any_of(sources.begin(), sources.end(), is_up)) return {};
+    return sources.front()->shared().connect_failure(request);
+}
+
 // ---- Refusals
 
 void routed_backend::on_cluster_detected() {
@@ -302,6 +314,7 @@ void routed_backend::on_unavailable(endpoint& server) {
     failed->failed_at = loop_.now();
     discovery_.start();
     if (failed->is_master || failed == master_) return;
+    if (random_master() != nullptr) failed->server.shared().stop_trying();  // it may have gone for ever
     for (auto& each : failed->server.take_queued()) send(std::move(each));
 }
 

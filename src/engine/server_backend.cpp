@@ -40,6 +40,7 @@ server_backend::server_backend(engine::loop& loop, engine::endpoint endpoint)
       replicated_(loop, endpoint_),
       liveness_(loop, endpoint_, shared_) {
     endpoint_.liveness = &liveness_;
+    if (endpoint_.settings.fail_fast) endpoint_.shared = &shared_;
 }
 
 std::unique_ptr<channel> server_backend::make_exclusive(std::string_view /*key*/) {

@@ -27,7 +27,7 @@ void shared_channel::send(request_ptr request) {
     pending_.push_back(std::move(request));
     // If there is much to send, the first requests are written while others are still being prepared.
     // Otherwise the server would be idle meanwhile.
-    if (pending_.size() >= early_flush_size && connection_ && connection_->ready()) flush();
+    if (pending_.size() >= early_flush_size && is_ready()) flush();
     else loop_.mark_dirty(*this);
 }
 
@@ -64,7 +64,7 @@ void shared_channel::flush_retired() {
 
 void shared_channel::flush() {
     flush_retired();
-    if (has_nothing_to_send() || !prepare_connection()) return;
+    if (!needs_connection() || !prepare_connection()) return;
     // The requests in flight may have to be repeated, too (after NOSCRIPT). New requests must not overtake
     // them, so wait for their replies.
     if (!resend_queue_.empty() && !connection_->empty()) return;
@@ -120,8 +120,10 @@ bool shared_channel::prepare_connection() {
 
 void shared_channel::connect() {
     cancel();
+    attempt_began_at_ = loop_.now();
     connection_ =
         std::make_unique<connection>(loop_, endpoint_, static_cast<connection_owner&>(*this), false);
+    if (endpoint_.shared != nullptr) endpoint_.shared->keep_trying();
 }
 
 void shared_channel::use(std::unique_ptr<connection> connection) {
@@ -133,19 +135,17 @@ void shared_channel::use(std::unique_ptr<connection> connection) {
 
 void shared_channel::schedule_reconnect() {
     drop_expired();
-    if (has_nothing_to_send() || connection_ || armed()) return;
+    if (!needs_connection() || connection_ || armed()) return;
     const auto failures = std::max(losses_, failovers_);
-    if (failures <= 1) {
-        connect();
-        return;
-    }
-    loop_.timers().arm(*this, loop_.now() + loop_.reconnect_backoff(failures - 2));
+    if (failures <= 1) connect();
+    else loop_.timers().arm(*this, loop_.now() + loop_.reconnect_backoff(failures - 2));
 }
 
 void shared_channel::on_timer() {
+    if (is_late()) connect_failure_.clear();
     repeat_refused_cleanups();
     drop_expired();
-    if (!has_nothing_to_send() && !connection_) connect();
+    if (needs_connection() && !connection_) connect();
 }
 
 void shared_channel::repeat_refused_cleanups() {
@@ -155,6 +155,7 @@ void shared_channel::repeat_refused_cleanups() {
 }
 
 void shared_channel::on_ready(connection& /*connection*/) {
+    stop_trying();
     repeat_refused_cleanups();
     loop_.mark_dirty(*this);
 }
@@ -269,6 +270,7 @@ std::unique_ptr<connection> shared_channel::remove(connection& connection) {
 void shared_channel::on_lost(connection& connection, const error& reason,
                              std::deque<request_ptr> unanswered) {
     const bool is_current = &connection == connection_.get();
+    if (is_current && keeps_trying_) on_failed_attempt(reason);
     loop_.dispose(remove(connection));
     handle_unanswered(std::move(unanswered), reason);
     if (endpoint_.router != nullptr) endpoint_.router->on_unavailable(endpoint_);
@@ -322,7 +324,7 @@ void shared_channel::fail_pending(const error& reason) {
             each->fail(unknown ? unanswered_error(reason) : reason);
         }
     }
-    losses_ = failovers_ = 0;
+    if (!keeps_trying_) losses_ = failovers_ = 0;
 }
 
 void shared_channel::drop_expired() {
@@ -348,7 +350,7 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
 // A cancelled caller may have stopped for any reason, so the connection gets more time than after a timeout.
 // But it must be replaced eventually, because all callers may use asyncio.timeout, which cancels them.
 void shared_channel::replace_if_unresponsive(bool timed_out) {
-    if (!connection_ || !connection_->ready()) return;
+    if (!is_ready()) return;
     // The oldest request counts. Otherwise new requests would keep a dead connection in use.
     const nanos unanswered_since = connection_->unanswered_since();
     if (unanswered_since == never) return;
@@ -367,7 +369,7 @@ std::string shared_channel::condition(const pending_request& request) const {
         return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for +
                std::string(effect);
     }
-    const bool ready = connection_ && connection_->ready();
+    const bool ready = is_ready();
     const bool reached = ready || failovers_ > 0;  // a server that is loading its data is reached, too
     std::string text = (reached ? "waiting for " : "not connected to ") + endpoint_.settings.redacted();
     std::string reason;

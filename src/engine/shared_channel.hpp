@@ -24,16 +24,19 @@ public:
     void abandon(pending_request& request, bool timed_out) override;
     bool reusable() const noexcept override { return true; }
     std::string condition(const pending_request& request) const override;
+    std::string_view connect_failure(const pending_request& request) override;
 
+    /// With `fail_fast`, any channel calls this when it opens a connection to this server. Then this one
+    /// tries to connect until it succeeds, even without requests.
+    void keep_trying();
+    void stop_trying();
     bool has_connection() const noexcept { return connection_ != nullptr; }
     /// Uses this connection from now on. Call this only if there is none.
     void use(std::unique_ptr<connection> connection);
     /// Removes and returns the requests that are not in flight and that other servers may get.
     std::deque<request_ptr> take_queued();
     /// Whether requests wait for a connection.
-    bool is_waiting() const noexcept {
-        return !has_nothing_to_send() && !(connection_ && connection_->ready());
-    }
+    bool is_waiting() const noexcept { return !has_nothing_to_send() && !is_ready(); }
     /// Sends a copy of `request` behind `earlier` if that was sent on one of these connections.
     void send_copy_after(const pending_request& request, const pending_request& earlier);
 
@@ -48,6 +51,10 @@ private:
     bool handle_failures(connection& connection, request_ptr& request);
     void repeat(request_ptr request);
     bool has_nothing_to_send() const noexcept { return resend_queue_.empty() && pending_.empty(); }
+    bool needs_connection() const noexcept { return keeps_trying_ || !has_nothing_to_send(); }
+    bool is_ready() const noexcept { return connection_ && connection_->ready(); }
+    bool is_late() const noexcept;
+    void on_failed_attempt(const error& reason);
     bool prepare_connection();
     void connect();
     void schedule_reconnect();
@@ -74,6 +81,9 @@ private:
     std::uint32_t losses_ = 0;     // connections lost in a row
     std::uint32_t failovers_ = 0;  // connections replaced in a row because the server rejected changes
     std::string last_error_;
+    bool keeps_trying_ = false;    // see `keep_trying`
+    std::string connect_failure_;  // why the last of these attempts has failed
+    nanos attempt_began_at_ = 0;
 };
 
 }  // namespace redislock::engine

@@ -1,6 +1,7 @@
 #include "engine/thread_driver.hpp"
 
 #include <algorithm>
+#include <system_error>
 #include <thread>
 #include <utility>
 
@@ -15,6 +16,7 @@ constexpr nanos cleanup_timeout = 50 * millisecond;
 // write.
 constexpr nanos batch_timeout = 10 * millisecond;
 constexpr nanos spin_time = 50 * microsecond;
+constexpr nanos background_pause = 10 * millisecond;  // between two turns in the background thread
 constexpr int max_spin_score = 8;
 constexpr std::uint32_t batch_target = 8;  // requests; the server would be idle while more are collected
 
@@ -78,6 +80,35 @@ private:
     bool empty_ = true;
 };
 
+// Runs the reactor while it tries to connect. Calls that fail fast do not run it for long enough. This does
+// not wait for the reactor's poller, because then each reply of another server would wake this thread, too.
+class thread_driver::between_calls final : public background_work {
+public:
+    explicit between_calls(std::weak_ptr<thread_driver> driver) : driver_(std::move(driver)) {}
+
+    const engine::poller& poller() const noexcept override { return poller_; }
+    void run() override {
+        poller_.wait(0);  // consumes the event of the timer
+        poller_.arm(monotonic_now() + background_pause);
+        const auto driver = driver_.lock();
+        if (!driver) return;
+        wake_list to_wake(driver->sleeping_);
+        const std::scoped_lock lock(driver->mutex_);
+        if (driver->has_leader_) return;
+        driver->reactor_->pump(0);
+        driver->collect_finished(to_wake);
+        driver->runs_between_calls_ = driver->reactor_->loop().reconnecting > 0;
+        if (!driver->runs_between_calls_) driver_.reset();
+    }
+    bool is_urgent() const noexcept override { return false; }
+    bool has_ended() const noexcept override { return driver_.expired(); }
+    void abandon_after_fork() noexcept override { poller_.abandon_after_fork(); }
+
+private:
+    std::weak_ptr<thread_driver> driver_;
+    engine::poller poller_;
+};
+
 // NOLINTNEXTLINE(bugprone-exception-escape): result::error throws only for a result without an error
 thread_driver::~thread_driver() { finish_in_background(std::move(reactor_)); }
 
@@ -107,7 +138,13 @@ bool thread_driver::wait(operation& operation, nanos slice) {
     if (finished && !self.was_finished()) resuming_.fetch_add(1, std::memory_order_relaxed);
     // This thread may have been selected as the next leader, but it returns. So it selects another one.
     if (!has_leader_) pass_leadership(to_wake);
+    if (reactor_->loop().reconnecting > 0 && !runs_between_calls_) run_between_calls();
     return finished;
+}
+
+void thread_driver::run_between_calls() try {
+    runs_between_calls_ = run_in_background(std::make_unique<between_calls>(weak_from_this())).has_value();
+} catch (const std::system_error&) {  // NOLINT(bugprone-empty-catch): no poller; the next call tries again
 }
 
 void thread_driver::resumed() {

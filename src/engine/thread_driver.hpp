@@ -1,5 +1,6 @@
 // Lets blocking threads share one reactor. One waiting thread, the leader, polls for all. The others sleep
-// until their operation has finished or they become the leader. Starts no thread.
+// until their operation has finished or they become the leader. Starts no thread; but with `fail_fast`, the
+// background thread leads between calls while a server is down.
 //
 // Threads that were woken together tend to send their next requests at about the same time. So the first
 // request waits briefly for the others, and all are written together.
@@ -17,7 +18,7 @@
 
 namespace redislock::engine {
 
-class thread_driver {
+class thread_driver : public std::enable_shared_from_this<thread_driver> {
 public:
     explicit thread_driver(std::unique_ptr<reactor> reactor) : reactor_(std::move(reactor)) {}
     thread_driver(const thread_driver&) = delete;
@@ -44,6 +45,7 @@ public:
     void abandon_after_fork() noexcept { reactor_->abandon_after_fork(); }
 
 private:
+    class between_calls;
     class sleeper;
     class wake_list;
 
@@ -56,6 +58,7 @@ private:
     void flush_and_wake_leader(wake_list& to_wake);
     void collect_finished(wake_list& to_wake);
     void pass_leadership(wake_list& to_wake);
+    void run_between_calls();
     void wait_for_cleanup(std::unique_lock<std::mutex>& lock, const operation& operation);
 
     std::mutex mutex_;
@@ -69,6 +72,7 @@ private:
     // again.
     int spin_score_ = 0;
     bool closed_ = false;
+    bool runs_between_calls_ = false;
     std::atomic<std::uint32_t> unflushed_ = 0;  // operations started since the last flush
     std::atomic<std::int32_t> resuming_ = 0;    // threads between `wait` and `resumed`
     std::atomic<bool> has_log_ = false;

@@ -72,6 +72,7 @@ void call_release(const engine::context& ctx, engine::batch& batch, const target
 
 engine::task<result<release_reply>> send_release(engine::context& ctx, const target& target,
                                                  const std::string& token, std::string fence) {
+    ctx.keeps_waiting = true;
     bool repeated = false;
     std::string refusal;  // by a busy server
     for (;;) {

@@ -47,6 +47,7 @@ engine::task<result<bool>> release(engine::context& ctx, const target& target, c
 
 engine::task<result<bool>> extend(engine::context& ctx, const target& target, const std::string& token,
                                   nanos lease, bool adding) {
+    ctx.keeps_waiting = true;
     std::vector<std::string_view> keys;
     for (const auto& each : target.locks) keys.insert(keys.end(), {each.key, target.lifetime_key(each)});
     // A repeated request would add the lease twice.

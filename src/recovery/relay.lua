@@ -97,8 +97,8 @@ local operations = {}
 
 -- ---- Copying
 
--- `id`: the database's position, or '' if it has none; `count`: maximum number of entries.
--- The entries are the oldest ones, except during a restore: then they are those that it has not handled yet.
+-- `id`: the database's position, or '' if it has none; `count`: maximum number of entries; optionally `after`, an id.
+-- The entries are the oldest ones, or those after this id. During a restore, they are those that it has not handled yet.
 function operations.read()
   local view = {
     has_hash = redis.call('EXISTS', hash) == 1, last = field('copied') ~= '' and last_id() or '',
@@ -106,7 +106,7 @@ function operations.read()
     digest = request.id ~= '' and digest_of(request.id) or '', server = '', is_replica = false, entries = {},
   }
   if view.has_hash or request.id ~= '' then view.server, view.is_replica = identify_server() end
-  local handled = string.match(view.cursor, '^entries (.*)')
+  local handled = request.after or string.match(view.cursor, '^entries (.*)')
   if handled or view.cursor == '' then view.entries = read_entries(handled and '(' .. handled or '-', request.count) end
   return view
 end
@@ -183,6 +183,11 @@ end
 -- Deletes the hash and the stream.
 function operations.forget()
   return redis.call('DEL', hash, stream)
+end
+
+-- Deletes only the hash. A relay can still copy the changes in the stream.
+function operations.switch_off()
+  return redis.call('DEL', hash)
 end
 
 -- Deletes those of the keys that a restore could write. `restoring`: a token.

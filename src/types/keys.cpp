@@ -228,7 +228,7 @@ result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view
     keys->kind = kind;
     keys->stem.append(type == "quota" ? ":quota:" : ":stock");
     if (keys->is_stock()) return keys;
-    if (type == "quota") keys->stem.append(per);
+    if (type == "quota") keys->stem.append(per).append(keys->is_loaded_quota() ? ":loaded" : "");
     else keys->stem.append(":limit:").append(per).append(":").append(encode_name(buyer, ":"));
     if (!period.empty()) keys->stem.append(":").append(period);
     keys->balance = keys->stem;

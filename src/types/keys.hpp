@@ -11,8 +11,8 @@
 
 namespace redislock {
 
-/// The `kind` of a stock. That of an account is empty. That of a quota is "quota:PER", or "limit:PER:BUYER"
-/// if it is a buyer's limit in a stock.
+/// The `kind` of a stock. That of an account is empty. That of a quota is "quota:PER", with ":loaded" if
+/// only `load_quota` creates it, or "limit:PER:BUYER" if it is a buyer's limit in a stock.
 inline constexpr std::string_view stock_kind = "stock";
 
 /// The keys of one account, stock or quota.
@@ -27,6 +27,7 @@ struct account_keys {
     bool is_stock() const noexcept { return kind == stock_kind; }
     bool is_quota() const noexcept { return !kind.empty() && !is_stock(); }
     bool is_limit() const noexcept { return kind.starts_with("limit:"); }
+    bool is_loaded_quota() const noexcept { return kind.starts_with("quota:") && kind.ends_with(":loaded"); }
 
     std::string history() const;
     std::string lock() const;

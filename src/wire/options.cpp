@@ -128,6 +128,12 @@ nanos* find_duration(options& settings, std::string_view name) noexcept {
     return name == "acks_timeout" ? &settings.acks_timeout : nullptr;
 }
 
+bool* find_flag(options& settings, std::string_view name) noexcept {
+    if (name == "cluster") return &settings.follow_redirections;
+    if (name == "fail_fast") return &settings.fail_fast;
+    return name == "ssl_check_hostname" ? &settings.tls.check_hostname : nullptr;
+}
+
 }  // namespace
 
 result<done> set_option(options& settings, std::string_view name, std::string_view value) {
@@ -164,20 +170,20 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
             "acks must be the number of replicas that have to acknowledge a change, from 0 to 100");
     }
     if (name == "ssl_cert_reqs") return set_cert_reqs(settings, value);
-    if (name == "ssl_check_hostname" || name == "cluster") {
+    if (bool* flag = find_flag(settings, name)) {
         auto parsed = parse_bool(name, value);
         if (!parsed) return parsed.error();
         if (name == "cluster" && !*parsed && settings.deployment != deployment::single)
             return configuration_error("cluster=no needs the URL of one server: redis://host:6379");
-        (name == "cluster" ? settings.follow_redirections : settings.tls.check_hostname) = *parsed;
+        *flag = *parsed;
         return done{};
     }
     return configuration_error(
         "unknown option '" + std::string(name) +
         "'; known are timeout, connect_timeout, username, password, db, client_name, max_connections, "
-        "acks, acks_timeout, cluster, address_map, ssl_ca_certs, ssl_ca_path, ssl_certfile, ssl_keyfile, "
-        "ssl_cert_reqs, ssl_check_hostname, "
-        "sentinel_username, sentinel_password and sentinel_ssl_*");
+        "fail_fast, acks, acks_timeout, cluster, address_map, ssl_ca_certs, ssl_ca_path, ssl_certfile, "
+        "ssl_keyfile, ssl_cert_reqs, ssl_check_hostname, sentinel_username, sentinel_password and "
+        "sentinel_ssl_*");
 }
 
 options options::for_server(const server_address& address) const {
@@ -196,6 +202,7 @@ options options::destination() const {
     found.timeout = defaults.timeout;
     found.connect_timeout = defaults.connect_timeout;
     found.max_connections = defaults.max_connections;
+    found.fail_fast = defaults.fail_fast;
     found.acks = defaults.acks;
     found.acks_timeout = defaults.acks_timeout;
     return found;

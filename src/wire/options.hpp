@@ -63,6 +63,7 @@ struct options {
     std::uint32_t max_connections = 64;  ///< exclusive connections, for WATCH
     std::uint32_t acks = 0;              ///< replicas that must acknowledge each change
     nanos acks_timeout = 1 * second;     ///< how long to wait for them
+    bool fail_fast = false;              ///< see `engine::request_wait::fail_if_down`
     tls_options tls;
 
     nanos effective_connect_timeout() const noexcept {

@@ -13,10 +13,11 @@ import inspect
 import itertools
 import pickle
 import random
-import resource
 import time
 from functools import partial
 from typing import TYPE_CHECKING, Any
+
+from memory_use import peak_memory
 
 import redislock
 import redislock.asyncio
@@ -205,12 +206,12 @@ async def run_all(client: Any, name: str, seed: int, seconds: float) -> None:
 def main(api: str, url: str, seed: int, seconds: float) -> None:
     """Make calls for some seconds."""
     faulthandler.enable()
-    memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    memory = peak_memory()
     options: Any = {"timeout": TIMEOUT, "lock_wait": WAIT, "max_retries": 3}
     if api == "asyncio":
         asyncio.run(run_all(redislock.asyncio.Client(url, **options), "a", seed, seconds))
     else:
         with contextlib.suppress(StopIteration):
             run_all(redislock.Client(url, **options), "a", seed, seconds).send(None)
-    grown = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - memory) * 1024
+    grown = peak_memory() - memory
     assert grown < MAX_MEMORY, f"the memory has grown by {grown} bytes"

@@ -64,7 +64,7 @@ TEXTS = [
     *(b"status=insufficient refused_by=0", b"status=other_period now=-1", b"status=corrupt key=%"),
     *(b"status=ok state=reserved expires_in=9223372036854775807", b"status=other_budgets budgets=~~~"),
     *(b"status=refunded paid=1,2,3 refunded=-", b"status=ok expires_at=9223372036854775807 used=-1"),
-    *(b"status=insufficient order=yes refused_by=3", b"status=other_budgets budgets=a~limit: floors=1,2"),
+    *(b"status=insufficient unstored=yes refused_by=3", b"status=other_budgets budgets=a~limit: floors=1,2"),
     *(b"held ", b"held x", b"held 5,", b"held ,", b"held 5,6,7", b"queued ", b"queued 5", b"queued -5"),
 ]
 ERRORS = b"ERR WRONGTYPE NOSCRIPT NOPERM BUSY MOVED EXECABORT READONLY NOGROUP \xff".split()

@@ -20,6 +20,7 @@ from redislock._servers.redis import TemporaryServer
 from redislock._servers.sentinel import TemporarySentinel
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
 # Only the test makes snapshots. A replica gets its first copy at once.
@@ -123,7 +124,22 @@ class Sentinels(Servers):
         self._group = stack.enter_context(TemporarySentinel(replicas=1, down_after=60, config=CONFIG))
         self.url, self.master, [self.replica] = self._group.url, self._group.master, self._group.replicas
 
+    @contextlib.contextmanager
+    def two_masters(self) -> Iterator[None]:
+        """Fail over, but let the old master take changes until the block ends."""
+        self.save()
+        self._promote()
+        self.master, self.replica, self._is_cut = self.replica, self.master, False
+        yield
+        with connect(self.replica) as old, connect(self.master) as new:
+            new.config_set("masterauth", "")
+            old.replicaof("127.0.0.1", self.master.port)
+
     def _fail_over(self, old: redis.Redis, new: redis.Redis) -> None:
+        self._promote()
+        old.replicaof("127.0.0.1", self.replica.port)  # the Sentinels would do this after 8 s
+
+    def _promote(self) -> None:
         with redis.Redis(port=self._group.sentinels[0].port) as sentinel:
 
             def has_begun() -> bool:
@@ -135,7 +151,6 @@ class Sentinels(Servers):
             wait_until(
                 lambda: sentinel.info("sentinel")["master0"]["address"].endswith(f":{self.replica.port}")
             )
-        old.replicaof("127.0.0.1", self.replica.port)  # the Sentinels would do this after 8 s
 
 
 class Cluster(Servers):

@@ -298,15 +298,14 @@ class Proxy:
     def _accept(self) -> None:
         client, _ = self._listener.accept()
         self.accepted += 1
-        upstream = None if self._refusing else self._connect()
-        if upstream is None:
+        if self._refusing or (upstream := self._connect()) is None:
             client.close()
             return
         pair = _Pair(_Endpoint(client), _Endpoint(upstream), set(self._hold_new), set(self._drop_new))
         self._pairs.append(pair)
         for sock, direction in ((client, "request"), (upstream, "reply")):
             sock.setblocking(False)
-            if sock.family == socket.AF_INET:
+            with contextlib.suppress(OSError):  # fails for unix sockets, and on macOS after a reset
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._selector.register(sock, selectors.EVENT_READ, (pair, direction))
 
@@ -396,5 +395,6 @@ class Proxy:
         with contextlib.suppress(KeyError):
             self._selector.unregister(endpoint.sock)
         if mode == "rst":
-            endpoint.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RST)
+            with contextlib.suppress(OSError):  # fails on macOS if the other side has sent a reset
+                endpoint.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RST)
         endpoint.sock.close()

@@ -35,6 +35,7 @@ class Bank:
         self._guests = [f"{tag}guest {each}" for each in NAMES[:3]]
         self._sample = client.stock(f"{tag}sample")
         self._calls = client.quota(f"{tag}calls", 50, "day")
+        self._loaded = client.quota(f"{tag}calls", 50, timedelta(seconds=2), create=False)
         self._changes: dict[str, dict[Any, int]] = {}
         """What a request adds to each budget, by idempotency key."""
         self._deliveries: dict[str, int] = {}
@@ -56,12 +57,19 @@ class Bank:
     def call(self, choose: random.Random, key: str, acks: Any) -> None:
         """Make one random call. `key` is a new id."""
         weights = {self._change: 6, self._reserve: 4, self._settle: 5, self._refund: 4, self._repeat: 2}
-        weights |= {self._deliver: 1, self._use_guest: 4, self._use_sample: 3, self._use_quota: 1}
+        weights |= {self._deliver: 1, self._use_guest: 4, self._use_sample: 3, self._use_quota: 2}
         [kind] = choose.choices(list(weights), list(weights.values()))
         with contextlib.suppress(
             redislock.OutcomeUnknownError, redislock.NotReplicatedError, redislock.ConnectionError
         ):
             kind(choose, key, acks)
+
+    def transfer(self, client: redislock.Client, choose: random.Random, key: str) -> None:
+        """Make a transfer with another client, and wait for the database. Raises the errors of the call."""
+        user, other = choose.sample(self._users, 2)
+        self._changes[key] = {user: -3, other: 3}
+        if client.transfer(user, other, 3, idempotency_key=key, acks="database"):
+            self.acknowledged.add(key)
 
     def _change(self, choose: random.Random, key: str, acks: Any) -> None:
         client, amount = self._client, choose.randint(1, 9)
@@ -86,8 +94,7 @@ class Bank:
                 (take, {self._stock: -amount}),
             ]
         )
-        if max(self._changes[key].values()) < 0:
-            self._charges.append((key, next(iter(self._changes[key]))))
+        self._charges.append((key, next(iter(self._changes[key]))))
         self._send(key, functools.partial(call, idempotency_key=key, memo=key), acks)
 
     def _deliver(self, choose: random.Random, key: str, acks: Any) -> None:
@@ -118,7 +125,10 @@ class Bank:
                     11 if budget == self._stock else 16
                 )  # always the same; 10 were reserved
                 self._charges.append((key, budget))
-                self._send(key, functools.partial(self._client.confirm, budget, key, amount), acks)
+                floor = None if budget == self._stock else choose.choice((None, -5))
+                self._send(
+                    key, functools.partial(self._client.confirm, budget, key, amount, floor=floor), acks
+                )
             elif action == "cancel":
                 self._client.cancel(budget, key, acks=acks)
             else:
@@ -126,7 +136,10 @@ class Bank:
 
     def _refund(self, choose: random.Random, key: str, acks: Any) -> None:
         for charge, budget in self._charges[-choose.randint(1, 4) :][:1]:
-            amount, name = choose.choice((({budget: 1}, key), ({budget: 2}, key), (None, None)))
+            amount, name = choose.choice((({budget: 1}, key), ({budget: 2}, key), (None, None), (None, key)))
+            changes = self._changes.get(charge, {budget: -1}).values()
+            if amount and max(changes) > 0:  # a deposit or transfer needs a number, and changes of one size
+                amount = amount[budget] if len(set(map(abs, changes))) == 1 else None
             refund = functools.partial(self._client.refund, budget, charge, amount, idempotency_key=name)
 
             def send(acks: Any, refund: Callable[..., redislock.Result] = refund) -> None:
@@ -176,9 +189,14 @@ class Bank:
         client, stock = self._client, self._sample
         limit = stock.limit(choose.choice(NAMES[:3]), 4, choose.choice((None, "hour")))
         stock.set(9, if_missing=True, acks=acks)
-        client.reserve({stock: 2, limit: 2}, key, hold=choose.choice((SHORT / 30, 600)), acks=acks)
+        hold = choose.choice((SHORT / 30, 600))
+        reserve = functools.partial(client.reserve, {stock: 2, limit: 2}, key, hold=hold, acks=acks)
+        reservation = reserve()
         calls = [
+            lambda: reservation.__exit__(None, None, None) if choose.random() < 0.5 else None,
             lambda: stock.set(choose.choice((1, 9)), acks=acks),
+            reserve,
+            lambda: client.cancel(stock, key, acks=acks) if choose.random() < 0.3 else None,
             lambda: stock.delete(acks=acks),
             lambda: client.confirm(stock, key, acks=acks),
             lambda: client.refund(stock, key, acks=acks),
@@ -188,7 +206,9 @@ class Bank:
                 each()
 
     def _use_quota(self, choose: random.Random, _key: str, _acks: Any) -> None:
-        quota = self._calls
+        quota = choose.choice((self._calls, self._loaded))
+        if quota is self._loaded:
+            quota.load(choose.choice((0, 7)), at=datetime.now(UTC))
         choose.choice([quota.peek, quota.reset, quota.acquire])()
 
     def check(self) -> None:
@@ -222,7 +242,10 @@ class Bank:
         if result is None or result.state not in ("confirmed", "refunded"):
             return None
         changes = self._changes.get(key) or {payer: -amount for payer, amount in result.paid.items()}
-        return {each: change + result.refunded[each] for each, change in changes.items()}
+        return {
+            each: change + result.refunded[each] * (-1 if change > 0 else 1)
+            for each, change in changes.items()
+        }
 
 
 def _after(seconds: float) -> datetime:

@@ -19,18 +19,19 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from losing_servers import connect
 from recovery_bank import Bank
+from relay_steps import agree
 from waiting import in_background, wait_until
 
 import redislock
 from redislock.recovery.entries import to_position
 from redislock.recovery.errors import RefusedError
-from redislock.recovery.reconcile import compare, trust_redis
 from redislock.recovery.relay import Relay
+from redislock.recovery.switching import enable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from losing_servers import Servers
+    from losing_servers import Sentinels, Servers
 
 # Reads all strings and sorted sets at one moment. It does not use the layout, which could lack some.
 READ_KEYS = """
@@ -138,7 +139,7 @@ class Run:
         options: Any = {"change_stream": servers.tag or True, "recovery": True, "timeout": 30}
         client = stack.enter_context(redislock.Client(servers.url, **options))
         self._observer = stack.enter_context(self._make_relay())  # only reads while the others work
-        trust_redis(self._observer, lambda _: None)
+        enable(self._observer, new=True)
         self._relays = stack.enter_context(contextlib.closing(Relays(self._make_relay, seed)))
         self.bank = Bank(client, servers.tag)
         self.bank.open()
@@ -164,9 +165,51 @@ class Run:
             now, losses = losses[:together], losses[together:]
             print(f"round {number}: {now}")  # noqa: T201 - shown if the test fails
             (self._lose_during_calls if number % 3 == 1 else self._lose_and_compare)(number, now)
+        self.check()
+
+    def check(self) -> None:
+        """Check the money, stop the relays, and compare Redis with the copy."""
         self.bank.check()
         self._relays.close()
-        assert compare(self._observer) == []
+        assert agree(self._observer)
+
+    def leave_client_behind(self, servers: Sentinels, number: int) -> None:
+        """Fail over while a client stays on the old master, also after that has become a replica."""
+        stop, unconfirmed = threading.Event(), []
+
+        def stay(caller: int, timeout: float) -> None:
+            choose = random.Random(f"{self._seed} {number} {caller}")
+            with redislock.Client(url, change_stream=True, recovery=True, timeout=timeout) as client:
+                for call in itertools.count():
+                    try:
+                        self.bank.transfer(client, choose, f"{number}-behind-{caller}-{call}")
+                    except redislock.NotReplicatedError as error:
+                        unconfirmed.append(error)
+                    except (redislock.OutcomeUnknownError, redislock.TimeoutError, redislock.ConnectionError):
+                        pass
+                    if stop.wait(0.002 + call / 2000):
+                        return
+
+        def call_new_master() -> None:
+            choose = random.Random(f"{self._seed} {number}")
+            for call in range(20):  # the database gets positions beyond those of the old master
+                self.bank.call(choose, f"{number}-{call}", "database")
+
+        url, token = servers.master.url, wait_until(self._record).token
+        acknowledged = len(self.bank.acknowledged)
+        # The caller with the long timeout still waits when its server gets the data of the new master.
+        callers = [in_background(lambda each=each: stay(*each)) for each in enumerate((0.2, 0.2, 3))]
+        try:
+            wait_until(lambda: len(self.bank.acknowledged) > acknowledged or any(map(Future.done, callers)))
+            with servers.two_masters():
+                wait_until(lambda: self._record(other_than=token))
+                unconfirmed.clear()
+                wait_until(lambda: unconfirmed or any(map(Future.done, callers)))  # the old master still pays
+                call_new_master()
+        finally:
+            stop.set()
+            for each in callers:
+                each.result(60)
 
     def _apply(self, losses: list[str]) -> None:
         for loss in losses:

@@ -165,17 +165,19 @@ def test_sockets_are_not_inherited_by_started_programs(server, connect, raw, use
     output = programs.run_python(
         """
         import os, sys, redislock
+        # Unlike `subprocess`, os.system passes on every descriptor without O_CLOEXEC.
+        def print_inherited(): os.system("echo $(ls /dev/fd)")
+        print_inherited()
         client = redislock.Client(sys.argv[1], client_name=sys.argv[2])
         client.withdraw_watch("nobody", 1); client.balance("nobody")
-        # Like os.system() and C code: every descriptor without O_CLOEXEC is inherited.
-        os.posix_spawn("/bin/sh", ["sh", "-c", "ls -l /proc/$$/fd; echo; exec sleep 0"], os.environ)
-        os.wait()
+        print_inherited()
         """,
         server.url,
         user,
     )
-    assert "socket:" not in output
-    assert "anon_inode" not in output
+    before, after = output.splitlines()
+    assert before.startswith("0 1 2")
+    assert after == before
 
 
 # Each import in the thread is slow here, and the process forks during the first one.

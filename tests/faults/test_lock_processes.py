@@ -5,6 +5,7 @@ import itertools
 import os
 import random
 import signal
+import sys
 import time
 
 import programs
@@ -121,7 +122,7 @@ def test_dead_waiters_delay_the_next_by_less_than_a_second(kind, event, waiters,
     wait_until(lambda: raw.zcard(queue_key(name)) == (1 if event == "cancelled" else waiters + 1))
     if event != "cancelled":
         process.send_signal(signal.SIGKILL if event == "killed" else signal.SIGSTOP)
-        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)  # the signal has taken effect
+        os.waitpid(process.pid, os.WUNTRACED)  # the signal has taken effect
     start = time.monotonic()
     assert first.release(held)
     lock, acquired_at = waiting.result(30)
@@ -244,6 +245,7 @@ def test_loss_is_noticed_before_the_lease_ends_on_the_server(proxy, server, lock
     assert held.lost, "a lost lock stays lost"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="the lock thread has a name only on Linux")
 def test_forked_child_starts_its_own_lock_thread(server, raw, name):
     output = programs.run_python(
         """

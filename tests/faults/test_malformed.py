@@ -2,21 +2,17 @@
 
 import contextlib
 import itertools
-import resource
 
 import pytest
 from changes import change
 from fake_server import HELLO, FakeServer
+from memory_use import peak_memory
 from waiting import at_most
 
 import redislock
 from redislock import OutcomeUnknownError, ProtocolError
 
 MEGABYTE = 2**20
-
-
-def peak_memory():
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
 
 
 def forever(chunk):

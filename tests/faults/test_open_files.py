@@ -81,6 +81,7 @@ def test_error_says_that_too_many_files_are_open(api, server, user, blocking_cli
         assert programs.run_python(PROGRAM, server.url, api, user) == "True\n" * 5
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="other resolvers need other descriptors")
 def test_host_name_cannot_be_resolved_without_descriptors(server):
     output = programs.run_python(
         """

@@ -16,6 +16,12 @@ from recovery_load import Run
 import redislock.recovery.tables
 
 
+def choose_seed():
+    seed = int(os.environ.get("REDISLOCK_SEED") or random.SystemRandom().randrange(10**9))
+    print(f"REDISLOCK_SEED={seed}")  # noqa: T201 - to repeat a failed run
+    return seed
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("repetition", range(40 if LONG else 1))
 @pytest.mark.parametrize(
@@ -30,12 +36,22 @@ import redislock.recovery.tables
 )
 def test_accounts_are_right_after_every_loss(servers, database, losses, repetition, monkeypatch):
     """No change counts twice or in part, and none is lost that the database has acknowledged."""
-    seed = int(os.environ.get("REDISLOCK_SEED") or random.SystemRandom().randrange(10**9))
-    print(f"REDISLOCK_SEED={seed}")  # noqa: T201 - to repeat a failed run
     # With small pages, relays crash in the middle of a restore, and of a sorted set.
     monkeypatch.setattr(redislock.recovery.tables, "KEYS_PER_PAGE", 50)
     monkeypatch.setattr(redislock.recovery.tables, "MEMBERS_PER_PAGE", 6)
     with contextlib.ExitStack() as stack:
-        run = Run(stack, servers(stack), database, seed)
+        run = Run(stack, servers(stack), database, choose_seed())
         run.lose(losses)
     assert run.compared > 0
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("repetition", range(10 if LONG else 1))
+def test_client_on_the_old_master_loses_nothing_that_the_database_has_acknowledged(repetition, tmp_path):
+    """After SENTINEL FAILOVER, the old master still takes changes. No relay may need an operator."""
+    with contextlib.ExitStack() as stack:
+        servers = Sentinels(stack)
+        run = Run(stack, servers, f"sqlite:///{tmp_path}/copy.db", choose_seed())
+        for number in range(3 if LONG else 1):
+            run.leave_client_behind(servers, number)
+        run.check()

@@ -378,6 +378,7 @@ def test_a_migration_waits_for_another_one_until_its_timeout(connect, postgres):
 
 @pytest.mark.ci
 @pytest.mark.usefixtures("postgres")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs prctl's parent death signal")
 def test_a_private_postgres_stops_when_the_process_that_started_it_dies(tmp_path):
     program = """
         import os, signal, sys
@@ -387,9 +388,8 @@ def test_a_private_postgres_stops_when_the_process_that_started_it_dies(tmp_path
         os.kill(os.getpid(), signal.SIGKILL)
     """
     pid, folder = programs.run(programs.python(program), code=None).stdout.split()
-    if sys.platform.startswith("linux"):
-        with contextlib.suppress(psutil.NoSuchProcess):
-            wait_until(lambda: psutil.Process(int(pid)).status() == psutil.STATUS_ZOMBIE)
+    with contextlib.suppress(psutil.NoSuchProcess):
+        wait_until(lambda: psutil.Process(int(pid)).status() == psutil.STATUS_ZOMBIE)
     with TemporaryPostgres() as server:  # starting a server deletes the folders of dead ones
         assert server.running
         assert not Path(folder).exists()

@@ -75,6 +75,15 @@ def refund_part(client, user, name):
     return client.refund(user, name, {client.stock(user): 1, user: 4}, idempotency_key="return")
 
 
+def sell_back(client, user, name):
+    """Take units, and add to the account."""
+    return client.move({client.stock(user): -2, user: 2}, idempotency_key=name)
+
+
+def reverse(client, user, name):
+    return client.refund(user, name, idempotency_key="return")
+
+
 def add(client, user, name):
     return client.stock(user).add(1, name)
 
@@ -97,6 +106,7 @@ OPERATIONS = {
     "cancel": Operation(functools.partial(settle, "cancel"), Counts(2, 9, 2, -2), "cancelled", reserve),
     "refund all": Operation(functools.partial(settle, "refund"), Counts(2, 9, 2), "refunded", buy),
     "refund part": Operation(refund_part, Counts(1, 4, 1), "confirmed", buy),
+    "reversal": Operation(reverse, Counts(2, -2), "refunded", sell_back),
     "add": Operation(add, Counts(1), None),
 }
 each_operation = pytest.mark.parametrize("operation", OPERATIONS.values(), ids=OPERATIONS)
@@ -142,7 +152,9 @@ def test_change_counts_once_after_any_cut(operation, direction, proxy, connect, 
         assert not (operation.state == "reserved" and result.replayed), message
         assert getattr(direct.outcome(stock, name), "state", None) == operation.state, message
         entries = [each for each in direct.history(stock, 3) if each.idempotency_key == name]
-        assert len(entries) == (operation.prepare is buy) + (operation.state not in ("reserved", "cancelled"))
+        assert len(entries) == (operation.prepare in (buy, sell_back)) + (
+            operation.state not in ("reserved", "cancelled")
+        )
     wait_until(lambda: not raw.exists(direct.keys(stock)["lock"]))
 
 
@@ -235,6 +247,20 @@ def test_repeated_order_is_refused_only_if_the_first_cannot_arrive(kind, may_kil
     assert bool(direct.outcome(stock, "late")) != may_kill
 
 
+def test_repeated_reversal_is_refused_only_if_the_first_cannot_arrive(make_clients, admin, user):
+    proxy, client, direct = make_clients("-client|kill")
+    direct.init(user, 0)
+    for name in ("loads the script", "late"):
+        direct.deposit(user, 5, idempotency_key=name)
+    assert client.refund(user, "loads the script")
+    assert direct.withdraw(user, 1)
+    with pytest.raises(OutcomeUnknownError, match="insufficient"):
+        send_twice(proxy, lambda: client.refund(user, "late")).result(30)
+    direct.deposit(user, 1)
+    deliver_first_request(proxy, admin)
+    assert direct.balance(user) == 0
+
+
 @pytest.mark.timing
 @each_operation
 def test_missing_reply_is_unknown_and_the_operation_can_be_repeated(operation, proxy, connect, server, user):
@@ -298,6 +324,7 @@ FORBIDDEN = {
     "confirm": "zrem incrby lpush set zscore get",
     "cancel": "zrem incrby set zscore get",
     "refund part": "incrby lpush set get",
+    "reversal": "incrby lpush set get",
     "add": "incrby lpush set get",
 }
 
@@ -329,13 +356,17 @@ def test_full_server_refuses_orders_but_returns_expired_reservations(own_server,
     assert stock.reserve(1, "kept")
     assert stock.reserve(3, "expires", hold=0.001)
     wait_until(lambda: client.outcome(stock, "expires").state == "expired")
+    with stock.reserve(1, "left"):
+        pass
     own_raw.config_set("maxmemory", 1)
+    assert client.cancel(stock, "left"), "this still ends the order for good"
     assert stock.level() == 9, "expired reservations are returned nevertheless"
     for strategy in STRATEGIES:
         with pytest.raises(ServerError, match="OOM"):
             stock.order(1, "more", strategy=strategy)
     assert stock.level() == 9
     own_raw.config_set("maxmemory", 0)
+    assert stock.reserve(1, "left").result.state == "cancelled"
     assert client.confirm(stock, "kept")
     assert [stock.order(3, each, strategy=each).balance for each in STRATEGIES] == [6, 3, 0]
     assert stock.order(1, "last").status == "insufficient"

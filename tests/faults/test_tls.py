@@ -6,7 +6,7 @@ import time
 import pytest
 import redis
 from changes import CHANGES, SHORT_TIMEOUT, change, check_all_raise
-from programs import run_tool
+from programs import run, run_tool
 from proxy import Proxy
 from test_signals import check_sigpipe
 from waiting import at_most, wait_until
@@ -43,6 +43,8 @@ def make_certificate(folder, name, names, *, days=30, signer="ca"):
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory):
     """A folder with a certificate authority, and valid and invalid certificates."""
+    if "LibreSSL" in run(["openssl", "version"], sanitized=True, LD_PRELOAD=None).stdout:
+        pytest.skip("the command openssl is LibreSSL, as on macOS; the certificates need OpenSSL's options")
     folder = tmp_path_factory.mktemp("certificates")
     for authority in ("ca", "unknown"):
         make_key(folder, authority, f"-x509 -days 30 -out {authority}.crt")

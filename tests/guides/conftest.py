@@ -54,7 +54,7 @@ def raw(own_server):
 @pytest.fixture
 def project(request, page, tmp_path):
     """A folder with the files of the guide `NAME.md`, for `test_NAME.py`. A file begins with its path."""
-    for code in page(f"{request.path.stem.removeprefix('test_')}.md")["python"]:
+    for code in page(f"{request.path.stem.removeprefix('test_').replace('_', '-')}.md")["python"]:
         if code.startswith("# "):
             path = tmp_path / code.splitlines()[0].removeprefix("# ")
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -82,7 +82,7 @@ def start_in_project(project, own_server):
 
     yield start
     for each in started:
-        with contextlib.suppress(ProcessLookupError):
+        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS refuses to kill zombies
             os.killpg(each.pid, signal.SIGKILL)
 
 

@@ -115,7 +115,7 @@ def test_another_request_asks_the_database_if_a_process_dies(start_web_server, r
 def test_forget(page, start_web_server, bank):
     web_server = start_web_server()
     (old,) = send_requests(web_server)
-    exec(page("cache.md")["python"][2], {"client": bank})
+    exec(page("cache.md")["python"][1], {"client": bank})
     ((new, count),) = send_requests(web_server).items()
     assert new != old
     assert count == 25

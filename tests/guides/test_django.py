@@ -72,6 +72,30 @@ assert place_order("alice", 4500).status == "refused"
     assert bank.balance("alice") == 5010
 
 
+def test_refunded_order_is_not_charged_again(project, manage, start_command, bank, raw):
+    program = """
+import os, signal
+from shop.orders import client, place_order
+
+withdraw = client.withdraw
+
+def withdraw_refund_and_die(customer, cents, **options):
+    withdraw(customer, cents, **options)
+    client.refund(customer, options["idempotency_key"])
+    os.kill(os.getpid(), signal.SIGKILL)
+
+place_order("alice", 10)
+type(client).withdraw = staticmethod(withdraw_refund_and_die)
+place_order("alice", 990)
+"""
+    assert start_command("shell", "-c", program).wait(30) == -signal.SIGKILL
+    assert statuses(project) == ["paid", "new"]
+    manage("charge_orders")
+    raw.delete(*raw.keys("*:once:*"))  # 30 days later
+    manage("shell", "-c", "from shop.orders import Order, charge; list(map(charge, Order.objects.all()))")
+    assert (statuses(project), bank.balance("alice")) == (["paid", "refunded"], 4990)
+
+
 @pytest.mark.timing
 def test_charge_without_a_reply_is_repeated(project, manage, start_command, bank, own_server):
     program = f"""

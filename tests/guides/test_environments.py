@@ -1,5 +1,6 @@
 """docs/how-to/environments.md: gunicorn's workers, frozen or copied Lambda functions, Jupyter kernels."""
 
+import ctypes
 import json
 import os
 import re
@@ -225,6 +226,7 @@ def test_lock_of_a_killed_function_is_free_after_its_lease(start_function):
     assert output_of(other) == "updating report.csv\n"
 
 
+@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "_Fork"), reason="the C library has no _Fork")
 def test_copies_of_a_process_exclude_each_other(start_function, bank, tmp_path):
     event = message("order-1")
     copies = start_function("handler.py", event, event, runtime=SNAPSTART)
@@ -328,7 +330,7 @@ def test_block_reports_that_the_computer_slept(cells, run, raw):
     pid = pid_of_kernel(run)
 
     def wake_up_after_the_lease():
-        os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        os.waitpid(pid, os.WUNTRACED)
         try:
             wait_until(lambda: not raw.exists("results.csv"))
         finally:

@@ -30,6 +30,11 @@ def kind_of(budget):
     return "tuple" if isinstance(budget, tuple) else getattr(budget, "kind", "account").partition(":")[0]
 
 
+def needs_load(budget):
+    """Whether a budget is a quota with ``create=False``."""
+    return kind_of(budget) == "quota" and "create=False" in repr(budget)
+
+
 def is_limit_of(stock, budget):
     return (kind_of(stock), kind_of(budget)) == ("stock", "limit") and stock.name == budget.name
 
@@ -41,7 +46,7 @@ def find_period(name, now):
     if name.per is None:
         return 0, math.inf
     if name.per != "month":
-        length = {"hour": 3600, "day": 86_400}[name.per]
+        length = {"hour": 3600, "day": 86_400}.get(name.per) or name.per.total_seconds()
         return now - now % length, now - now % length + length
     begin = datetime.fromtimestamp(now - now % 86_400, UTC)
     first = name._start.day if name._start else 1
@@ -72,6 +77,7 @@ class BalanceModel:
         self.expirations = {}  # by account
         self.histories = collections.defaultdict(list)  # newest first, by account
         self.used = collections.Counter()  # with reserved amounts, by quota and period
+        self.loaded = set()  # quotas with `create=False` and their periods
         self.requests = {}  # by owner and id
 
     def count(self, case, is_reached):
@@ -81,7 +87,7 @@ class BalanceModel:
     @property
     def open_requests(self):
         """The requests with reserved amounts."""
-        return [each for each in set(self.requests.values()) if each.state == "reserved"]
+        return [each for each in set(self.requests.values()) if any(one.reserved for one in each.sources)]
 
     def advance(self, seconds):
         """Let time pass. Amounts return at the end of `hold`, accounts expire, and requests are forgotten."""
@@ -100,7 +106,9 @@ class BalanceModel:
         return [Source(each, find_period(each, self.now)) for each in members(budget)]
 
     def exists(self, source):
-        """Whether an account exists, or the period of a quota is not over."""
+        """Whether an account exists, or the period of a quota has begun and is not over."""
+        if needs_load(source.name) and (source.name, source.period) not in self.loaded:
+            return False
         return source.name in self.balances if source.period is None else self.now < max(source.period)
 
     def can_pay(self, source, floor=0):
@@ -112,22 +120,22 @@ class BalanceModel:
         return max(0, source.name.limit - self.used[source.name, source.period])
 
     def credit(self, source, amount):
-        """Add to the balance of an account if it exists, or to what is left of a quota."""
+        """Add to the balance of an account if it exists, or lower the usage of a quota, at most to 0."""
         if source.period is not None:
-            self.used[source.name, source.period] -= amount
+            used = self.used[source.name, source.period]
+            self.count("a reservation returns after a refund has lowered the usage", amount > used)
+            self.used[source.name, source.period] = max(0, used - amount)
         elif source.name in self.balances:
             self.balances[source.name] += amount
 
     def refund_source(self, source, amount):
-        """Return what an account or quota gets. Usage stays at least 0, also after reservations return."""
+        """Return what an account or quota gets."""
         self.count("a refund after the period", amount and source.period and not self.exists(source))
         if not self.exists(source):
             return 0
         if source.period is not None:
-            reserved = sum(each.reserved for _, each in self.find_reserved(source.name, source.period))
-            charged = self.used[source.name, source.period] - reserved
-            self.count("a refund after a reset, with reservations", amount > charged and reserved)
-            amount = min(amount, charged)
+            self.count("a refund after a reset", amount > self.used[source.name, source.period])
+            amount = min(amount, self.used[source.name, source.period])
         self.credit(source, amount)
         return amount
 
@@ -158,7 +166,9 @@ class BalanceModel:
         self.used.pop((name, period), None)
         for request, source in self.find_reserved(name, period):
             source.reserved = 0
-            if not any(each.reserved for each in request.sources):
+            has_other_parts = any(each.reserved for each in request.sources)
+            self.count("an order loses one of its parts", request.is_order and has_other_parts)
+            if request.is_order or not has_other_parts:
                 request.state = "expired"
 
     def remove(self, account):
@@ -212,13 +222,29 @@ class BalanceModel:
     # ---- Quotas
 
     def acquire(self, quota, cost, *, count=True):
-        """Return whether the call is allowed, what is left, and the usage."""
+        """Return the status, what is left, and the usage."""
         [source] = self.make_sources(quota)
+        self.count("a quota is missing", not self.exists(source))
+        if not self.exists(source):
+            return "missing", 0, 0
         allowed = cost <= self.can_pay(source)
         if allowed and count:
             self.credit(source, -cost)
-        return allowed, self.can_pay(source), self.used[quota, source.period]
+        return "ok" if allowed else "insufficient", self.can_pay(source), self.used[quota, source.period]
+
+    def load(self, quota, used, at):
+        """Return whether the present period was created."""
+        period = find_period(quota, self.now)
+        is_other, exists = find_period(quota, at.timestamp()) != period, (quota, period) in self.loaded
+        self.count("load for another period", is_other and not exists)
+        self.count("load for a period that exists", exists and not is_other)
+        if is_other or exists:
+            return False
+        self.loaded.add((quota, period))
+        self.used[quota, period] = used
+        return True
 
     def reset(self, quota):
         """Set the usage in this period to 0, and end what is reserved."""
         self.clear(quota, find_period(quota, self.now))
+        self.loaded.add((quota, find_period(quota, self.now)))

@@ -1,12 +1,13 @@
-"""Makes the same calls on a client and on `BudgetModel`, and compares them. `budget_steps` chooses them."""
+"""Makes the same calls on a client and on `RefundModel`, and compares them. `budget_steps` chooses them."""
 
 import functools
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 
 import pytest
-from balance_model import HISTORY_LIMIT, kind_of, members, owner
-from budget_model import UNKNOWN, BudgetModel
+from balance_model import HISTORY_LIMIT, kind_of, members, needs_load, owner
 from client_adapters import call
+from refund_model import RefundModel
+from request_model import UNKNOWN
 
 HOUR = 3600
 START = datetime(2035, 1, 10, 3, 10, tzinfo=UTC).timestamp()
@@ -25,9 +26,10 @@ class Machine:
     def __init__(self, client, tag, floor, set_clock, choose, cases):
         self.client, self.floor, self.set_clock, self.choose = client, floor, set_clock, choose
         self.pick = choose.choice
-        self.model = BudgetModel(START, cases)
+        self.model = RefundModel(START, cases)
         self.calls = []
         self.repeatable = []  # the requests that were sent
+        self.blocks = []  # new reservations, each with its request in the model
         self.accounts = [f"{tag}:{each}" for each in "abc"]
         self.stocks = [client.client.stock(f"{tag}:{each}") for each in "ab"]
         self.holders = self.accounts + self.stocks
@@ -59,9 +61,11 @@ class Machine:
             assert caught.type is type(error), (caught.value, error)  # noqa: PT017
             self.model.cases[f"{method} {type(error).__name__}"] += 1
         else:
-            result = self.client.run(planned)
-            result = getattr(result, "result", result)  # of a reservation
+            returned = self.client.run(planned)
+            result = getattr(returned, "result", returned)  # of a reservation
             compare_results(result, expected, named)
+            if method == "reserve" and result and not result.replayed:
+                self.blocks.append((returned, self.model.find(budget, name)))
             if result.status == "missing" and result.refused_by:  # this refusal is never stored
                 self.model.requests = stored
             self.model.cases[f"{method} {result.status}{' again' * result.replayed}"] += 1
@@ -86,7 +90,7 @@ class Machine:
         for each in names:
             if each not in self.holders:
                 found = client.run(call(each.peek))
-                assert (found.allowed, found.remaining, found.used) == model.acquire(each, 1, count=False), (
+                assert (found.status, found.remaining, found.used) == model.acquire(each, 1, count=False), (
                     each
                 )
                 continue
@@ -113,6 +117,8 @@ class Machine:
         makers = {
             "day": lambda: quota(per="day"),
             "month": lambda: quota(per="month", start=self.pick([None, None, date(2026, 1, 17)])),
+            "window": lambda: quota(per=self.pick([timedelta(hours=17), None])),
+            "loaded": lambda: quota(per=self.pick(["month", "month", "day", None]), create=False),
             "ever": lambda: self.pick([stock, stock, other]).limit(self.pick(BUYERS), limit),
             "hour": lambda: stock.limit("ann", limit, "hour"),
         }
@@ -123,9 +129,11 @@ class Machine:
         last = last or self.pick(
             [*self.accounts, self.make_quota(self.pick(["day", "month"])), self.make_quota()]
         )
-        if kind_of(last) == "stock" or self.choose.random() < 0.6:
+        if kind_of(last) == "stock" or needs_load(last) or self.choose.random() < 0.6:
             return last
-        others = [each for each in (*self.accounts, self.make_quota()) if each != last]
+        others = [
+            each for each in (*self.accounts, self.make_quota()) if each != last and not needs_load(each)
+        ]
         return (*self.choose.sample(others, self.pick([0, 1, 1, 1, 2])), last)
 
     def make_cost(self, budget, floor=0):

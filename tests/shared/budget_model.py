@@ -4,114 +4,34 @@ Its methods have the names and arguments of the client's methods. It must not kn
 In its results, `refused_by` contains the status of each budget that may refuse.
 """
 
-import dataclasses
 import math
 from collections.abc import Mapping
 
-from balance_model import BalanceModel, is_limit_of, kind_of, members, owner, replace
+from balance_model import BalanceModel, kind_of, members, owner, replace
+from request_model import CHARGED, UNKNOWN, Budget, Request, missing
 
 from redislock import IdempotencyMismatchError, Result
 
-UNKNOWN = None  # balances or amounts that no rule demands
-CHARGED = ("confirmed", "refunded")
-MAX_REFUND_KEYS = 100
-
-
-def missing(state=None):
-    """Return the result if nothing can be settled."""
-    return Result("missing", balances=UNKNOWN, state=state)
-
-
-@dataclasses.dataclass(eq=False)
-class Budget:
-    """One budget of a request."""
-
-    name: object
-    amount: int  # negative if it receives money
-    sources: list
-    floor: int
-
-    @property
-    def left(self):  # to be refunded
-        return sum(each.paid - each.refunded for each in self.sources)
-
-
-@dataclasses.dataclass(eq=False)
-class Request:
-    """A request, also after its end."""
-
-    name: str | None  # the id or key
-    method: str
-    budgets: list
-    memo: str | None
-    result: Result | None = None
-    state: str | None = None  # None: it was refused
-    expires_at: float = 0
-    kept_until: float = math.inf
-    prices: dict | None = None  # what `confirm` was to charge
-    settlement: Result | None = None  # the result of `confirm` or `cancel`
-    refunds: dict = dataclasses.field(default_factory=dict)  # amounts and result, by key
-
-    @property
-    def amounts(self):  # by what the id belongs to
-        return {owner(each.name): each.amount for each in self.budgets}
-
-    @property
-    def sources(self):
-        return [source for each in self.budgets for source in each.sources]
-
-    @property
-    def is_order(self):
-        takes_stock = any(kind_of(each.name) == "stock" and each.amount > 0 for each in self.budgets)
-        return takes_stock and self.method != "add"
-
-    @property
-    def is_cancelled_for_good(self):
-        return self.settlement is not None and self.settlement.status == "insufficient"
-
-    @property
-    def keys(self):
-        """The ids of `add` are separate from all others."""
-        return [(each, (self.name,) if self.method == "add" else self.name) for each in self.amounts]
-
-    def by_source(self, field, sign=1):
-        return {each.name: sign * getattr(each, field) for each in self.sources}
-
-    def has_amounts(self, named):
-        return all(abs(self.amounts[owner(each)]) == abs(amount) for each, amount in named.items())
-
-    def replay(self, result):
-        """Return the result of a repetition."""
-        if self.state == "refunded":
-            result = replace(result, status="refunded", state="refunded")
-        return replace(result, replayed=True)
-
-    def spread(self, amount, defaults):
-        """Return what the `amount` of `confirm` or `refund` means for each budget."""
-        if not isinstance(amount, Mapping):
-            return dict.fromkeys(self.amounts, amount) if amount is not None else defaults
-        named = {owner(each): number for each, number in amount.items()}
-        if not set(named) <= set(self.amounts):
-            raise ValueError("amount names another budget")
-        limits = {each: named[stock] for stock in named for each in self.amounts if is_limit_of(stock, each)}
-        return defaults | limits | named
-
 
 class BudgetModel(BalanceModel):
-    """Budgets with their requests. With `is_buyer`, the memo is the `user` of a method of `Stock`."""
+    """Budgets with their requests. `user` is that of a method of `Stock`; for other calls, it is `...`."""
 
-    def make_request(self, name, method, amounts, floor, memo):
+    def make_request(self, name, method, amounts, floor, memo, user):
         """Return a new request. The floor applies only to accounts outside tuples."""
         names = [name for budget in amounts for name in members(budget)]
         if len(set(names)) < len(names):
             raise ValueError("an account or quota is named twice")
         if any(amount < 0 and kind_of(each) not in ("account", "stock") for each, amount in amounts.items()):
             raise ValueError("quotas and tuples can only pay")
+        if method == "move" and any(kind_of(each) == "stock" and amounts[each] < 0 for each in amounts):
+            self.count("move adds to a stock", True)
+            raise ValueError("move never adds to a stock")
         budgets = [
             Budget(each, amount, self.make_sources(each), floor if kind_of(each) == "account" else 0)
             for each, amount in amounts.items()
         ]
-        return Request(name, method, budgets, memo)
+        limits = [each.kind.split(":", 2)[2] for each in amounts if kind_of(each) == "limit"]
+        return Request(name, method, budgets, memo, next(iter(limits), None) if user is ... else user)
 
     def balances_of(self, request):
         """Return `balances` of a result: all budgets that exist."""
@@ -123,14 +43,21 @@ class BudgetModel(BalanceModel):
 
     def lacks(self, budget, amount):
         """Whether a budget cannot pay this amount, even with what the request has reserved."""
-        return amount > sum(each.reserved + self.can_pay(each, budget.floor) for each in budget.sources)
+        return amount > sum(self.can_pay_with_reserved(each, budget.floor) for each in budget.sources)
+
+    def can_pay_with_reserved(self, source, floor):
+        if source.period is None or not self.exists(source):
+            return source.reserved + self.can_pay(source, floor)
+        others = max(0, self.used[source.name, source.period] - source.reserved)
+        return max(source.reserved, source.name.limit - others)
 
     def charge(self, budget, price, *, beyond_limit=False):
-        """Charge what is reserved, then the balances, both in their order. Return what is not paid."""
+        """Return what is reserved. Charge as much, then the balances, in order. Return the shortfall."""
         for source in budget.sources:
             source.paid = min(price, source.reserved)
             price -= source.paid
-            self.credit(source, source.reserved - source.paid)
+            self.credit(source, source.reserved)
+            self.credit(source, -source.paid)
             source.reserved = 0
         for source in budget.sources:
             more = price if beyond_limit else min(price, self.can_pay(source, budget.floor))
@@ -155,7 +82,7 @@ class BudgetModel(BalanceModel):
             self.charge(each, each.amount, beyond_limit=request.method == "add")
         return None
 
-    def find_repeated(self, new, is_buyer):
+    def find_repeated(self, new, user):
         """Return the request that a new one repeats, or None."""
         found = {self.requests[key] for key in new.keys if key in self.requests}
         if not found:
@@ -167,21 +94,29 @@ class BudgetModel(BalanceModel):
         )
         if found or request.method != new.method or set(request.amounts) != set(new.amounts):
             raise IdempotencyMismatchError(new.name)
-        self.count("a repetition with another buyer", is_buyer and new.memo != request.memo)
-        self.count("a repetition with another memo", not is_buyer and new.memo != request.memo)
-        if is_buyer and new.memo != request.memo:
+        self.count("a repetition with another buyer", user not in (..., request.buyer))
+        self.count("a repetition with another memo", new.memo != request.memo)
+        if user not in (..., request.buyer):
             raise IdempotencyMismatchError(new.name)
         if request.is_cancelled_for_good:
             return request
         has_ended = request.state in ("cancelled", "expired")
         if request.amounts != new.amounts and (new.is_order or not has_ended):
             raise IdempotencyMismatchError(new.name)
-        return None if has_ended else request  # the same budgets can use the id again
+        if not has_ended or (request.state == "cancelled" and new.is_order and not request.is_reusable):
+            return request
+        self.count("an order is reserved again after its block", request.is_reusable and new.is_order)
+        self.count("an order that has lost a part is reserved again", request in self.open_requests)
+        self.give_back(request)  # the same budgets can use the id again
+        new.buyer = request.buyer
+        return None
 
-    def change(self, method, changes, key, *, action, floor=0, memo=None, is_buyer=False, ttl=None):
+    def change(self, method, changes, key, *, action, floor=0, memo=None, user=..., ttl=None):
         """Change all budgets or none, for `withdraw`, `deposit`, `move` and `add`."""
-        request = self.make_request(key, method, {name: -each for name, each in changes.items()}, floor, memo)
-        if action != "naive" and (repeated := self.find_repeated(request, is_buyer)):
+        request = self.make_request(
+            key, method, {name: -each for name, each in changes.items()}, floor, memo, user
+        )
+        if action != "naive" and (repeated := self.find_repeated(request, user)):
             return repeated.replay(repeated.result)
         request.result = self.take(request)
         if request.result is None:
@@ -198,13 +133,21 @@ class BudgetModel(BalanceModel):
 
     # ---- Reservations
 
-    def reserve(self, amounts, request_id, *, hold, floor=0, memo=None, is_buyer=False):
-        request = self.make_request(request_id, "reserve", amounts, floor, memo)
-        if repeated := self.find_repeated(request, is_buyer):
+    def reserve(self, amounts, request_id, *, hold, floor=0, memo=None, user=...):
+        request = self.make_request(request_id, "reserve", amounts, floor, memo, user)
+        if repeated := self.find_repeated(request, user):
             if repeated.is_cancelled_for_good:
                 return repeated.replay(repeated.settlement)
-            repeated.expires_at = max(repeated.expires_at, self.now + hold)
-            return repeated.replay(replace(repeated.result, state=repeated.state))
+            self.count("a cancelled order is reserved again", repeated.state == "cancelled")
+            if repeated.state == "cancelled":
+                return missing("cancelled")
+            repeated.is_shared = True
+            result = replace(repeated.result, state=repeated.state)
+            if repeated.state == "confirmed":
+                result = replace(
+                    result, status=repeated.settlement.status, shortfalls=repeated.settlement.shortfalls
+                )
+            return repeated.replay(result)
         if (refusal := self.take(request)) is not None:
             return refusal
         for source in request.sources:
@@ -229,21 +172,23 @@ class BudgetModel(BalanceModel):
             raise IdempotencyMismatchError(request_id)
         return request, request and request.state
 
-    def confirm(self, budget, request_id, amount=None, *, memo=None):
+    def confirm(self, budget, request_id, amount=None, *, floor=None, memo=None):
         """Charge all budgets of a request."""
+        named = list(budget) if isinstance(budget, Mapping) else [budget]
+        if floor is not None and "stock" in map(kind_of, named):
+            raise ValueError("floor is not for orders")
         if (request := self.find(budget, request_id)) is None:
             return missing()
         prices = request.spread(amount, request.amounts)
         _, state = self.find_reservation(budget, request_id)
-        if isinstance(amount, int) and len(set(request.amounts.values())) > 1:
-            raise ValueError("the reserved amounts differ")
-        if request.is_order and any(prices[each] > asked for each, asked in request.amounts.items()):
-            raise ValueError("an order cannot charge more than it has reserved")
+        self.check_charge(request, budget, amount, prices, floor)
         if state in CHARGED and prices != request.prices:
             raise IdempotencyMismatchError(request_id)
         if state in CHARGED or request.is_cancelled_for_good:
             return request.replay(request.settlement)
         if state == "cancelled":
+            self.count("confirm ends the reuse of an order's id", request.is_reusable and request.is_order)
+            request.is_reusable = False
             return missing(state)
         if not request.is_order and not any(each.period or self.exists(each) for each in request.sources):
             self.count("an expired account pays what is reserved", state == "reserved")
@@ -253,13 +198,30 @@ class BudgetModel(BalanceModel):
         if request.is_order and (refusals := self.refuse_order(request, prices)):
             self.end(request, "insufficient", refused_by=refusals)
             return request.settlement
-        return self.charge_all(request, prices, memo)
+        return self.charge_all(request, prices, floor, memo)
 
-    def charge_all(self, request, prices, memo):
+    def check_charge(self, request, budget, amount, prices, floor):
+        """Raise ValueError if the arguments of `confirm` do not fit the request."""
+        if isinstance(budget, Mapping) and not request.has_amounts(budget):
+            self.count("confirm with another dict", True)
+            raise ValueError("the dict is not that of reserve")
+        if floor is not None and request.is_order:
+            raise ValueError("floor is not for orders")
+        if isinstance(amount, int) and len(set(request.amounts.values())) > 1:
+            raise ValueError("the reserved amounts differ")
+        if request.is_order and any(prices[each] > asked for each, asked in request.amounts.items()):
+            raise ValueError("an order cannot charge more than it has reserved")
+
+    def charge_all(self, request, prices, floor, memo):
         """Confirm a reservation. A quota outside a tuple also pays beyond its limit."""
         shortfalls = {}
         for each in request.budgets:
             is_quota = kind_of(each.name) in ("quota", "limit")
+            if floor is not None and kind_of(each.name) == "account":
+                self.count(
+                    "confirm has a lower floor", floor < each.floor and self.lacks(each, prices[each.name])
+                )
+                each.floor = floor
             if rest := self.charge(each, prices[owner(each.name)], beyond_limit=is_quota):
                 shortfalls[each.name] = rest
         self.log(request.by_source("paid", -1), "confirm", request.name, memo or request.memo)
@@ -282,7 +244,7 @@ class BudgetModel(BalanceModel):
         self.count(
             "a quota pays for an order after its period", any(each.reserved for each in over) and not short
         )
-        self.count("an order fails while a part is reserved", short and request.state == "reserved")
+        self.count("an order fails while a part is reserved", short and request in self.open_requests)
         for kind in ("stock", "account", "limit", "quota", "tuple"):
             self.count(
                 f"a late order is refused only by: {kind}", {kind_of(each.name) for each in short} == {kind}
@@ -299,13 +261,24 @@ class BudgetModel(BalanceModel):
         """Afterwards, `confirm` is refused, also if the reservation had expired."""
         request, state = self.find_reservation(budget, request_id)
         if state == "cancelled" and not request.is_cancelled_for_good:
+            self.count("cancel ends the reuse of an order's id", request.is_reusable and request.is_order)
+            request.is_reusable = False
             return replace(request.settlement, replayed=bool(request.settlement))
         if state not in ("reserved", "expired"):
             return missing(state)
+        has_parts = request in self.open_requests
         self.end(request, "ok", amounts=request.by_source("reserved"))
-        if state == "expired":
+        if not has_parts:
             request.settlement = missing(state)
         return request.settlement
+
+    def end_block(self, request):
+        """End the `with` block of the call that has made a request."""
+        budget, _ = key = request.keys[0]
+        is_own = self.requests.get(key) is request and not request.is_shared
+        if is_own and request.state in ("reserved", "expired"):
+            self.cancel(budget, request.name)
+            request.is_reusable = True
 
     def extend(self, budget, request_id, hold):
         """Let a reservation last for at least `hold` seconds from now."""
@@ -327,64 +300,4 @@ class BudgetModel(BalanceModel):
             return replace(result, expires_in=request.expires_at - self.now)
         if result.status == "insufficient":
             return replace(result, amounts=UNKNOWN)
-        state = "expired" if request.state == "expired" else result.state
-        return replace(missing(state), amounts=UNKNOWN, replayed=True)
-
-    # ---- Refunds
-
-    def refund(self, budget, request_id, amount=None, *, idempotency_key=None, memo=None):
-        if amount is not None and idempotency_key is None:
-            raise ValueError("an amount needs a key")
-        if (request := self.find(budget, request_id)) is None:
-            return missing()
-        asked = request.spread(amount, dict.fromkeys(request.amounts, None if amount is None else 0))
-        if request.state not in CHARGED:
-            return missing(self.outcome(budget, request_id).state)
-        if min(request.amounts.values()) < 0:
-            raise IdempotencyMismatchError(request_id)
-        if isinstance(budget, Mapping) and not request.has_amounts(budget):
-            raise ValueError("the dict is not that of the charge")
-        if idempotency_key in request.refunds:
-            first, result = request.refunds[idempotency_key]
-            if asked != first:
-                raise IdempotencyMismatchError(idempotency_key)
-            return replace(result, replayed=True)
-        return self.refund_once(request, amount, asked, idempotency_key, memo)
-
-    def refund_once(self, request, amount, asked, idempotency_key, memo):
-        """`asked` contains `amount` for each budget."""
-        is_full = idempotency_key is not None and len(request.refunds.keys() - {None}) == MAX_REFUND_KEYS
-        self.count("too many keys of refunds", is_full)
-        if is_full:
-            raise ValueError("too many keys")
-        paid = {sum(source.paid for source in each.sources) for each in request.budgets}
-        if isinstance(amount, int) and len(paid) > 1:
-            raise ValueError("the paid amounts differ")
-        parts = {each: each.left if amount is None else asked[owner(each.name)] for each in request.budgets}
-        if refusals := {each.name: "insufficient" for each, part in parts.items() if part > each.left}:
-            return Result("insufficient", balances=UNKNOWN, refused_by=refusals, state=request.state)
-        result = self.refund_parts(request, parts)
-        self.log(result.amounts, "refund", request.name, memo or request.memo)
-        request.refunds[idempotency_key], request.kept_until = (asked, result), math.inf
-        return result
-
-    def refund_parts(self, request, parts):
-        """Refund an amount to each budget. In a tuple, the last member comes first."""
-        amounts, shortfalls = {}, {}
-        for budget, amount in parts.items():
-            rest = amount
-            self.count(
-                "a part of a tuple is refunded",
-                0 < rest < budget.left and sum(bool(each.paid) for each in budget.sources) > 1,
-            )
-            for source in reversed(budget.sources):
-                part = min(rest, source.paid - source.refunded)
-                rest -= part
-                source.refunded += part
-                amounts[source.name] = self.refund_source(source, part)
-                if part and source.period is None and not self.exists(source):
-                    shortfalls[budget.name] = shortfalls.get(budget.name, 0) + part
-        if not any(each.left for each in request.budgets):
-            request.state = "refunded"
-        balances, status = self.balances_of(request), "partial" if shortfalls else "ok"
-        return Result(status, balances=balances, amounts=amounts, shortfalls=shortfalls, state=request.state)
+        return replace(missing(request.state), amounts=UNKNOWN, replayed=True)

@@ -13,9 +13,10 @@ from datetime import UTC, datetime
 
 from balance_model import HISTORY_LIMIT, owner
 from budget_machine import BUYERS, HOLDS, HOUR, SHORT_HOLD, START, Machine
-from budget_model import CHARGED, MAX_REFUND_KEYS
 from client_adapters import call
 from matrix import LONG
+from rare_budget_steps import RareSteps
+from request_model import CHARGED
 
 RUNS = 300 if LONG else 10  # at least; more if a case was not reached
 STEPS = 150
@@ -30,6 +31,7 @@ WEIGHTS = {
     "expire": 3,
     "acquire": 2,
     "reset": 2,
+    "load": 6,
     "add": 3,
     "reserve": 22,
     "move": 10,
@@ -46,6 +48,10 @@ WEIGHTS = {
     "refund_late": 5,
     "refund_tuple": 1,
     "reuse_id": 8,
+    "end_block": 5,
+    "lose_part": 3,
+    "reverse": 6,
+    "overrun": 3,
 }
 # Besides the cases that the model counts, the calls must have these results.
 RESULTS = [
@@ -58,7 +64,14 @@ RESULTS = [
     *(f"{each} IdempotencyMismatchError" for each in ("withdraw", "deposit", "add", "move", "reserve")),
     *(f"{each} IdempotencyMismatchError" for each in ("confirm", "cancel", "extend", "refund")),
     *(f"refund {end}" for end in ("ok again", "partial again", "insufficient", "missing", "ValueError")),
-    *("confirm partial", "confirm ValueError", "add ok again", "cancel ok again", "expire missing"),
+    *(
+        "reserve partial again",
+        "confirm partial",
+        "confirm ValueError",
+        "add ok again",
+        "cancel ok again",
+        "expire missing",
+    ),
 ]
 
 Sent = collections.namedtuple("Sent", "send amounts name arguments")  # noqa: PYI024
@@ -86,10 +99,10 @@ def compare_with_model(connect, set_clock, seed):
         unreached = [case for case, count in cases.items() if not count]
         if run >= RUNS and not unreached:
             break
-    assert not unreached
+    assert not unreached, unreached
 
 
-class Steps(Machine):
+class Steps(RareSteps, Machine):
     """Each name in `WEIGHTS` is a method."""
 
     def run(self):
@@ -128,7 +141,14 @@ class Steps(Machine):
         cost = cost or self.make_cost(quota)
         self.calls.append(("acquire", quota, cost, count))
         found = self.client.run(call(quota.acquire if count else quota.peek, cost))
-        assert (found.allowed, found.remaining, found.used) == self.model.acquire(quota, cost, count=count)
+        assert (found.status, found.remaining, found.used) == self.model.acquire(quota, cost, count=count)
+        assert bool(found) == (found.status == "ok")
+
+    def load(self):
+        quota, used = self.make_quota("loaded"), self.pick([0, 0, 1, 2, 13])
+        at = datetime.fromtimestamp(self.model.now + self.pick([0, 0, 0, -5, -900, 900]) * HOUR, UTC)
+        self.calls.append(("load", quota, used, at))
+        assert self.client.run(call(quota.load, used, at=at)) == self.model.load(quota, used, at)
 
     def reset(self, quota=None):
         quota = quota or self.make_quota()
@@ -241,6 +261,7 @@ class Steps(Machine):
         if self.choose.random() < 0.5:
             user = self.pick(BUYERS if limit else [None, *BUYERS])
         amounts = dict.fromkeys([stock, stock.limit(user, limit)] if limit else [stock], qty)
+        memo = self.pick(MEMOS)
         if method == "reserve":
             options = {"hold": self.pick([*HOLDS, SHORT_HOLD])}
             expect = functools.partial(self.model.reserve, amounts, name, **options)
@@ -251,14 +272,17 @@ class Steps(Machine):
             expect = functools.partial(
                 self.model.change, kind, dict.fromkeys(amounts, -qty), name, action=action
             )
-        planned = call(getattr(stock, method), qty, name, user=user, limit=limit, **options)
-        self.send(method, planned, amounts, functools.partial(expect, memo=user, is_buyer=True), name)
+        planned = call(getattr(stock, method), qty, name, user=user, limit=limit, memo=memo, **options)
+        self.send(method, planned, amounts, functools.partial(expect, memo=memo, user=user), name)
 
     # ---- Earlier requests
 
     def settle(self, method, budget, name, *arguments, **options):
+        planned = call(method, budget, name, *arguments, **options)
+        if method == "refund" and options.get("floor") is None:
+            options["floor"] = self.floor
         expect = functools.partial(getattr(self.model, method), budget, name, *arguments, **options)
-        self.send(method, call(method, budget, name, *arguments, **options), budget, expect, name)
+        self.send(method, planned, budget, expect, name)
 
     def confirm(self, chosen=None):
         budget, name, request = chosen or self.choose_request(["reserved", "expired"])
@@ -285,71 +309,8 @@ class Steps(Machine):
     def send_settlement(self, _, name, method, budget, request, amount, options):
         found = {self.model.find(each, name) for each in (budget if isinstance(budget, dict) else [budget])}
         if found <= {request, None}:  # otherwise, another request has this id now
-            self.settle(method, budget, name, amount, memo=self.pick(MEMOS), **options)
-
-    def refund_often(self):
-        """Use all keys of a charge. A refund without a key does not count, and is possible afterwards."""
-        account, *_ = self.accounts
-        self.compare("init", "init", account, 1)
-        self.send_withdrawal({account: -1}, "often", None, self.floor)
-        for key in range(MAX_REFUND_KEYS + 1):
-            self.settle("refund", account, "often", {account: 0}, idempotency_key=key)
-        self.settle("refund", account, "often")
-
-    def confirm_late(self):
-        """Confirm after a budget has been left with just enough, or with too little."""
-        *_, request = chosen = self.choose_request(["reserved", "expired"])
-        if request:
-            if request.state == "reserved" and request.expires_at < self.model.now + 30 * HOUR:
-                self.pass_time(self.pick([6 * HOUR, 30 * HOUR]))
-            others = [each for each in request.budgets if each.name not in self.stocks]
-            budget = self.pick(self.pick([others, others, []]) or request.budgets)
-            left = budget.amount - self.pick([0, 1, 1])
-            for source in budget.sources:
-                if source.period is None:
-                    self.compare("init", "init", source.name, left + budget.floor)
-                    left = 0
-                elif (cost := self.model.can_pay(source) - left) > 0:
-                    self.acquire(source.name, cost)
-            self.confirm(chosen)
-            for source in budget.sources:  # otherwise, most requests would be refused
-                if source.period is None:
-                    self.compare("init", "init", source.name, 12)
-                else:
-                    self.reset(source.name)
-
-    def settle_removed(self):
-        """Confirm or cancel after the only account or stock was deleted, or has expired."""
-        holder, name = self.pick(self.holders), f"removed {len(self.calls)}"
-        self.send_reserve({holder: 1}, name, None, self.floor)
-        if self.pick([True, False, False]):
-            self.delete(holder)
-        else:
-            self.compare("expire", "expire", holder, datetime.fromtimestamp(START - HOUR, UTC))
-        self.settle(self.pick(["confirm", "confirm", "confirm", "cancel"]), holder, name)
-        self.compare("init", "init", holder, 12)
-
-    def refund_tuple(self):
-        """Charge two members of a tuple, and refund in parts."""
-        budget = tuple(self.choose.sample([*self.accounts, self.make_quota()], 2))
-        name, cost = f"tuple {len(self.calls)}", self.make_cost(budget)
-        self.start(self.send_move, {budget: -cost}, name, None, self.floor)
-        for key in "xy":
-            self.settle("refund", budget, name, self.pick([1, 2, 3]), idempotency_key=key)
-
-    def refund_late(self):
-        """Refund after an account was removed, or a quota was reset and used again."""
-        *_, request = chosen = self.choose_request(["confirmed"])
-        if request:
-            name = self.pick(request.sources).name
-            if name in self.holders:
-                self.pick([self.delete, self.expire])(name)
-            else:
-                self.reset(name)
-                self.send_reserve({name: 1}, self.make_id(), None, self.floor)
-            self.refund(chosen)
-            if name in self.holders:
-                self.compare("init", "init", name, 12, if_missing=True)
+            floor = self.pick([None] * 8 + [0, -9])
+            self.settle(method, budget, name, amount, floor=floor, memo=self.pick(MEMOS), **options)
 
     def cancel(self):
         budget, name, _ = self.choose_request(["reserved", "expired", "cancelled"])

@@ -68,7 +68,7 @@ def kill_all():
     """Kill the programs that still run, and their child processes."""
     while _started:
         if (child := _started.pop()).poll() is None:
-            with contextlib.suppress(ProcessLookupError):
+            with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS refuses to kill zombies
                 os.killpg(child.pid, signal.SIGKILL)
 
 

@@ -22,6 +22,8 @@ SHORT_NAMES = ("KEY_PREFIX", "MAX_RETRIES", "INIT_BALANCE", "USER_ID", "WITHDRAW
 
 LIMIT = 100  # seconds until a program counts as hanging
 _HELPERS = [str(Path(__file__).parents[1] / each) for each in ("shared", "faults")]
+# Free-threaded Python warns of this. The same warning about redislock's module must still be printed.
+_GEVENT_ENABLES_GIL = "ignore:The global interpreter lock (GIL) has been enabled to load module 'gevent."
 
 _started = []
 
@@ -42,6 +44,7 @@ def environment(**variables):
     """Return the environment of a program."""
     found = os.environ | dict.fromkeys((*VARIABLES, *SHORT_NAMES, "PYTEST_ADDOPTS")) | variables
     found["ASAN_OPTIONS"] = f"{found.get('ASAN_OPTIONS', '')}:detect_leaks=0"  # killed programs always leak
+    found["PYTHONWARNINGS"] = ",".join(filter(None, [found.get("PYTHONWARNINGS"), _GEVENT_ENABLES_GIL]))
     return {name: str(value) for name, value in found.items() if value is not None}
 
 

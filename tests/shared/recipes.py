@@ -6,6 +6,7 @@ import os
 import signal
 import uuid
 import warnings
+from pathlib import Path
 
 from doc_snippets import snippets
 
@@ -13,11 +14,18 @@ import redislock
 from redislock._client.base import BaseClient
 
 DAY = 86_400
+TOP = Path(__file__).parents[2]
 
 
 def statements(text):
     """Return the statements of a page's snippets, without those inside other statements."""
     return [ast.get_source_segment(code, each) for code in snippets(text) for each in ast.parse(code).body]
+
+
+def section(page, first, last=None):
+    """Return the statements of a page from one text up to another, or to the end."""
+    text = (TOP / page).read_text(encoding="utf-8")
+    return statements(text[text.index(first) : last and text.index(last)])
 
 
 class Recipes:
@@ -31,9 +39,7 @@ class Recipes:
         def count_calls(client, waiter):
             def run(*arguments):
                 result = waiter.run(*arguments)
-                self._calls += 1
-                if self._calls == self._last_call:
-                    os.kill(os.getpid(), signal.SIGKILL)
+                self.count_call()
                 return result
 
             set_waiter(client, waiter)
@@ -42,6 +48,18 @@ class Recipes:
 
         monkeypatch.setattr(BaseClient, "_set_waiter", count_calls)
         monkeypatch.setattr(uuid, "uuid4", lambda: uuid.UUID(int=next(self._ids)))
+
+    def count_call(self):
+        """Note the end of a call, for `kill_after`. Tests call this for other servers than Redis."""
+        self._calls += 1
+        if self._calls == self._last_call:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    def calls_of(self, function):
+        """Call a function, and return the number of its calls to servers."""
+        self._calls = 0
+        function()
+        return self._calls
 
     def run(self, code):
         """Run a statement. Statements share their names."""

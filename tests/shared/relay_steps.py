@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from redislock.recovery.comparison import compare
 from redislock.recovery.errors import RefusedError
 from redislock.recovery.reconcile import trust_redis
 
@@ -41,6 +42,13 @@ def refusal(relay):
     with pytest.raises(RefusedError) as caught:
         finish(relay)
     return str(caught.value)
+
+
+def agree(relay):
+    """Return whether both sides have the same keys, and a relay can work."""
+    found = compare(relay)
+    assert (found.differences, found.refusal) == ([], "")
+    return True
 
 
 def crash(server):
@@ -104,17 +112,31 @@ def before_script(monkeypatch, relay, operation, action):
     monkeypatch.setattr(relay.stream, "call", delayed)
 
 
-def switch_on(relay):
+def during_first_copy(monkeypatch, relay, action):
+    """Call `action` before a command copies its first keys."""
+    before_script(
+        monkeypatch, relay, "open", lambda: before_next(monkeypatch, relay.stream, "images", action)
+    )
+
+
+def before_erasing(monkeypatch, relay, action):
+    """Call `action` before `--trust database` looks for the keys to delete."""
+    before_next(
+        monkeypatch, relay.tables, "begin_epoch", lambda: before_script(monkeypatch, relay, "scan", action)
+    )
+
+
+def switch_on(relay, *, force=False):
     """Trust Redis. Return the questions that the command has asked."""
     questions = []
-    trust_redis(relay, questions.append)
+    trust_redis(relay, questions.append, force=force)
     return " ".join(questions)
 
 
 def decline(command, relay):
     """Return the question of a command, and answer no."""
     with pytest.raises(SystemExit) as caught:
-        command(relay, sys.exit)
+        command(relay, sys.exit, force=True)
     return caught.value.code
 
 

@@ -53,7 +53,7 @@ class ReservationMachine(AccountMachine):
         """Check each reservation, also those that have ended. This changes nothing on the server."""
         for name, each in self.account(user).reservations.items():
             found = self.client.outcome(self.full_name(user), name)
-            assert found.state == ("expired" if each.had_expired else each.state)
+            assert found.state == each.state
             amount = each.charged if each.state == "confirmed" else each.amount
             assert found.amounts == {self.full_name(user): amount}
             assert bool(found.expires_in) == (each.state == "reserved")
@@ -151,9 +151,8 @@ class ReservationMachine(AccountMachine):
             self.reserve_once(account, reservation_id, amount, hold, self.floor_of(floor), call)
         elif amount == reservation.amount:
             result = call().result
-            assert (result.status, result.state, result.replayed) == ("ok", state, True)
-            if state == "reserved":
-                reservation.expires_at = max(reservation.expires_at, self.now + hold)
+            status = reservation.confirmation[1][0] if state == "confirmed" else "ok"
+            assert (result.status, result.state, result.replayed) == (status, state, True)
         else:
             with pytest.raises(redislock.IdempotencyMismatchError):
                 call()

@@ -109,3 +109,12 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     assert links.index("tutorial.html") < links.index(guides[0])
     assert guides[:3] == ["how-to/usage.html", "how-to/locust.html", "how-to/testing.html"]
     assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
+
+
+def test_copyright_is_that_of_the_licence(site, pages):
+    holder = re.search(r"Copyright \(c\) (.+)", (TOP / "LICENSE").read_text(encoding="utf-8"))[1]
+    assert f"Copyright © {holder}" in pages[site / "index.html"].text
+
+
+def test_summaries_of_commands_are_complete(site, pages):
+    assert re.findall(r".*\w\.\.\.$", pages[site / "reference" / "commands.html"].text, re.MULTILINE) == []

@@ -258,7 +258,7 @@ def quotas(client: Client) -> float:
     assert_type(call.used, int)
     quota.reset()
     quota.acquire(1.5)  # type: ignore[arg-type]
-    client.quota("tokens:acme", 5, per="minute")  # type: ignore[arg-type]
+    client.quota("tokens:acme", 5, per="second")  # type: ignore[arg-type]
     return call.retry_after
 
 

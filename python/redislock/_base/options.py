@@ -41,7 +41,7 @@ class ClientOptions(TypedDict, total=False):
     """Total time of a call, retries and reconnects included. `client.lock` has a limit of its own, `wait`.
     Default: 5 seconds."""
     connect_timeout: Seconds | None
-    """Time for one attempt to connect. Default: `timeout`."""
+    """Time for one attempt to connect; with `fail_fast`, for each of its steps. Default: `timeout`."""
     username: str | None
     """User name of the server. Default: from the URL, else none."""
     password: str | None
@@ -58,6 +58,10 @@ class ClientOptions(TypedDict, total=False):
     """Name of the connections in ``CLIENT LIST``. Default: none."""
     max_connections: int | None
     """Maximum number of connections for WATCH; each serves one call at a time. Default: 64."""
+    fail_fast: bool | None
+    """If the last attempt to connect to its server has failed, a call that has sent nothing raises
+    `ConnectionError` at once. Calls that finish something, such as `confirm` and the release of a lock that
+    you hold, still wait until their timeout. Default: False."""
 
     acks: Acks | None
     """Number of replicas that must acknowledge each change. With fewer, the call raises `NotReplicatedError`.
@@ -172,6 +176,7 @@ CONNECTION_OPTIONS: dict[str, tuple[type, ...]] = {
     "db": (int,),
     "client_name": (str,),
     "max_connections": (int,),
+    "fail_fast": (bool,),
     "acks": (int,),
     "acks_timeout": (int, float, timedelta),
     **TLS_OPTIONS,

@@ -40,7 +40,10 @@ class BudgetName:
 
     @property
     def kind(self) -> str:
-        """``stock``, ``quota:PER``, or for a buyer's limit ``limit:PER:USER``, where PER can be ``ever``."""
+        """``stock``, ``quota:PER``, with ``create=False`` ``quota:PER:loaded``, or ``limit:PER:USER``.
+
+        PER is a unit such as ``day``, a length such as ``18000s``, or ``ever``.
+        """
         return self._source.kind
 
     def __eq__(self, other: object) -> bool:
@@ -54,8 +57,8 @@ class BudgetName:
     def __str__(self) -> str:
         if self.kind == "stock":
             return f"stock of {self.name}"
-        _, per, *buyer = self.kind.split(":", 2)
-        name = " for ".join([*(f"limit of {each}" for each in buyer), self.name])
+        kind, per, *rest = self.kind.split(":", 2)
+        name = f"limit of {rest[0]} for {self.name}" if kind == "limit" else " ".join([*rest, self.name])
         return name if per == "ever" else f"{name} per {per}"
 
     def __repr__(self) -> str:
@@ -109,13 +112,13 @@ class Result:  # not a dataclass, because importing that module takes long
     """The balance of each budget after the request; of a quota or a tuple, what it can still pay."""
     amounts: dict[Any, int]
     """For each account, stock and quota, also inside tuples: what it has reserved, paid for `confirm`, or got
-    back. For all other requests, its change, which is negative for a payment."""
+    back from `cancel`. For all other requests, its change, which is negative for a payment."""
     shortfalls: dict[Any, int]
     """With the status ``partial``: what budgets could not pay, or could not get back."""
     paid: dict[Any, int]
     """From `outcome` of a charge: what each account, stock and quota has paid."""
     refunded: dict[Any, int]
-    """From `outcome` of a charge: how much of `paid` was refunded."""
+    """From `outcome` of a charge: how much of `paid` was refunded; for a receiver, what it has paid back."""
     expires_in: float
     """From `outcome` of an open reservation: seconds until it expires."""
     created: bool

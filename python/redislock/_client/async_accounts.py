@@ -340,7 +340,9 @@ class AccountMethods(ClientParts):
         """
         cursor = ""
         while True:
-            users, cursor = await self._run(self._accounts.scan(start, cursor, timeout))
+            users, cursor = await self._run(
+                self._accounts.scan(start, cursor, timeout).continuing(bool(cursor))
+            )
             for user in users:
                 if user.startswith(start):
                     yield user

@@ -90,21 +90,22 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
                 dict.
             reservation_id: names the request for each of its budgets, like an idempotency key. After a
                 refusal, you can use it for any request. After a cancellation or the end of `hold`, only
-                `reserve` with the same budgets can use it, for an order also with the same amounts. Otherwise
-                a repetition returns the first result, with ``replayed=True``.
+                `reserve` with the same budgets can use it; for an order, only with the same amounts, and not
+                after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. It
+                does not prolong the reservation: call `extend` before you work.
             hold: seconds after which the reservation expires and its money returns.
-            floor: lowest balance that may be left, also by `confirm`. The members of a tuple never fall below
-                0. Default: the client's `floor`.
+            floor: lowest balance that may be left, also by a `confirm` without a `floor`. The members of a
+                tuple never fall below 0. Default: the client's `floor`.
             idempotency_ttl: how long the server stores the result. Default: that of the client.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
         Returns:
-            A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account),
-            ``retry_later`` (see the client's `backlog`) or ``refunded``. It is true if the status is ``ok``.
-            Without `with`, also check `result.state`: if it is ``confirmed``, this request was already
-            charged.
+            A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account, or a cancelled
+            order), ``retry_later`` (see the client's `backlog`), or after a confirmation ``partial`` or
+            ``refunded``. It is true if the status is ``ok``. Without `with`, also check `result.state`: if it
+            is ``confirmed``, this request was already charged.
 
         Raises:
             IdempotencyMismatchError: the id was used with other budgets or another amount.
@@ -142,9 +143,9 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         first: tuple[_core.Operation, list[Any]] | None = None,
     ) -> Result:
         """Run a request. If a quota has another period now, repeat it with this period."""
-        for _ in range(_ATTEMPTS):
+        for attempt in range(_ATTEMPTS):
             operation, budgets = first or make()
-            reply = await self._run(operation, acks)
+            reply = await self._run(operation.continuing() if attempt else operation, acks)
             if not reply.has_other_period:
                 return read_result(reply, budgets)
             update_quotas(budgets, reply.server_ms)
@@ -169,7 +170,7 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
 
         Args:
             changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and
-                quotas. Quotas and tuples can only pay; see `refund`.
+                quotas. Stocks, quotas and tuples can only pay; see `refund` and `Stock.add`.
             idempotency_key: a unique name for this move. A second call with the same key changes nothing and
                 returns the first result, with ``replayed=True``, in whatever order the budgets are named.
             floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the

@@ -112,7 +112,7 @@ class RuleMethods(ClientParts):
             while True:
                 attempts += 1
                 read = core.read_for_rule(user, idempotency_key, seconds_until(deadline))
-                balance = await self._run(read, acks)
+                balance = await self._run(read.continuing(attempts > 1 or strategy == "lock"), acks)
                 # Without a balance, the commit returns the stored result, or the status `missing`.
                 amount: Any = 0 if balance is None else rule(Account(user, balance))
                 if inspect.isawaitable(amount):  # asyncio only
@@ -121,7 +121,7 @@ class RuleMethods(ClientParts):
                 commit = core.commit_rule(
                     strategy, user, amount, balance, token, idempotency_key, left, overrides
                 )
-                result = await self._run(commit, acks)
+                result = await self._run(commit.continuing(), acks)
                 if result.status != "conflict" or attempts > retries:
                     return result
                 longest = min(_MAX_PAUSE, _MIN_PAUSE * 2 ** min(attempts, 10))

@@ -11,7 +11,7 @@ from redislock._base.durations import DEFAULT_HOLD
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.text import to_name
-from redislock._client.budgets import Buyer
+from redislock._client.budgets import OrderNotes
 from redislock._coordination.async_quota import Quota
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from redislock._client.async_requests import RequestMethods
     from redislock._client.async_reservation import Reservation
     from redislock._client.reservation_call import ReservationCall
-    from redislock._coordination.quota_base import PeriodUnit
+    from redislock._coordination.quota_base import Per
 
 
 class Stock(OnlyCopyable, BudgetName):
@@ -35,7 +35,8 @@ class Stock(OnlyCopyable, BudgetName):
     the client's, and have the same `idempotency_ttl`, `memo`, `acks` and `timeout`.
 
     A request that takes from a stock is an order. Its id succeeds at most once, so a call can be repeated
-    after any error. Refusals are not stored: the id can be used again. A negative level counts as sold out.
+    after any error. Refusals are not stored: the id can be used again. After `cancel`, it cannot.
+    A negative level counts as sold out.
 
     Example:
         >>> tickets = client.stock("ticket")
@@ -60,9 +61,10 @@ class Stock(OnlyCopyable, BudgetName):
     ) -> Result:
         """Set the number of units, like `Client.init`. With `if_missing`, leave an existing stock as it is.
 
-        `level` includes the units that are reserved, because open reservations are discarded. Their
-        confirmation takes from the new level, or fails. The limits of buyers keep their usage. For
-        deliveries, use `add`: `set` would overwrite orders that were made since you read the level.
+        `level` includes the units that are reserved, because open reservations are discarded. Their orders
+        count as expired: a confirmation takes from the new level, or fails. The limits of buyers keep their
+        usage. For deliveries, use `add`: `set` would overwrite orders that were made since you read the
+        level.
         """
         return await self._client.init(
             self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout
@@ -99,7 +101,7 @@ class Stock(OnlyCopyable, BudgetName):
         self,
         user: str | int,
         limit: int,
-        per: PeriodUnit | None = None,
+        per: Per = None,
         *,
         start: date | None = None,
         tz: str = "UTC",
@@ -122,6 +124,7 @@ class Stock(OnlyCopyable, BudgetName):
         wait: Seconds | None = None,
         lease: Seconds | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
@@ -132,12 +135,13 @@ class Stock(OnlyCopyable, BudgetName):
             order_id: identifies the order; a repetition takes nothing.
             strategy: "lua", "lock" or "watch", as for `Client.withdraw`. Or "naive", which oversells and does
                 not recognize repetitions; it is for comparison only.
-            user: the buyer, at most 256 bytes. It is stored as the memo.
+            user: the buyer, at most 256 bytes. The change stream shows it.
             limit: how many units `user` may have, including this order; see `limit`. It needs the strategy
                 "lua". Without it, nothing is counted.
             wait: for "lock".
             lease: for "lock".
             idempotency_ttl: how long the order can be repeated and refunded. Default: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call.
 
@@ -152,7 +156,7 @@ class Stock(OnlyCopyable, BudgetName):
         options: dict[str, Any] = {
             "idempotency_key": order_id,
             "idempotency_ttl": idempotency_ttl,
-            "memo": Buyer(user),
+            "memo": OrderNotes(user, memo) if limit is None else memo,  # a limit names its buyer
             "acks": acks,
             "timeout": timeout,
         }
@@ -173,6 +177,7 @@ class Stock(OnlyCopyable, BudgetName):
         user: str | int | None = None,
         limit: int | None = None,
         idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> ReservationCall[Reservation]:
@@ -181,13 +186,13 @@ class Stock(OnlyCopyable, BudgetName):
         See `Client.reserve`, and `order` for `user` and `limit`.
         """
         budgets = dict.fromkeys(self._budgets_of(qty, order_id, user, limit), qty)
-        buyer: Any = Buyer(user)  # the core also accepts this as a memo
+        notes: Any = OrderNotes(user, memo) if limit is None else memo  # a limit names its buyer
         return self._client.reserve(
             budgets,
             order_id,
             hold=hold,
             idempotency_ttl=idempotency_ttl,
-            memo=buyer,
+            memo=notes,
             acks=acks,
             timeout=timeout,
         )
@@ -204,7 +209,7 @@ class Stock(OnlyCopyable, BudgetName):
         result = await self._client.delete(self, acks=acks, timeout=timeout)
         cursor = ""
         while cursor := await self._client._run(
-            self._client._accounts.delete_limits(self, cursor, timeout), acks
+            self._client._accounts.delete_limits(self, cursor, timeout).continuing(), acks
         ):
             pass
         return result
@@ -215,7 +220,7 @@ class Stock(OnlyCopyable, BudgetName):
     def _budgets_of(
         self, qty: int, order_id: str | int, user: str | int | None, limit: int | None
     ) -> list[BudgetName]:
-        self._client._accounts.check_order(qty, order_id)
+        self._client._accounts.check_order(qty, order_id, user)
         if limit is None:
             return [self]
         if user is None:

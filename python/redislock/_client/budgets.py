@@ -19,10 +19,11 @@ Budget: TypeAlias = str | int | BudgetName | tuple[str | int | BaseQuota, ...]
 """What can pay: an account, a stock, a quota, or a tuple of accounts and quotas, which pay in this order."""
 
 
-class Buyer(NamedTuple):
-    """The memo of an order of `Stock`. Unlike other memos, it must be the same in a repetition."""
+class OrderNotes(NamedTuple):
+    """What `Stock` passes to its client as `memo`. The core stores both fields apart."""
 
     buyer: str | int | None
+    memo: str | None
 
 
 def sources_of(budgets: Sequence[Any]) -> list[Any]:

@@ -339,7 +339,7 @@ class AccountMethods(ClientParts):
         """
         cursor = ""
         while True:
-            users, cursor = self._run(self._accounts.scan(start, cursor, timeout))
+            users, cursor = self._run(self._accounts.scan(start, cursor, timeout).continuing(bool(cursor)))
             for user in users:
                 if user.startswith(start):
                     yield user

@@ -27,6 +27,7 @@ class EarlierRequestMethods(ClientParts):
         reservation_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
         *,
+        floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: Acks | None = None,
@@ -35,8 +36,8 @@ class EarlierRequestMethods(ClientParts):
         """Charge all budgets of a request. What is left of the reserved money goes back to them.
 
         A request is charged at most once. If `amount` is more than was reserved, the balances pay the
-        difference, down to the `floor` of `reserve`. If the reservation has expired, they pay everything. A
-        quota counts the whole amount, even beyond its limit; inside a tuple, only up to its limit.
+        difference, down to their `floor`. If the reservation has expired, they pay everything. A quota
+        counts the whole amount, even beyond its limit; inside a tuple, only up to its limit.
 
         An order, which takes from a stock, is paid completely or not at all, and never with more than was
         reserved. If a budget cannot pay what is no longer reserved, the order is cancelled for good: this and
@@ -50,6 +51,9 @@ class EarlierRequestMethods(ClientParts):
                 the budgets have different units, a dict: ``{tokens: 900}``. Budgets that it does not name are
                 charged what was reserved, except that the amount of a stock also applies to the buyer's
                 limit.
+            floor: down to which balance accounts outside tuples pay what is not reserved, e.g. -1_000 to
+                record a debt for work that is done. Not for orders. A repetition may have another one.
+                Default: the `floor` of `reserve`.
             idempotency_ttl: how long the server stores the result. Default: that of the client.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
@@ -63,9 +67,10 @@ class EarlierRequestMethods(ClientParts):
 
         Raises:
             IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
-            ValueError: `amount` does not fit the reservation.
+            ValueError: `amount` does not fit the reservation, `budget` is a dict with other amounts than
+                those of `reserve`, or an order got a `floor`.
         """
-        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
         return read_result(self._run(operation, acks), budgets)
 
@@ -80,9 +85,9 @@ class EarlierRequestMethods(ClientParts):
         """Return the money of a reservation to all its budgets. `budget` is one of them.
 
         Returns:
-            A result with status ``ok`` or ``missing`` (there is no such reservation any more). The result's
-            `state` tells whether it was confirmed or has expired. If it was not confirmed, a later `confirm`
-            returns ``missing``.
+            A result with status ``ok`` or ``missing`` (nothing is reserved any more). The result's `state`
+            says whether it was confirmed or had expired. If it was not confirmed, a later `confirm` returns
+            ``missing``; for an order, a later `reserve` does so, too.
         """
         operation, budgets = self._accounts.cancel(budget, reservation_id, "", timeout)
         return read_result(self._run(operation, acks), budgets)
@@ -99,7 +104,7 @@ class EarlierRequestMethods(ClientParts):
         """Let a reservation last for at least `hold` seconds from now.
 
         Returns:
-            A result with status ``ok`` or ``missing`` (there is no such reservation any more).
+            A result with status ``ok`` or ``missing`` (the reservation is not open).
         """
         operation, budgets = self._accounts.extend(budget, reservation_id, hold, timeout)
         return read_result(self._run(operation, acks), budgets)
@@ -111,32 +116,39 @@ class EarlierRequestMethods(ClientParts):
         amount: int | Mapping[Any, int] | None = None,
         *,
         idempotency_key: str | int | None = None,
+        floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Give back what a withdrawal, a `move`, an order or a confirmation has charged, in one step.
+        """Give back what a request has charged, or reverse a deposit or a transfer, in one step.
 
             client.refund(tickets, order_id, {caps: 1, "ann": 500}, idempotency_key="return-1")
             client.refund(tickets, order_id)  # the rest
 
         No budget gets more than it has paid, and a repetition returns the first result. This works as long as
         the server stores the charge: for its `idempotency_ttl`. After a complete refund, a repetition of the
-        charge changes nothing, and returns ``refunded``.
+        charge changes nothing, and returns ``refunded``; a new refund returns ``insufficient``. All refunds
+        of a charge without `idempotency_key` count as one, so code that returns a card payment needs a key.
 
         In a tuple, the last member that has paid is refunded first. A quota gets nothing if its period is
         over, and its usage never falls below 0. An account or stock that has expired or was deleted is not
         created again. All of this counts as refunded.
+
+        If the request has added to accounts, like a deposit or a transfer, they pay it back from their
+        balances. Such a refund changes all budgets or none, and its refusal is not stored.
 
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
             id: the idempotency key of the charge, or the id of its reservation or order.
             amount: a number for each budget, if all have paid the same. Or a dict: budgets that it does not
                 name get nothing, except that the amount of a stock also applies to the buyer's limit.
-                Default: all that is left.
+                If the request has added to an account: only a number, if all budgets have changed by the same
+                size. Default: all that is left.
             idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
                 can have 100 keys, which are forgotten together with it.
+            floor: lowest balance that may be left in accounts that pay back. Default: the client's `floor`.
             idempotency_ttl: how long the server stores the charge from now on, at least. Default and minimum:
                 that of the client.
             memo: a note for the history and the change stream, at most 256 bytes.
@@ -145,15 +157,16 @@ class EarlierRequestMethods(ClientParts):
 
         Returns:
             A result with status ``ok``, ``partial`` (an account or stock no longer exists; see `shortfalls`),
-            ``insufficient`` (less than `amount` is left; nothing changes), ``overflow`` or ``missing`` (no
-            such charge; `state` tells whether it is a reservation that was not confirmed).
+            ``insufficient`` (less than `amount` is left, nothing is left, or an account cannot pay back),
+            ``overflow`` or ``missing`` (no such charge, and `state` says whether it is a reservation that was
+            not confirmed; or for a deposit or transfer, `refused_by` no longer exists).
 
         Raises:
-            IdempotencyMismatchError: the request has added to a budget, like a deposit or a transfer; or the
-                key was used for a refund with another amount.
+            IdempotencyMismatchError: a deposit or rule has added to a stock, or the key was used for a refund
+                with another amount.
             ValueError: `amount` does not fit the charge, or the charge has 100 keys.
         """
-        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         operation, budgets = self._accounts.refund(budget, id, amount, idempotency_key, timeout, overrides)
         return read_result(self._run(operation, acks), budgets)
 

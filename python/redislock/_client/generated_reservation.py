@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import Error, ReservationError
 from redislock._base.pickling import OnlyCopyable
+from redislock._client.budgets import read_result
 
 if TYPE_CHECKING:
     from typing import Self
@@ -100,11 +101,17 @@ class Reservation(OnlyCopyable):
         return self.result.replayed
 
     def cancel(self, *, timeout: Seconds | None = None) -> Result:
-        """Return what is reserved."""
+        """Return what is reserved. The id of an order cannot be used again."""
         result = self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         self._ended = True
         self._cleanup.needed = False
         return result
+
+    def _cancel_own(self) -> Result:
+        """Do what the end of the block does, but return the result and raise errors."""
+        reply = self._client._run(self._undo())
+        self._ended, self._cleanup.needed = True, False
+        return read_result(reply, [])
 
     def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
         """Let the reservation last for at least `hold` seconds from now."""
@@ -137,15 +144,18 @@ class Reservation(OnlyCopyable):
         self,
         amount: int | Mapping[Any, int] | None = None,
         *,
+        floor: int | None = None,
         memo: str | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`."""
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
+        # Without the amounts, because the id may have been reserved again with other ones after its expiry.
+        budgets: Any = dict.fromkeys(self._budget) if isinstance(self._budget, dict) else self._budget
         try:
             result = self._client.confirm(
-                self._budget, self._id, amount, memo=memo, acks=self._acks, timeout=timeout
+                budgets, self._id, amount, floor=floor, memo=memo, acks=self._acks, timeout=timeout
             )
         except (TypeError, ValueError, OverflowError) as error:
             if not isinstance(error, Error):  # an argument was invalid, and nothing was changed

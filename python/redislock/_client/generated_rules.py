@@ -109,14 +109,14 @@ class RuleMethods(ClientParts):
             while True:
                 attempts += 1
                 read = core.read_for_rule(user, idempotency_key, seconds_until(deadline))
-                balance = self._run(read, acks)
+                balance = self._run(read.continuing(attempts > 1 or strategy == "lock"), acks)
                 # Without a balance, the commit returns the stored result, or the status `missing`.
                 amount: Any = 0 if balance is None else rule(Account(user, balance))
                 left = seconds_until(deadline)
                 commit = core.commit_rule(
                     strategy, user, amount, balance, token, idempotency_key, left, overrides
                 )
-                result = self._run(commit, acks)
+                result = self._run(commit.continuing(), acks)
                 if result.status != "conflict" or attempts > retries:
                     return result
                 longest = min(_MAX_PAUSE, _MIN_PAUSE * 2 ** min(attempts, 10))

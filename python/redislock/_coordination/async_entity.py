@@ -111,8 +111,9 @@ class Entity(BaseEntity[T]):
             if inspect.isawaitable(returned):  # asyncio only
                 returned = await returned
             new: T = check_new_value(returned)
+            put = self._put_operation(new, etag, timeout).continuing()
             try:
-                return Versioned(new, await self.put(new, if_match=etag, timeout=timeout))
+                return Versioned(new, self._check_write(await self._run(put)))
             except ConcurrencyError as conflict:
                 if retry > retries:
                     raise

@@ -108,8 +108,9 @@ class Entity(BaseEntity[T]):
         for retry in range(1, retries + 2):
             returned: Any = fn(value)
             new: T = check_new_value(returned)
+            put = self._put_operation(new, etag, timeout).continuing()
             try:
-                return Versioned(new, self.put(new, if_match=etag, timeout=timeout))
+                return Versioned(new, self._check_write(self._run(put)))
             except ConcurrencyError as conflict:
                 if retry > retries:
                     raise

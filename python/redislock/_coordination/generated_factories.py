@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
-    from redislock._coordination.quota_base import PeriodUnit
+    from redislock._coordination.quota_base import Per
 
 
 class CoordinationFactory(ClientParts):
@@ -120,19 +120,25 @@ class CoordinationFactory(ClientParts):
         self,
         name: str | int,
         limit: int,
-        per: PeriodUnit = "month",
+        per: Per = "month",
         *,
         start: date | None = None,
         tz: str = "UTC",
+        create: bool = True,
     ) -> Quota:
-        """Return a limit per calendar period, shared by all clients that use this name. Nothing is sent.
+        """Return a limit per period, shared by all clients that use this name. Nothing is sent.
 
         Args:
             name: the name of the quota. An account with the same name is independent of it.
             limit: how much may be used in each period: calls, tokens, bytes, ... From 0 to 10^15-1.
-            per: the period: "hour", "day", "week", "month" or "year".
+            per: the period: "minute", "hour", "day", "week", "month" or "year". Or None, which never ends. Or
+                a timedelta in whole seconds, up to 10 years: such periods are counted from midnight of
+                `start` in `tz`, or from 1970 in UTC, and ignore daylight saving time.
             start: the first day of any period. From January 31st, the next months begin on February 28th and
                 March 31st. Default: weeks begin on Monday, months on the 1st, and years on January 1st.
             tz: the time zone in which the days begin, such as "Europe/Berlin".
+            create: whether each period begins at 0 by itself, also after Redis has lost its data. If false,
+                requests are ``missing`` until `Quota.load` has created the present period. Such a quota
+                cannot be in a tuple.
         """
-        return Quota(self, name, limit, per, start=start, tz=tz)
+        return Quota(self, name, limit, per, start=start, tz=tz, create=create)

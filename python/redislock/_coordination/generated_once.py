@@ -169,7 +169,7 @@ class Once(BaseOnce[T]):
         if self._wait is not None:  # the wait ends
             return
         own = party_of(find_owner()).blocking_locks([self._lock_key], "w")
-        if own and self._is_held_by(own):
+        if own and self._is_held_by(own, has_sent=False):
             raise RuntimeError(
                 f"once {self._key!r} would wait for itself: this thread, greenlet or task already runs it"
             )
@@ -179,13 +179,13 @@ class Once(BaseOnce[T]):
         if self._wait is not None or self._max_hold is not None:  # the wait ends
             return
         stopped = party_of(find_owner()).locks_of_other_tasks([self._lock_key], "r")
-        if stopped and self._is_held_by(stopped):
+        if stopped and self._is_held_by(stopped, has_sent=True):
             token = _core.make_token(party_of(find_owner()).id, self._client._client_name)
             raise stopped_loop_error(f"runs once {self._key!r}", token, self._name())
 
-    def _is_held_by(self, locks: list[_core.HeldLock]) -> bool:
+    def _is_held_by(self, locks: list[_core.HeldLock], *, has_sent: bool) -> bool:
         """Return whether this server stores one of these locks."""
-        [listed] = self._run(self._locks.list([self._lock_key]))
+        [listed] = self._run(self._locks.list([self._lock_key]).continuing(has_sent))
         return not {each.token for each in locks}.isdisjoint(each["token"] for each in listed["holders"])
 
     def _start_turn(self, hint: Any) -> OnceTurn[T]:
@@ -217,7 +217,7 @@ class Once(BaseOnce[T]):
         while lock := self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
             turn: OnceTurn[T] = OnceTurn(lock, hint=hint)
             try:
-                found = self._run(self._core.once_get(self._key, self._stale))
+                found = self._run(self._core.once_get(self._key, self._stale).continuing())
             except BaseException:
                 lock.give_back()
                 raise

@@ -1,5 +1,5 @@
 # Generated from async_quota.py by tools/make_sync.py. Do not edit.
-"""Quotas: limits per calendar period, which all clients of a server share.
+"""Quotas: limits per period, which all clients of a server share.
 
 Created by `redislock.Client.quota`.
 """
@@ -12,17 +12,20 @@ from redislock._base.errors import ServerError
 from redislock._coordination.quota_base import BaseQuota, QuotaResult
 
 if TYPE_CHECKING:
+    from datetime import datetime
+
     from redislock._base.durations import Seconds
+    from redislock._base.result import Result
 
 ATTEMPTS = 5  # more than one or two are needed only if the server's clock keeps changing
 
 
 class Quota(BaseQuota):
-    """Allow a usage of at most `limit` in each calendar period, for all clients that use this name.
+    """Allow a usage of at most `limit` in each period, for all clients that use this name.
 
-    You can change `limit` at any time. Usage so far still counts. Quotas with different `per` are counted
-    separately. Two quota objects are equal if their `name` and `per` are equal, so quotas with different
-    `start` need different names.
+    You can change `limit` at any time. Usage so far still counts. Quotas with different `per` or `create`
+    are counted separately. Two quota objects are equal if their `name`, `per` and `create` are equal, so
+    quotas with different `start` need different names.
 
     `acquire` is for prices that are known. If the price is known only at the end, if a repeated call must
     count once, if it may be refunded, or if several limits apply, pass the quota to `Client.reserve` or
@@ -50,7 +53,7 @@ class Quota(BaseQuota):
 
         Returns:
             A result that is true if the call is allowed. Otherwise nothing was counted, and `reset_at` says
-            when the next period begins.
+            when the next period begins. Its `status` is ``missing`` if the quota needs `load`.
         """
         return self._count(cost, timeout, only_peeks=False)
 
@@ -58,22 +61,49 @@ class Quota(BaseQuota):
         """Return what `acquire` would return now, without counting a call."""
         return self._count(cost, timeout, only_peeks=True)
 
+    def load(self, used: int, *, at: datetime, timeout: Seconds | None = None) -> bool:
+        """Create the present period of a quota with ``create=False``, with the usage from your database.
+
+        It changes nothing if the period exists, so many workers can call it. It also changes nothing if `at`
+        is in another period than the server's clock. In both cases, repeat the request that was ``missing``.
+
+        Args:
+            used: the usage from ``period_start(at)`` until `at`. It may be 0, or above the limit.
+            at: the time for which you have computed `used`, with a time zone.
+            timeout: total time of the request.
+
+        Returns:
+            Whether this call has created the period.
+
+        Raises:
+            ValueError: the quota has ``create=True``, so other callers may have begun it at 0.
+        """
+        if self._creates:
+            raise ValueError("load needs a quota with create=False")
+        operation = self._accounts.load_quota(self._in_period_of(at), used, if_missing=True, timeout=timeout)
+        result: Result = self._run(operation)
+        return result.created
+
     def reset(self, *, timeout: Seconds | None = None) -> None:
         """Set the usage in this period to 0, and end what is reserved.
 
-        Other budgets of the same requests stay reserved. A later refund of an earlier
-        call reduces the usage of later ones.
+        Other budgets of the same requests stay reserved, but orders count as expired. A later refund of an
+        earlier call reduces the usage of later ones. With ``create=False``, this also creates the period.
         """
         self.peek(timeout=timeout)  # finds the current period
-        self._run(self._accounts.reset_quota(self, timeout))
+        if self._creates:
+            operation = self._accounts.reset_quota(self, timeout)
+        else:
+            operation = self._accounts.load_quota(self, 0, if_missing=False, timeout=timeout)
+        self._run(operation.continuing())
 
     def _count(self, cost: int, timeout: Seconds | None, *, only_peeks: bool) -> QuotaResult:
-        for _ in range(ATTEMPTS):
+        for attempt in range(ATTEMPTS):
             source = self._source  # other callers can replace it with that of the next period
             operation = self._accounts.quota(self, cost, only_peeks, timeout)
             if source != self._source:  # the operation may have either period
                 continue
-            result = self._to_result(self._run(operation), source.end)
+            result = self._to_result(self._run(operation.continuing(attempt > 0)), source.end)
             if result is not None:
                 return result
         raise ServerError("the server's clock keeps changing to another period; nothing was counted")

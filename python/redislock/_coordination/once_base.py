@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import copy
 import functools
-import importlib
 import os
 import time
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
@@ -40,7 +39,8 @@ T = TypeVar("T")
 def _result_codec() -> ModuleType:
     """Import `result_codec` at its first use, because the import is slow."""
     with import_lock:
-        return importlib.import_module("redislock._coordination.result_codec")
+        from redislock._coordination import result_codec
+    return result_codec
 
 
 class OnceResult(NamedTuple, Generic[T]):
@@ -166,7 +166,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
             max_hold=self._max_hold,
             # At least a second, because the result of an interrupted caller can arrive after its release.
             keep_fence=None if self._expiry is None else max(self._expiry, 1.0),
-        )
+        ).continuing()
 
     def _start_timer(self) -> Callable[[], float | None]:
         """Return a function that returns the remaining part of `wait` in seconds."""

@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
+import copy
 import math
 import time
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, get_args
 
+from redislock._base.durations import to_milliseconds
 from redislock._base.import_lock import import_lock
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName, Source
+from redislock._base.status import Status  # noqa: TC001 - a field of a NamedTuple
 from redislock._base.text import to_name
 
 if TYPE_CHECKING:
     from datetime import tzinfo
+    from typing import Self
 
     from redislock._base.client_parts import ClientParts
     from redislock._core import BudgetReply
 
-PeriodUnit: TypeAlias = Literal["hour", "day", "week", "month", "year"]
+PeriodUnit: TypeAlias = Literal["minute", "hour", "day", "week", "month", "year"]
+Per: TypeAlias = PeriodUnit | timedelta | None
+"""The period of a quota: a unit of the calendar, a fixed length, or None if it never ends."""
 
 _MONDAY = date(2001, 1, 1)  # the first period begins here or any number of periods earlier
 _DAYS = {"day": 1, "week": 7}
 _MONTHS = {"month": 1, "year": 12}
+_SECOND = timedelta(seconds=1)
+_MAX_LENGTH = timedelta(days=3660)
 
 
 class QuotaResult(NamedTuple):
@@ -34,7 +42,7 @@ class QuotaResult(NamedTuple):
     remaining: int
     """How much is left in this period."""
     retry_after: float
-    """Time until the next period begins; 0 if the call was allowed."""
+    """Time until the next period begins; 0 unless the status is ``insufficient``."""
     reset_after: float
     """Time until the next period begins."""
     reset_at: datetime | None
@@ -43,6 +51,9 @@ class QuotaResult(NamedTuple):
     used: int
     """The usage in this period, with what is reserved. It exceeds the limit if `confirm` has charged more, or
     if the limit was lowered."""
+    status: Status
+    """``ok``, ``insufficient``, ``retry_later`` (see the client's `backlog`), or with ``create=False``
+    ``missing``: call `Quota.load`. Then `remaining` and `used` are 0."""
 
     def __bool__(self) -> bool:
         return self.allowed
@@ -55,13 +66,26 @@ class Period(NamedTuple):
     end: int
 
 
-def find_period(per: PeriodUnit, zone: tzinfo, at: int, start: date | None = None) -> Period:
-    """Return the period that contains a time, in seconds since 1970. See `Quota` for `start`."""
+def _midnight(day: date, zone: tzinfo) -> int:
+    """If daylight saving time skips midnight, return the end of the gap."""
+    return int(datetime(day.year, day.month, day.day, tzinfo=zone).timestamp())
+
+
+def _find_window(length: int, origin: int, at: int) -> Period:
+    begin = at - (at - origin) % length
+    return Period(begin, begin + length)
+
+
+def find_period(per: PeriodUnit | timedelta, zone: tzinfo, at: int, start: date | None = None) -> Period:
+    """Return the period that contains a time, in seconds since 1970. See `Client.quota` for `start`."""
+    if isinstance(per, timedelta):
+        return _find_window(per // _SECOND, 0 if start is None else _midnight(start, zone), at)
+    if per == "minute":
+        return _find_window(60, 0, at)
     if per == "hour":  # by standard time, because daylight saving time can shift clocks by half an hour
         local = datetime.fromtimestamp(at, zone)
         offset = (local.utcoffset() or timedelta()) - (local.dst() or timedelta())
-        hour = at - (at + int(offset.total_seconds())) % 3600
-        return Period(hour, hour + 3600)
+        return _find_window(3600, -offset // _SECOND, at)
     first = start or _MONDAY
 
     def first_day(number: int) -> date:
@@ -72,9 +96,8 @@ def find_period(per: PeriodUnit, zone: tzinfo, at: int, start: date | None = Non
         days = (following - timedelta(days=1)).day  # in this month
         return date(months // 12, months % 12 + 1, min(first.day, days))
 
-    def begin(number: int) -> int:  # if daylight saving time skips midnight, this is the end of the gap
-        day = first_day(number)
-        return int(datetime(day.year, day.month, day.day, tzinfo=zone).timestamp())
+    def begin(number: int) -> int:
+        return _midnight(first_day(number), zone)
 
     today = datetime.fromtimestamp(at, zone).date()
     if per in _DAYS:
@@ -107,6 +130,18 @@ def find_zone(tz: str) -> tzinfo:
         ) from None
 
 
+def _name_of(per: Per) -> str:
+    """Return how keys name a period. Raise an error if it is invalid."""
+    if isinstance(per, timedelta):
+        if not _SECOND <= per <= _MAX_LENGTH or per % _SECOND:
+            raise ValueError("per must be whole seconds, from 1 second to 10 years; None never ends")
+        return f"{per // _SECOND}s"
+    if per is not None and per not in get_args(PeriodUnit):
+        units = ", ".join(map(repr, get_args(PeriodUnit)))
+        raise ValueError(f"per must be {units}, a timedelta or None, not {per!r}")
+    return to_name("per", per or "ever")
+
+
 class BaseQuota(OnlyCopyable, BudgetName):
     """The methods of a quota that send nothing. With a `buyer`, it is a limit in the stock `name`."""
 
@@ -115,14 +150,16 @@ class BaseQuota(OnlyCopyable, BudgetName):
         client: ClientParts,
         name: str | int,
         limit: int,
-        per: PeriodUnit | None,
+        per: Per,
         *,
         start: date | None,
         tz: str,
         buyer: str | None = None,
+        create: bool = True,
     ) -> None:
-        if per not in get_args(PeriodUnit) and (per is not None or buyer is None):
-            raise ValueError(f"per must be 'hour', 'day', 'week', 'month' or 'year', not {per!r}")
+        unit = _name_of(per)
+        if type(create) is not bool:
+            raise TypeError(f"create must be True or False, not {type(create).__name__}")
         if type(start) not in (date, type(None)):
             raise TypeError(f"start must be a datetime.date, not {type(start).__name__}")
         if type(limit) is not int:
@@ -131,19 +168,20 @@ class BaseQuota(OnlyCopyable, BudgetName):
             raise ValueError("limit must be from 0 to 10^15-1")
         self._accounts = client._accounts
         self._run = client._run
-        unit = to_name("per", per or "ever")
-        kind = f"quota:{unit}" if buyer is None else f"limit:{unit}:{buyer}"
+        kind = f"quota:{unit}{'' if create else ':loaded'}" if buyer is None else f"limit:{unit}:{buyer}"
         self._source = Source(to_name("the name of a quota", name), kind, limit=limit)
         self._per = per
         self._start = start
+        self._buyer = buyer
+        self._creates = create
         self._zone = find_zone(tz)
         # By the clock of this machine. If it is wrong, the server's first reply corrects the period.
         self._set_time(int(time.time()))
         self._accounts.check_quota(self)
 
     @property
-    def per(self) -> PeriodUnit | None:
-        """The length of a period. None for a buyer's limit that never begins anew."""
+    def per(self) -> Per:
+        """The length of a period. None if the quota never begins anew."""
         return self._per
 
     @property
@@ -151,34 +189,50 @@ class BaseQuota(OnlyCopyable, BudgetName):
         """How much may be used in each period."""
         return self._source.limit
 
+    def period_start(self, at: datetime) -> datetime:
+        """Return when the period that contains `at` began, in the time zone of the quota. Nothing is sent.
+
+        `at` needs a time zone. With ``per=None``, the result is the beginning of 1970.
+        """
+        return datetime.fromtimestamp(self._in_period_of(at)._source.begin, self._zone)
+
     def __repr__(self) -> str:
-        _, *buyer = self.kind.split(":", 2)[1:]
-        name = " for ".join(map(repr, [self.name, *buyer]))
+        name = repr(self.name) if self._buyer is None else f"{self.name!r} for {self._buyer!r}"
         start = "" if self._start is None else f" from {self._start}"
         period = "" if self._per is None else f" per {self._per}{start}, {self._zone}"
-        return f"<{type(self).__qualname__} {name}: {self.limit}{period}>"
+        create = "" if self._creates else ", create=False"
+        return f"<{type(self).__qualname__} {name}: {self.limit}{period}{create}>"
+
+    def _in_period_of(self, at: datetime) -> Self:
+        """Return a copy that names the period of `at`, whatever time other callers set."""
+        if at is None:
+            raise TypeError("at must be a datetime with a time zone, not None")
+        quota = copy.copy(self)
+        quota._set_time(to_milliseconds(at, "at") // 1000)
+        return quota
 
     def _set_time(self, seconds: int) -> None:
         """Set the time that decides which period is the current one."""
         if self._per is not None:
             period = find_period(self._per, self._zone, seconds, self._start)
-            self._source = self._source._replace(begin=period.begin, end=period.end)
+            self._source = self._source._replace(begin=max(0, period.begin), end=period.end)
 
     def _to_result(self, reply: BudgetReply, end: int) -> QuotaResult | None:
         """Return the result of a request for the period with this end.
 
         If the quota has another period now, return None; the next request uses it.
         """
-        now, allowed = reply.server_ms // 1000, reply.status == "ok"
+        now = reply.server_ms // 1000
         if reply.has_other_period:
             self._set_time(now)
             return None
         left = float(max(0, end - now)) if end else math.inf
         return QuotaResult(
-            allowed=allowed,
-            remaining=max(0, self.limit - reply.used),
-            retry_after=0.0 if allowed else left,
+            allowed=reply.status == "ok",
+            remaining=0 if reply.status == "missing" else max(0, self.limit - reply.used),
+            retry_after=left if reply.status == "insufficient" else 0.0,
             reset_after=left,
             reset_at=datetime.fromtimestamp(end, self._zone) if end else None,
             used=reply.used,
+            status=reply.status,
         )

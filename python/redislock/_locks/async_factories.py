@@ -250,7 +250,8 @@ class LockFactory(ClientParts):
         """Release a lock on behalf of its holder. The next waiter gets it.
 
         The holder continues to run, and notices the loss at its next renewal or release. Until then, only
-        fencing tokens protect against its writes.
+        fencing tokens protect against its writes. With `fail_fast`, this call waits for a server that is down
+        only if you pass `holder`.
 
         Args:
             name: the name of the lock, or the key of a running `once`.

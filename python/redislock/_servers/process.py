@@ -116,7 +116,8 @@ def launcher(user: int = 0, group: int = 0, *, death_signal: int = 0) -> list[st
     """
     possible = sys.platform == "linux" and threading.get_native_id() == os.getpid()
     parent = os.getpid() if death_signal and possible else 0
-    if not sys.executable or not (user or parent):
+    has_python = sys.executable and not getattr(sys, "frozen", False)  # PyInstaller: it is the user's program
+    if not has_python or not (user or parent):
         return []
     numbers = (parent, death_signal, user, group)
     return [sys.executable, "-I", "-S", "-c", _LAUNCHER, *(f"{each:d}" for each in numbers)]

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import hashlib
 import select
 import socket
 import threading
@@ -33,6 +34,7 @@ _HANDSHAKE: Final = frozenset(
 )
 # redislock ends the handshake of a connection for WATCH with this, to check the permissions.
 _EMPTY_TRANSACTION: Final = [(b"MULTI",), (b"EXEC",)]
+_ENDS_OF_MULTI: Final = frozenset({b"EXEC", b"DISCARD"})
 _SUBSCRIBE: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE".split())
 _LARGE_PIPELINE: Final = 4000  # characters; redis-py sends a pipeline in parts of about 6000 bytes
 
@@ -44,6 +46,8 @@ class Request:
     commands: list[Command]
     client: Stream
     server: Stream
+    queued: Sequence[Command] = ()
+    """MULTI and the commands of its transaction, if the client has sent them earlier."""
 
     def execute(self, commands: Sequence[Command] = ()) -> list[Message]:
         """Send the commands, or others instead, and return the server's replies. Raises OSError."""
@@ -55,7 +59,8 @@ class Request:
 class Proxy:
     """Listens on a free loopback port until the end of its `with` block.
 
-    It never holds handshakes, or the requests of a connection that has subscribed to a channel.
+    It never holds handshakes, commands that a transaction only queues, or the requests of a connection that
+    has subscribed to a channel.
 
     Args:
         address: the server: the path of a Unix socket, or a host and a port.
@@ -66,12 +71,14 @@ class Proxy:
     def __init__(self, address: Address, *, timeout: float | None = None, path: str = "") -> None:
         self.holding = False
         """Whether new requests are held. Otherwise they are forwarded at once."""
-        self.held: list[Request] = []
+        self.held: list[Any] = []
         """The requests without an answer, oldest first. Answer those of one connection in this order."""
         self.changed = threading.Condition()
         """Protects `held`, and is notified when a request is added."""
         self.error: OSError | None = None
         """Why the last connection to the server could not be opened."""
+        self.scripts: dict[bytes, bytes] = {}
+        """The scripts that clients have sent, by their SHA-1."""
         self._address, self._timeout = address, timeout
         self._sockets: set[socket.socket] = set()
         self._closed = False
@@ -112,8 +119,25 @@ class Proxy:
     def answer(self, request: Request, replies: Sequence[Message]) -> None:
         """Send the replies of a held request to its client, which may have left."""
         with self.changed, contextlib.suppress(OSError):
-            self.held = [each for each in self.held if each is not request]
+            self.release(request)
             request.client.socket.sendall(b"".join(each.raw for each in replies))
+
+    def hold(self, request: Any, *, is_harmless: bool = False) -> bool:
+        """Hold a request if it is to be held, or if its reply must follow that of a held one."""
+        if not self.holding and not self.held:  # no lock: the finalizer that has sent it may have this lock
+            return False
+        with self.changed:
+            must_follow = any(each.client is request.client for each in self.held)
+            if must_follow or (self.holding and not is_harmless):
+                self.held = [*self.held, request]
+                self.changed.notify_all()
+                return True
+        return False
+
+    def release(self, request: object) -> None:
+        """Stop holding a request."""
+        with self.changed:
+            self.held = [each for each in self.held if each is not request]
 
     def disconnect(self, request: Request) -> None:
         """Close the connection of a request. None of its held requests gets an answer."""
@@ -138,37 +162,41 @@ class Proxy:
             else:
                 self._sockets.add(server.socket)
                 with server.socket, contextlib.suppress(OSError):
-                    self._read_requests(Stream(client), server)
+                    if self.port:
+                        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    self.read_requests(Stream(client), server)
                 self._sockets.discard(server.socket)
         self._sockets.discard(client)
 
-    def _read_requests(self, client: Stream, server: Stream) -> None:
-        if self.port:
-            client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    def read_requests(self, client: Stream, server: Stream) -> None:
+        """Serve one connection until it ends. A proxy for another protocol overrides this."""
         request = Request([], client, server)
+        queued: list[Command] = []
         try:
             while True:
-                request = Request(_read_commands(client), client, server)
+                request = Request(_read_commands(client), client, server, queued)
+                self._note_scripts(request.commands)
                 names = {name.upper() for name, *_ in request.commands}
-                if request.commands[-2:] == _EMPTY_TRANSACTION:
+                if request.commands[-2:] == _EMPTY_TRANSACTION and names > {b"MULTI", b"EXEC"}:
                     names -= {b"MULTI", b"EXEC"}
+                is_in_multi = queued or request.commands[0][0].upper() == b"MULTI"
+                only_queues = is_in_multi and all(
+                    each[0].upper() not in _ENDS_OF_MULTI for each in request.commands
+                )
+                queued = [*queued, *request.commands] if only_queues else []
                 if names & _SUBSCRIBE:
                     _pass_all(request)
-                elif not self._hold(request, is_handshake=names <= _HANDSHAKE):
-                    self.forward(request)
+                elif not self.hold(request, is_harmless=bool(only_queues) or names <= _HANDSHAKE):
+                    client.socket.sendall(b"".join(each.raw for each in request.execute()))
         finally:
             self.disconnect(request)
             _shut_down(server.socket)
 
-    def _hold(self, request: Request, *, is_handshake: bool) -> bool:
-        """Hold a request if it is to be held, or if its reply must follow that of a held one."""
-        with self.changed:
-            must_follow = any(each.client is request.client for each in self.held)
-            if must_follow or (self.holding and not is_handshake):
-                self.held = [*self.held, request]
-                self.changed.notify_all()
-                return True
-        return False
+    def _note_scripts(self, commands: Sequence[Command]) -> None:
+        for name, *arguments in commands:
+            if name.upper() in {b"EVAL", b"SCRIPT"} and arguments:
+                script = arguments[0 if name.upper() == b"EVAL" else -1]
+                self.scripts[hashlib.sha1(script, usedforsecurity=False).hexdigest().encode()] = script
 
 
 def _read_commands(client: Stream) -> list[Command]:

@@ -115,6 +115,9 @@ Url = Annotated[
 Prefix = Annotated[
     str | None, option("TEXT", "Prefix of all keys. Default: REDISLOCK_PREFIX, else redislock.")
 ]
+BalanceKey = Annotated[
+    str | None, option("PATTERN", "Pattern of existing keys with balances, e.g. 'balance:{user}'.")
+]
 StockKey = Annotated[
     str | None,
     option("PATTERN", "Pattern of existing keys with stock levels, e.g. 'product:{sku}'."),
@@ -199,10 +202,10 @@ def check_environment(prefix: str | None = None) -> None:
 
 def check_sql_url(name: str, url: str | None) -> None:
     """End the command if the extra `sql` is missing, or the URL of the option `name` is invalid."""
-    try:
-        require_sql()
-        from redislock import sql
+    require_sql()
+    from redislock import sql
 
+    try:
         if url is not None:
             sql.connect(url).close()
     except redislock.ConfigurationError as error:

@@ -12,6 +12,7 @@ from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import ON_REDIS
 from redislock._base.text import brief_duration, show_duration
 from redislock.cli._common import (
+    BalanceKey,
     LockWait,
     MaxRetries,
     Output,
@@ -85,13 +86,10 @@ def _open_account_client(
 
 
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
-    """Do the same as `with_client` for a command that uses accounts."""
-    return with_client(command, _open_account_client, stream=Stream)
-
-
-def with_stock(command: Callable[..., Output]) -> Callable[..., None]:
-    """Do the same as `with_client` for a command that can use a stock."""
-    return with_client(command, _open_account_client, stream=Stream, stock_key=StockKey)
+    """Do the same as `with_client` for a command that uses accounts or stock."""
+    return with_client(
+        command, _open_account_client, stream=Stream, balance_key=BalanceKey, stock_key=StockKey
+    )
 
 
 @app.command(cls=AmountCommand)
@@ -128,6 +126,7 @@ def balance(client: redislock.Client, user: User) -> Output:
     Examples:
         redislock balance alice
         redislock balance alice --json
+        redislock balance 42 --balance-key 'balance:{user}'
     """
     found = client.balance(user)
     reservations = client.reservations(user)
@@ -144,7 +143,7 @@ def balance(client: redislock.Client, user: User) -> Output:
         "reserved": reservations.total,
         "reservations": [each._asdict() for each in reservations],
     }
-    return Output(data, print_balance, _no_account(user) if found is None else "")
+    return Output(data, print_balance, _no_account(client, user) if found is None else "")
 
 
 @app.command(cls=AmountCommand)
@@ -163,7 +162,8 @@ def deposit(
         redislock deposit alice 50 --idempotency-key invoice-17
     """
     result = client.deposit(user, amount, idempotency_key=idempotency_key, memo=memo)
-    return show_change(result, user, ok=f"deposited {amount:,} to {user}, balance {result.balance or 0:,}")
+    deposited = f"deposited {amount:,} to {user}, balance {result.balance or 0:,}"
+    return show_change(result, user, ok=deposited, missing=_no_account(client, user))
 
 
 @app.command(cls=AmountCommand)
@@ -202,7 +202,8 @@ def withdraw(
         wait=lock_wait,
         lease=lock_lease,
     )
-    return show_change(result, user, ok=f"withdrew {amount:,} from {user}, balance {result.balance or 0:,}")
+    withdrew = f"withdrew {amount:,} from {user}, balance {result.balance or 0:,}"
+    return show_change(result, user, ok=withdrew, missing=_no_account(client, user))
 
 
 @app.command()
@@ -226,11 +227,11 @@ def history(
         print_table(*headings, map(_history_row, entries))
 
     text = print_entries if entries else f"{user} has no deposits or withdrawals yet"
-    return Output([each.as_dict() for each in entries], text, _no_account(user) if missing else "")
+    return Output([each.as_dict() for each in entries], text, _no_account(client, user) if missing else "")
 
 
 @app.command(cls=AmountCommand)
-@with_stock
+@with_accounts
 def refund(
     client: redislock.Client,
     name: Name,
@@ -239,7 +240,7 @@ def refund(
         int | None,
         argument(
             "AMOUNT",
-            "What NAME gets back; needs --idempotency-key. Default: all who have paid get the rest back.",
+            "What NAME gets or pays back; needs --idempotency-key. Default: the rest of the whole request.",
             integer(1, MAX_AMOUNT),
         ),
     ] = None,
@@ -248,14 +249,14 @@ def refund(
     idempotency_key: IdempotencyKey = None,
     memo: Memo = None,
 ) -> Output:
-    """Give back what a withdrawal, a move, an order or a confirmation has charged.
+    """Give back what a request has charged, or reverse a deposit or a transfer.
 
     One request can have charged several accounts and stocks; NAME is one of them (of a tuple, the last).
     None gets more than it has paid. If the outcome of the command is unknown, repeat it with the same
     arguments: it never refunds twice.
 
-    Exit code 1 if less than AMOUNT is left, if no such charge is stored, or if an account or a stock no
-    longer exists.
+    Exit code 1 if nothing or less than AMOUNT is left, if a receiver cannot pay back, if no such request is
+    stored, or if an account or a stock no longer exists.
 
     Examples:
         redislock refund alice order-1042
@@ -265,23 +266,36 @@ def refund(
     if amount is not None and idempotency_key is None:
         invalid("AMOUNT", "needs --idempotency-key, so that a repetition refunds nothing")
     budget = client.stock(name) if stock else name
-    part = None if amount is None else {budget: amount}
+    part = amount if amount is None or _has_receiver(client.outcome(budget, request_id)) else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
-    refunded = _list_amounts(result.amounts, "{name} got {amount:,} back") or "nothing was given back"
+    back = [f"{each} {'got' if n > 0 else 'paid'} {abs(n):,} back" for each, n in result.amounts.items() if n]
+    refunded = ", ".join(back) or "nothing was given back"
     lost = _list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
     state = f"is {result.state}" if result.state else "does not exist"
+    too_little = f"less is left of what {result.refused_by} has paid or received"
+    if result.state == "refunded":
+        too_little = f"{request_id} was refunded completely before"
+    elif result.balances:
+        too_little = f"{result.refused_by} has too little to pay back"
     return show_change(
         result,
         str(budget),
         ok=refunded,
         partial=f"{refunded}; {lost}",
-        insufficient=f"less is left of what {result.refused_by} has paid",
-        missing=f"{request_id} of {budget} {state}",
+        insufficient=too_little,
+        missing=f"{result.refused_by} no longer exists"
+        if result.refused_by
+        else f"{request_id} of {budget} {state}",
     )
 
 
+def _has_receiver(found: redislock.Result | None) -> bool:
+    """Return whether a request has added to an account. Then its refund changes all its accounts."""
+    return found is not None and any(found.amounts[each] > paid for each, paid in found.paid.items())
+
+
 @app.command()
-@with_stock
+@with_accounts
 def outcome(client: redislock.Client, name: Name, request_id: RequestId, stock: IsStock = False) -> Output:
     """Print the present state of a withdrawal, a deposit, a move, a reservation or an order.
 
@@ -323,12 +337,11 @@ def show_result(result: redislock.Result, text: str) -> Output:
 def show_change(result: redislock.Result, name: str, **texts: str) -> Output:
     """Return the output for a change of the account or stock `name`, with its attempts and duration.
 
-    `texts` contains the text for the status ``ok``, and can replace the texts for other statuses.
+    `texts` contains the texts for the statuses ``ok`` and ``missing``, and can replace the others.
     """
     refusals = {
         "insufficient": f"{name} has only {result.balance or 0:,}",
         "refunded": "the request was charged earlier, and then refunded",
-        "missing": _no_account(name),
         "overflow": f"the balance of {result.refused_by or name} would exceed {MAX_BALANCE:,}",
         "lock_busy": f"the account of {name} is locked by another caller; wait longer with --lock-wait",
         "lock_lost": "the lock expired before the commit; use a longer --lock-lease",
@@ -342,8 +355,17 @@ def show_change(result: redislock.Result, name: str, **texts: str) -> Output:
     return show_result(result, f"{text} ({cost})")
 
 
-def _no_account(user: str) -> str:
-    return f"{user} has no account; create one with: redislock init {shlex.quote(user)} BALANCE"
+def advise_on_key(key: str, pattern_option: str, create: str) -> str:
+    """Return what to do about a key that does not exist. The data may be in another key."""
+    return (
+        f"there is no key {key}. If your keys have other names, pass {pattern_option}. "
+        f"To create this key, run with the same options: redislock {create}"
+    )
+
+
+def _no_account(client: redislock.Client, user: str) -> str:
+    advice = advise_on_key(client.keys(user)["balance"], "--balance-key", f"init {shlex.quote(user)} BALANCE")
+    return f"{user} has no account; {advice}"
 
 
 def _list_amounts(amounts: Mapping[Any, int], template: str) -> str:

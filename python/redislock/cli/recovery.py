@@ -1,4 +1,4 @@
-"""The commands `relay` and `reconcile`: copy changes to a database, and compare it with Redis."""
+"""The commands `relay`, `reconcile` and `recovery`: copy changes to a database, and restore Redis."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ import redislock
 from redislock._base.extras import require_sql
 from redislock.cli._common import (
     DEFAULT_TIMEOUT,
+    BalanceKey,
     Json,
     Output,
     Prefix,
@@ -35,18 +36,21 @@ from redislock.cli._common import (
 from redislock.cli._group import (
     FAULT,
     REFUSED,
+    Group,
     UsageError,
     end_on_signals,
     print_error,
     print_text,
     print_warnings,
+    show_help,
 )
+from redislock.recovery.errors import NeedsForceError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
+    from redislock.recovery.comparison import Comparison
     from redislock.recovery.entries import Image
-    from redislock.recovery.reconcile import Difference
     from redislock.recovery.relay import Relay
 
 _INTERVAL: Final = 1.0  # seconds between two lines with the number of moved entries
@@ -57,11 +61,11 @@ Database = Annotated[
     option("URL", "Database of the relay: postgresql://... or sqlite:///file. Missing tables are created."),
 ]
 Moved = Annotated[bool, flag("The accounts have moved to this Redis server from another one.", "--moved")]
-BalanceKey = Annotated[
-    str | None, option("PATTERN", "Pattern of existing keys with balances, e.g. 'credit:{user}'.")
-]
 
 app = typer.Typer()
+switch = typer.Typer(
+    cls=Group, invoke_without_command=True, callback=show_help, help="Switch recovery on or off."
+)
 
 
 @app.command()
@@ -149,8 +153,10 @@ def _work(workers: Sequence[_Worker], timeout: float, *, once: bool) -> None:
             each.start()
         while any(each.is_alive() for each in workers) and not any(each.failure for each in workers):
             time.sleep(_POLL)
+            printer.print_warnings()
             if not once:
                 printer.print()
+    printer.print_warnings()
     for each in workers:
         each.stop.set()
     for each in workers:
@@ -166,8 +172,16 @@ class _Printer:
     def __init__(self, relays: Sequence[Relay]) -> None:
         self._relays = relays
         self._errors: set[str] = set()
+        self._warnings: set[str] = set()
         self._moved = 0
         self._due = 0.0
+
+    def print_warnings(self) -> None:
+        """Print the warnings that are new."""
+        warnings = {each.warning for each in self._relays} - {""}
+        for each in sorted(warnings - self._warnings):
+            print_error(each)
+        self._warnings = warnings
 
     def print(self) -> None:
         """Print what has changed."""
@@ -189,12 +203,14 @@ def reconcile(
         str | None,
         option(
             "SIDE",
-            "redis: switch recovery on, and copy all accounts and stock to the database. database: replace "
-            "them on Redis.",
+            "redis: replace the copy in the database. database: replace the accounts and stock on Redis.",
             choice("redis", "database"),
         ),
     ] = None,
-    yes: Annotated[bool, flag("With --trust: do not ask before data is replaced.", "--yes")] = False,
+    yes: Annotated[bool, flag("With --trust: print the warnings, but do not ask.", "--yes")] = False,
+    force: Annotated[
+        bool, flag("With --trust: continue although accounts or changes will be lost.", "--force")
+    ] = False,
     moved: Moved = False,
     stream: Stream = None,
     balance_key: BalanceKey = None,
@@ -207,49 +223,133 @@ def reconcile(
     """Compare Redis with the database that `redislock relay` fills, or replace one of them.
 
     Without --trust, the command prints the keys that differ, and their accounts. Clients can continue
-    meanwhile. With --trust database, they wait.
+    meanwhile. With --trust database, they wait. After --trust, recovery is on.
 
-    Exit code 1 if keys differ, or if you do not confirm.
+    Exit code 1 if keys differ, if you do not confirm, or if --force is needed.
 
     Examples:
-        redislock reconcile --database postgresql:///bank --trust redis
         redislock reconcile --database postgresql:///bank
-        redislock reconcile --database postgresql:///bank --trust database --yes
+        redislock reconcile --database postgresql:///bank --trust redis
+        redislock reconcile --database postgresql:///bank --trust database
     """
 
     def confirm(warning: str) -> None:
-        if not yes and not sys.stdin.isatty():
+        if yes:
+            print_error(f"warning: {warning}")
+        elif not sys.stdin.isatty():
             fail(f"nothing was replaced. {warning} To continue, add --yes")
-        if not yes and not typer.confirm(f"{warning} Continue?", err=True):
+        elif not typer.confirm(f"{warning} Continue?", err=True):
             fail("nothing was replaced")
 
-    if trust is None and (yes or moved):
-        invalid("--yes" if yes else "--moved", "needs --trust")
-    options = {"balance_key": balance_key, "stock_key": stock_key, "change_stream": stream or True}
-    with (
-        open_client(url, prefix, timeout, recovery=True, **options) as client,
-        open_relay(client, database, stream=stream, moved=moved, timeout=timeout) as relay,
-        print_warnings(logging.getLogger("redislock.relay")),
-    ):
-        from redislock.recovery.reconcile import compare, trust_database, trust_redis
+    for name, is_set in {"--yes": yes, "--force": force, "--moved": moved}.items():
+        if is_set and trust is None:
+            invalid(name, "needs --trust")
+    keys = {"balance_key": balance_key, "stock_key": stock_key}
+    with _open_command(url, prefix, timeout, database, stream, moved=moved, **keys) as relay:
+        from redislock.recovery.comparison import compare
+        from redislock.recovery.reconcile import trust_database, trust_redis
 
-        shown = relay.tables.url
         if trust == "redis":
-            text = f"recovery is on, and {shown} contains all accounts"
-            if not trust_redis(relay, confirm):
+            output = Output(
+                {"trusted": trust}, f"recovery is on, and {relay.tables.url} contains all accounts"
+            )
+            if not trust_redis(relay, confirm, force=force):
                 text = (
                     f"recovery is on; so far, there are no accounts with the prefix {relay.stream.prefix!r}"
                 )
-            output = Output({"trusted": trust}, text)
+                output = Output({"trusted": trust}, text)
         elif trust == "database":
-            trust_database(relay, confirm)
-            output = Output({"trusted": trust}, f"restored all accounts from {shown}")
+            trust_database(relay, confirm, force=force)
+            output = Output({"trusted": trust}, f"restored all accounts from {relay.tables.url}")
         else:
             output = _show_differences(relay, compare(relay))
     output.print(as_json=as_json)
 
 
-def _show_differences(relay: Relay, found: list[Difference]) -> Output:
+@switch.command()
+def enable(
+    *,
+    database: Database = None,
+    new: Annotated[
+        bool, flag("Allow a Redis without accounts. Keep this out of deploy scripts.", "--new")
+    ] = False,
+    stream: Stream = None,
+    balance_key: BalanceKey = None,
+    stock_key: StockKey = None,
+    url: Url = None,
+    prefix: Prefix = None,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+) -> None:
+    """Switch recovery on, and make the first copy of all accounts. If the copy exists, change nothing.
+
+    The command deletes nothing, so it can run at each deployment. Exit code 3 if the copy is stale, if Redis
+    is copied to another database, or if an operator must decide.
+
+    Examples:
+        redislock recovery enable --database postgresql:///bank
+        redislock recovery enable --database sqlite:///bank.db --new
+    """
+    with _open_command(
+        url, prefix, timeout, database, stream, balance_key=balance_key, stock_key=stock_key
+    ) as relay:
+        from redislock.recovery import switching
+
+        done = "has a first copy now" if switching.enable(relay, new=new) else "has a copy already"
+        print_text(f"recovery is on: {relay.tables.url} {done}")
+
+
+@switch.command()
+def disable(
+    *,
+    database: Database = None,
+    stream: Stream = None,
+    url: Url = None,
+    prefix: Prefix = None,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+) -> None:
+    """Switch recovery off, and mark the copy as stale, so that no relay restores it.
+
+    Afterwards, clients need recovery=False. The command deletes no account and no copy. If the database is
+    down, it still switches Redis over, and ends with exit code 3.
+
+    Examples:
+        redislock recovery disable --database postgresql:///bank
+    """
+    with _open_command(url, prefix, timeout, database, stream) as relay:
+        from redislock.recovery import switching
+
+        if warning := switching.disable(relay):
+            print_error(f"warning: {warning}")
+        print_text(f"recovery is off, and {relay.tables.url} is stale; start clients without recovery=True")
+
+
+@contextlib.contextmanager
+def _open_command(
+    url: str | None,
+    prefix: str | None,
+    timeout: float,
+    database: str | None,
+    stream: str | None,
+    *,
+    moved: bool = False,
+    **keys: Any,
+) -> Iterator[Relay]:
+    """Yield the relay for a command of an operator."""
+    with (
+        open_client(url, prefix, timeout, recovery=True, change_stream=stream or True, **keys) as client,
+        open_relay(client, database, stream=stream, moved=moved, timeout=timeout) as relay,
+        print_warnings(logging.getLogger("redislock.relay")),
+    ):
+        try:
+            yield relay
+        except NeedsForceError as error:
+            fail(str(error))
+
+
+def _show_differences(relay: Relay, comparison: Comparison) -> Output:
+    if comparison.refusal:
+        print_error(f"warning: {comparison.refusal}")
+    found = sorted(comparison.differences)
     if not found:
         return Output([], f"all accounts agree with {relay.tables.url}")
     data = [
@@ -283,10 +383,10 @@ def open_relay(client: redislock.Client, database: str | None, **options: Any) -
         raise UsageError("missing option '--database': a URL, e.g. sqlite:///bank.db")
     if client.url.startswith("memory:"):
         invalid("--url", "must be a Redis server; the data of memory:// exists only in its own process")
-    try:
-        require_sql()
-        from redislock.recovery.relay import Relay
+    require_sql()
+    from redislock.recovery.relay import Relay
 
+    try:
         return Relay(client, database, **options)
     except redislock.ConfigurationError as error:
         invalid("--database", error)

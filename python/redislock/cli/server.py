@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -25,6 +25,7 @@ from redislock.cli._common import (
 from redislock.cli._group import FAULT, end_on_signals, print_error, with_advice
 from redislock.probe import Probe
 from redislock.recovery.status import read_status
+from redislock.recovery.stream import find_streams
 
 if TYPE_CHECKING:
     from redislock._servers.group import ServerGroup
@@ -157,7 +158,8 @@ def health(
 ) -> Output:
     """Check a server and the relay, and warn of what can lose money.
 
-    Exit code 3 if the server cannot be reached.
+    Without --stream, it reads all keys in small steps to find the streams. Exit code 3 if the server cannot
+    be reached.
 
     Examples:
         redislock health
@@ -179,13 +181,26 @@ def health(
     try:
         if problem := probe.try_scripts():
             warnings.append(_describe_feature("withdraw", problem))
-        elif relay := read_status(client, stream):
-            data["relay"] = relay._asdict()
-            lines.append(relay.describe())
-            warnings += relay.warnings()
+        else:
+            _add_relays(client, stream, data, lines, warnings)
     except (redislock.ServerError, redislock.NotReplicatedError) as error:
         warnings.append(f"the state of the relay is unknown: {error}")
     return Output(data | {"warnings": warnings}, lambda: _print_health(lines, warnings))
+
+
+def _add_relays(
+    client: redislock.Client, stream: str | None, data: dict[str, Any], lines: list[str], warnings: list[str]
+) -> None:
+    """Add the status of this stream. Without a name, also add that of each stream that has one."""
+    if relay := read_status(client, stream):
+        data["relay"] = relay._asdict()
+        lines.append(relay.describe())
+        warnings += relay.warnings(stream)
+    for name in find_streams(client) if stream is None else ():
+        if relay := read_status(client, name):
+            data.setdefault("streams", {})[name] = relay._asdict()
+            lines.append(f"stream {name}: {relay.describe()}")
+            warnings += [f"stream {name}: {each}" for each in relay.warnings(name)]
 
 
 def _describe_server(found: redislock.Health, address: str) -> list[str]:

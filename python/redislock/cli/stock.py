@@ -10,7 +10,7 @@ import typer
 from redislock._base.limits import MAX_AMOUNT, MAX_NAME_LENGTH
 from redislock.cli._common import Output, argument, integer
 from redislock.cli._group import AmountCommand, Group, show_help
-from redislock.cli.accounts import IfMissing, show_change, show_result, with_stock
+from redislock.cli.accounts import IfMissing, advise_on_key, show_change, show_result, with_accounts
 
 if TYPE_CHECKING:
     import redislock
@@ -29,7 +29,7 @@ app = typer.Typer(cls=Group, invoke_without_command=True, callback=show_help, he
 
 
 @app.command()
-@with_stock
+@with_accounts
 def level(client: redislock.Client, sku: Sku) -> Output:
     """Print the stock level of an item.
 
@@ -40,11 +40,11 @@ def level(client: redislock.Client, sku: Sku) -> Output:
         redislock stock level tee --json
     """
     found = client.stock(sku).level()
-    return Output({"sku": sku, "level": found}, str(found), _no_stock(sku) if found is None else "")
+    return Output({"sku": sku, "level": found}, str(found), _no_stock(client, sku) if found is None else "")
 
 
 @app.command("set", cls=AmountCommand)
-@with_stock
+@with_accounts
 def set_level(
     client: redislock.Client,
     sku: Sku,
@@ -62,7 +62,7 @@ def set_level(
 
 
 @app.command(cls=AmountCommand)
-@with_stock
+@with_accounts
 def add(
     client: redislock.Client,
     sku: Sku,
@@ -78,8 +78,9 @@ def add(
     """
     result = client.stock(sku).add(units, delivery_id)
     added = f"added {units:,} to {sku}, {result.balance or 0:,} of {sku} left"
-    return show_change(result, sku, ok=added, missing=_no_stock(sku))
+    return show_change(result, sku, ok=added, missing=_no_stock(client, sku))
 
 
-def _no_stock(sku: str) -> str:
-    return f"{sku} does not exist; create it with: redislock stock set {shlex.quote(sku)} N"
+def _no_stock(client: redislock.Client, sku: str) -> str:
+    key = client.keys(client.stock(sku))["balance"]
+    return f"{sku} does not exist; {advise_on_key(key, '--stock-key', f'stock set {shlex.quote(sku)} N')}"

@@ -112,7 +112,7 @@ class SharedWorkload:
         """Create the data that the tasks need."""
 
     def report(self, client: redislock.Client) -> tuple[bool, Iterable[str]]:
-        """Return whether the result is correct, and the lines to print."""
+        """Return whether the result is correct, and the lines to print. The last is the conclusion."""
         raise NotImplementedError
 
     @property
@@ -175,9 +175,12 @@ class SharedWorkload:
             return
         with self.user_class.make_client(self.environment) as client:
             correct, lines = self.report(client)
-        for line in lines:
+        *details, conclusion = lines
+        for line in (*details, conclusion, ""):
             console_logger.info(line)
-        console_logger.info("")
+        run = run_of(self.environment)
+        if not run.conclusion:  # without accounts, this is the check that the web UI and the report show
+            run.passed, run.conclusion = correct, conclusion
         if not correct:
             self.environment.process_exit_code = 1
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from redislock._base.durations import to_seconds
 from redislock._base.strategies import ON_SQL_ONLY
 from redislock.load.multi_process import MultiProcessGenerator
+from redislock.load.report import PYTHON_LIMIT
 from redislock.load.session import Interrupted, Session
 from redislock.load.settings import DURATIONS, HISTORY_LIMIT, SLOWEST, LoadSettings
 from redislock.load.worker import make_generator, open_client
@@ -121,7 +122,7 @@ def _open_sql_session(stack: contextlib.ExitStack, url: str | None, settings: Lo
         raise ValueError(f"{settings.strategy} does not run on {client.dialect}")
     prefix = f"{settings.prefix}:"  # of the accounts' names, because a SQL database has no keys
     generator = SqlGenerator(client, settings, prefix)
-    notes = [_SQL_NOTE]
+    notes = [_SQL_NOTE, PYTHON_LIMIT]
     if settings.users > connections:
         notes.append(f"{settings.users:,} users shared {connections:,} connections to the database")
     return Session(client, generator, settings.with_balance(), notes=notes, name_prefix=prefix)

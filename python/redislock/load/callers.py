@@ -132,8 +132,9 @@ class Callers:
         """Wait until all threads have ended, for at most `seconds`. Return whether some are still running."""
         if self._running:
             self._busy.acquire(timeout=seconds)
-        with self.lock:
-            return bool(self._running)
+        # Without `lock`: Python 3.14 can raise a waiting Ctrl-C just after `with` has acquired a lock, and
+        # then never releases it.
+        return bool(self._running)
 
     def _wait_for_end(self) -> None:
         while self.wait(0.1):  # Python handles Ctrl-C only while the main thread runs

@@ -34,10 +34,21 @@ class Unit(NamedTuple):
         return _three_digits(value * self.factor)
 
     def column(self, values: Iterable[float]) -> Callable[[float | None], str]:
-        """Return a function that formats all numbers of a column with the same number of decimals."""
+        """Return a function that formats the numbers of a column.
+
+        They have the same number of decimals, but no decimals after the third significant digit.
+        """
         smallest = min((each * self.factor for each in values if each), default=10.0)
         decimals = min(max(1 - math.floor(math.log10(smallest)), 0), 3)
-        return lambda value: "-" if value is None else f"{value * self.factor:,.{decimals}f}"
+
+        def show(value: float | None) -> str:
+            if value is None:
+                return "-"
+            number = value * self.factor
+            exponent = int(f"{number:.2e}".partition("e")[2])  # after rounding: 99.99 has that of 100
+            return f"{number:,.{min(decimals, max(2 - exponent, 0))}f}"
+
+        return show
 
 
 RATE: Final = Unit("{:,.0f} withdrawals per second".format)

@@ -77,7 +77,7 @@ def as_svg(cells: Sequence[Cell], dimension: str | None, metric: Metric) -> str:
         axes = figure.add_axes((0.29, 0, 0.7, 1))
     else:
         figure = Figure(figsize=(_WIDTH, _HEIGHT))
-        axes = figure.add_axes((0.18, 0.18, 0.8, 0.78))
+        axes = figure.add_axes((0.24, 0.18, 0.74, 0.78))
     _fill(axes, cells, dimension, metric)
     if dimension is not None:
         _scale(axes, metric, [each.value(metric.name) for each in cells])
@@ -143,6 +143,8 @@ def _scale(axes: Any, metric: Metric, values: Sequence[float | None]) -> None:
     if present and 0 not in values and max(present) > _LOG_SCALE_FROM * min(present):
         axes.set_yscale("log")
         axes.minorticks_off()
+        for each in axes.get_shared_y_axes().get_siblings(axes):
+            each.set_ylabel("logarithmic scale", color=COLOURS["soft"])
     else:
         axes.set_ylim(0, 1.05 * axes.get_ylim()[1])
         axes.locator_params(axis="y", nbins=5, steps=[1, 2, 5, 10])

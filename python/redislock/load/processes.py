@@ -39,6 +39,8 @@ class WorkerProcess:
     """
 
     def __init__(self, module: str, job: Mapping[str, Any], changed: threading.Event) -> None:
+        if getattr(sys, "frozen", False):  # sys.executable would start the user's program again
+            raise redislock.ConfigurationError("a frozen program cannot start workers: use one process")
         self.ready = False
         self.snapshot: dict[str, Any] = {}
         self.report: dict[str, Any] | None = None

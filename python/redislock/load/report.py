@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from redislock.load.consistency import Consistency
     from redislock.load.settings import LoadSettings
 
-__all__ = ["COUNTERS", "Latency", "Progress", "Report"]
+__all__ = ["COUNTERS", "PYTHON_LIMIT", "Latency", "Progress", "Report"]
 
 COUNTERS: Final = ("attempts", "round_trips", "statements", "transactions", "missed")
 """The fields of `Report` that a load generator counts. They are summed over processes and over rounds.
@@ -17,6 +17,8 @@ COUNTERS: Final = ("attempts", "round_trips", "statements", "transactions", "mis
 A generator reports each counter under the same name. If some generator lacks a counter, give the field the
 default None. A row in `metrics` shows the counter in the table, JSON and CSV of `compare`.
 """
+PYTHON_LIMIT: Final = "Python may be the limit, because it uses only one core; the database may be faster"
+"""The note on every run with a SQL database."""
 _DECIDED: Final = ("ok", "insufficient", "missing")  # the other statuses mean that the caller gave up
 
 

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from redislock import CorruptBalanceError, Error, WrongTypeError
-from redislock._base.strategies import ON_SQL_ONLY
 from redislock.load.consistency import AccountRecord, check_account, combine
 from redislock.load.multi_process import MultiProcessGenerator
 from redislock.load.report import COUNTERS, Latency, Progress, Report
@@ -35,11 +34,6 @@ _DRAIN_TIMEOUT: Final = 1.0  # seconds to wait for withdrawals in flight after a
 _SEQUENTIAL_LIMIT: Final = 64  # up to this number of accounts, no thread pool is used
 _THREADS: Final = 16
 _MAX_READS: Final = 10  # number of times that a balance is read while it may still change
-_BUSY: Final = 0.5  # share of one core from which the Python threads take longer than the database
-_CLIENT_LIMIT: Final = (
-    "the client was the limit, because its Python threads used most of the one core that they share; "
-    "the database may be faster"
-)
 _T = TypeVar("_T")
 
 
@@ -100,10 +94,8 @@ class Session:
             _for_each(self._create_account, self._names)
             if isinstance(self._generator, MultiProcessGenerator):
                 self._generator.start()  # Ctrl-C does not raise `Interrupted` yet: there are no results
-            started, cpu_before = time.monotonic(), time.process_time()
             interrupted = self._step_to_end(on_progress)
-            cpu_share = (time.process_time() - cpu_before) / (time.monotonic() - started)
-            report = self._make_report(cpu_share, interrupted=interrupted)
+            report = self._make_report(interrupted=interrupted)
         except BaseException:
             try:
                 self._drain()
@@ -155,7 +147,7 @@ class Session:
             **{name: snapshot[name] for name in ("phase", "elapsed", "throughput", "operations", "statuses")},
         )
 
-    def _make_report(self, cpu_share: float, *, interrupted: bool) -> Report:
+    def _make_report(self, *, interrupted: bool) -> Report:
         results = self._generator.report()
         if results["fatal"] is not None:
             raise results["fatal"]
@@ -171,7 +163,7 @@ class Session:
             withdrawn=sum(each["taken"] for each in money.values()),
             errors=results["faults"],
             consistency=combine(findings),
-            notes=tuple(self._make_notes(results, cpu_share)),
+            notes=tuple(self._make_notes(results)),
             interrupted=interrupted,
             settings=self._settings,
             url=self._client.url,
@@ -202,14 +194,11 @@ class Session:
             entries = self._client.history(name)
         return end, entries
 
-    def _make_notes(self, results: dict[str, Any], cpu_share: float) -> Iterator[str]:
-        """Yield the notes. `cpu_share` is the CPU time of this process, divided by the length of the run."""
+    def _make_notes(self, results: dict[str, Any]) -> Iterator[str]:
         users = self._settings.users
         if users == 1 or self._settings.count == 1:
             yield NO_CONFLICT
         yield from self._notes
-        if self._settings.strategy in ON_SQL_ONLY and cpu_share >= _BUSY:
-            yield _CLIENT_LIMIT
         if results["longest_queue"] > 0:
             yield (
                 f"up to {results['longest_queue']:,} of {users:,} users waited for an exclusive connection; "

@@ -39,9 +39,9 @@ class LoadSettings:
     """Number of withdrawals in flight. Each user starts the next one when the previous one has ended."""
     accounts: int = 1
     """Number of accounts."""
-    keys: AccountChoice = "hot"
-    """How withdrawals are spread over the accounts: ``hot`` (always the first one), ``uniform`` or ``zipf``
-    (s = 0.99, the first account is used most)."""
+    keys: AccountChoice = "uniform"
+    """How withdrawals are spread over the accounts: ``uniform``, ``zipf`` (s = 0.99, the first account is
+    used most) or ``hot`` (always the first one)."""
     amount: int = 3
     """Amount of each withdrawal."""
     jitter: int = 0

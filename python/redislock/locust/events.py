@@ -14,8 +14,9 @@ from locust.stats import console_logger
 import redislock
 from redislock.locust import web
 from redislock.locust.checked_accounts import DEFAULT_HISTORY, AccountSet
-from redislock.locust.hosts import check_host, default_url, hide_passwords_in_reports
+from redislock.locust.hosts import check_host, default_url
 from redislock.locust.ramp_up import start_no_users_after_stop
+from redislock.locust.report import extend_reports, update_report_file
 from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 def listen() -> None:
     """Add the listeners of this package. Called once, when the package is imported."""
     locust.events.init.add_listener(_on_init)  # type: ignore[no-untyped-call]
-    hide_passwords_in_reports()
+    extend_reports()
 
 
 def _on_init(environment: Environment, **_: object) -> None:
@@ -145,3 +146,5 @@ def _on_quitting(environment: Environment, **_: object) -> None:
     elif run.running or isinstance(runner, MasterRunner):
         runner.quit()  # now, because the exit code needs the workers' last counts
     run.choose_exit_code()
+    if run.conclusion:  # never in a worker
+        update_report_file(environment)

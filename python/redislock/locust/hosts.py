@@ -6,13 +6,9 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import json
-import sys
 from typing import TYPE_CHECKING, Any, Final
 
-import locust.html
-import locust.web
 from jinja2.utils import htmlsafe_json_dumps
 from markupsafe import escape
 
@@ -91,16 +87,3 @@ def hide_passwords(text: str, environment: Environment) -> str:
                 for encode in _ENCODINGS:
                     text = text.replace(encode(host), encode(shown))
     return text
-
-
-def hide_passwords_in_reports() -> None:
-    """Replace Locust's function that creates reports. It has no event for this."""
-    create = locust.html.get_html_report
-
-    @functools.wraps(create)
-    def get_html_report(environment: Environment, *args: Any, **kwargs: Any) -> str:
-        return hide_passwords(create(environment, *args, **kwargs), environment)  # type: ignore[no-untyped-call]
-
-    for module in (locust.html, locust.web, sys.modules.get("locust.main")):
-        if getattr(module, "get_html_report", None) is create:
-            module.get_html_report = get_html_report  # type: ignore[union-attr]

@@ -153,7 +153,7 @@ class MeasuredClient:
     ) -> Result | None:
         """Charge a reservation, as `redislock.Client.confirm` does."""
         request = partial(self._target.confirm, budget, reservation_id, amount, **options)
-        return self._meter.confirm(request, budget, reservation_id, amount)
+        return self._meter.confirm(request, budget, reservation_id, amount, options.get("floor"))
 
     def refund(
         self,
@@ -234,7 +234,7 @@ class MeasuredReservation:
         """Charge the budgets, as `redislock.Reservation.confirm` does."""
         self._has_ended = True
         request = partial(self._reservation.confirm, amount, **options)
-        return self._meter.confirm(request, self._budgets, self._id, amount)
+        return self._meter.confirm(request, self._budgets, self._id, amount, options.get("floor"))
 
     def cancel(self, **options: Any) -> Result | None:
         """Return what is reserved."""
@@ -261,5 +261,5 @@ class MeasuredReservation:
     def __exit__(self, *error: object) -> None:
         if self._has_ended or self.result.replayed:
             self._reservation.__exit__(*error)  # does not return what another call has reserved
-        else:
-            self.cancel()
+        else:  # not `cancel`, after which the id of an order could not be used again
+            self._meter.call("cancel", self._reservation._cancel_own, _no_change)  # noqa: SLF001

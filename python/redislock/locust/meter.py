@@ -108,11 +108,16 @@ class Meter:
             return result
 
     def confirm(
-        self, request: Callable[[], Result], budget: Any, reservation_id: str | int, amount: Any
+        self,
+        request: Callable[[], Result],
+        budget: Any,
+        reservation_id: str | int,
+        amount: Any,
+        floor: int | None,
     ) -> Result | None:
         """Make a request that charges a reservation."""
         changes = partial(self.largest_changes, budget, reservation_id, amount, -1)
-        return self.call("confirm", request, changes, reservation_id=reservation_id)
+        return self.call("confirm", request, changes, reservation_id=reservation_id, floor=floor)
 
     def add_reservation(self, budgets: Mapping[Any, int], reservation_id: str | int) -> None:
         """Record which budgets a later `confirm` or `refund` of this request can change."""
@@ -131,7 +136,7 @@ class Meter:
         if isinstance(amount, Mapping):
             amounts = {**amounts, **_by_source(amount)}
         elif amount is not None:
-            amounts = dict.fromkeys(amounts, amount)
+            amounts = {source: amount if paid > 0 else -amount for source, paid in amounts.items()}
         return {source: sign * each for source, each in amounts.items()}
 
     def _add_money(self, name: str, changes: Changes, options: Mapping[str, Any], result: Any) -> None:
@@ -140,7 +145,7 @@ class Meter:
             changes = {source: _SIGNS[name] * amount for source, amount in result.amounts.items()}
         changes, key = _by_source(changes), _key_of(name, options)
         if key is not None and name != "refund":
-            paid = {source: -change for source, change in changes.items() if change and change < 0}
+            paid = {source: -change for source, change in changes.items() if change}  # negative if received
             self._recorder.add_payments(self._owner, key, paid)
         for user, change in changes.items():
             if not isinstance(user, str):  # a stock or a quota

@@ -78,6 +78,11 @@ class Run:
         return self._stopped_at is not None
 
     @property
+    def consistency(self) -> str:
+        """The result of the consistency check, or when it comes. Empty if there are no accounts."""
+        return self.conclusion or ("at the end of the run" if self.running and self.accounts.is_open else "")
+
+    @property
     def table(self) -> list[tuple[str, ...]]:
         """The results so far, with a header. Empty if there are none."""
         rows = self.totals.rows()

@@ -105,11 +105,10 @@ def _adapt(response: flask.Response, environment: Environment) -> flask.Response
 
 
 def _data(run: Run) -> dict[str, Any]:
-    waiting = "at the end of the run" if run.running and run.accounts.is_open else ""
     return {
         "running": run.running,
         "passed": run.passed,
-        "consistency": run.conclusion or waiting,
+        "consistency": run.consistency,
         "warning": run.warning,
         "table": run.table,
         "samples": [each._asdict() for each in run.totals.samples],

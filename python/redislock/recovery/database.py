@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -18,7 +19,7 @@ from redislock.recovery.errors import BusyError
 from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterator, Sequence
 
 _ROWS_FOR_COPY: Final = 50  # for fewer rows, INSERT is faster
 _ROWS_PER_COPY: Final = 500  # each statement shows other relays that this one is not frozen
@@ -37,6 +38,49 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE application_name = 'redislock relay' AND datname = current_database() AND usename = session_user
   AND xact_start IS NOT NULL AND wait_event_type = 'Client' AND state_change < now() - interval '2 s'
 """
+# Not true while it waits for its client, or for a standby.
+_IS_WORKING: Final = """
+SELECT 1 FROM pg_stat_activity
+WHERE pid = %s AND state = 'active' AND coalesce(wait_event_type, '') NOT IN ('Client', 'IPC')
+"""
+
+
+class _Connection(psycopg.Connection[Any]):
+    """Closes itself if the server is silent, unless another connection shows that a statement is running.
+
+    TCP does not notice a frozen server or proxy, and psycopg has no timeout for statements.
+    """
+
+    seconds = 0.0
+    """How long the server may be silent."""
+    open_another: Callable[[], _Connection] | None = None
+
+    def wait(self, gen: Any, *arguments: Any, **options: Any) -> Any:
+        """Run one exchange with the server. psycopg calls this for each of them."""
+        try:
+            return super().wait(self._until_silence(gen), *arguments, **options)
+        except TimeoutError:
+            self.close()
+            raise psycopg.OperationalError(f"no answer for {self.seconds:g} s") from None
+
+    def _until_silence(self, exchange: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+        ready, heard_at = None, time.monotonic()
+        while True:
+            try:
+                ready = yield exchange.send(ready)  # 0 after each 0.1 s without an event
+            except StopIteration as end:
+                return end.value
+            is_silent = not ready and time.monotonic() > heard_at + self.seconds
+            if is_silent and not self._is_working():
+                raise TimeoutError
+            if ready or is_silent:
+                heard_at = time.monotonic()
+
+    def _is_working(self) -> bool:
+        if self.open_another is not None:
+            with contextlib.suppress(psycopg.Error), self.open_another() as other:
+                return other.execute(_IS_WORKING, [self.info.backend_pid]).fetchone() is not None
+        return False
 
 
 class Database:
@@ -44,7 +88,7 @@ class Database:
 
     Args:
         url: ``postgresql://...`` or ``sqlite:///file``.
-        timeout: seconds to wait for a connection, or for SQLite's lock.
+        timeout: seconds to wait for a connection, for a silent server, or for SQLite's lock.
         tables: the tables to create. Default: those of the relay.
     """
 
@@ -168,10 +212,16 @@ def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
     seconds = max(2, int(timeout))
     limits = {"connect_timeout": seconds, "keepalives_idle": seconds, "tcp_user_timeout": 1000 * seconds}
 
-    def connect() -> psycopg.Connection[Any]:
+    def open_connection() -> _Connection:
         # Prepared statements would keep plans that were made while the tables were small.
         parameters = {**limits, **given, "client_encoding": "UTF8"}
-        connection = psycopg.connect(**parameters, autocommit=True, prepare_threshold=None)
+        connection = _Connection.connect(**parameters, autocommit=True, prepare_threshold=None)
+        connection.seconds = seconds
+        return connection
+
+    def connect() -> _Connection:
+        connection = open_connection()
+        connection.open_another = open_connection
         connection.execute(_SETTINGS)
         # For bytes, COPY would use a wrapper that is written in Python.
         connection.adapters.register_dumper(None, connection.adapters.get_dumper(bytes, PyFormat.BINARY))

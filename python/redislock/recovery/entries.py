@@ -13,7 +13,7 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redislock.recovery.errors import RefusedError
+from redislock.recovery.errors import MissingChangesError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -134,9 +134,9 @@ def images_of(entries: Iterable[Entry]) -> dict[str, Image]:
         try:
             apply_writes(images, json.loads(entry.fields.get("writes", "[]")))
         except (ValueError, TypeError):  # skipping it would acknowledge a change that cannot be restored
-            raise RefusedError(
+            raise MissingChangesError(
                 f"the writes of the entry {to_id(entry.position)} cannot be read. Use the clients' version "
-                "of redislock. If another program has added the entry, run `redislock reconcile --trust "
-                "redis`. If Redis has also lost data, use `--trust database` instead"
+                "of redislock, and run `redislock reconcile --trust redis`. If Redis has also lost data, "
+                "use `--trust database` instead"
             ) from None
     return images

@@ -9,12 +9,20 @@ class RefusedError(redislock.Error):
     """Redis and the database contradict each other. The message says what the operator must do."""
 
 
+class MissingChangesError(RefusedError):
+    """Redis has had changes that the copy lacks, and that no relay can copy any more."""
+
+
+class NeedsForceError(RefusedError):
+    """A command would destroy data that are probably needed, so it has changed nothing."""
+
+
 class ConflictError(redislock.Error):
     """Redis or the database has changed since it was read, so nothing was written. Begin again."""
 
     def __init__(self) -> None:
         super().__init__(
-            "Redis was restarted or restored meanwhile, or another `reconcile` has run; run the command again"
+            "Redis was restarted or restored meanwhile, or another command has run; run the command again"
         )
 
 

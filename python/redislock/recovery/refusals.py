@@ -1,11 +1,11 @@
-"""The cases in which the relay cannot know which side is right. Then it changes neither of them."""
+"""The cases in which the relay cannot know which side is right. Then it copies and restores nothing."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from redislock.recovery.entries import ZERO, advance, to_position
-from redislock.recovery.errors import RefusedError
+from redislock.recovery.errors import MissingChangesError, RefusedError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from redislock.recovery.stream import Stream, View
     from redislock.recovery.tables import Tables
 
+ENABLE: Final = "redislock recovery enable"
 TRUST_REDIS: Final = "redislock reconcile --trust redis"
 TRUST_DATABASE: Final = "redislock reconcile --trust database"
 _AFTER_A_LOSS: Final = f"if Redis has lost data or has loaded an old snapshot, run `{TRUST_DATABASE}`"
@@ -44,6 +45,24 @@ def has_gap(view: View) -> bool:
     return first != advance(before, 1) or last != advance(before, len(view.entries))
 
 
+def can_copy(state: State, view: View) -> bool:
+    """Return whether the entries of the view continue the copy."""
+    return follows(state, view) and not has_gap(view)
+
+
+def lacks_changes(ends: Mapping[str, str], view: View) -> bool:
+    """Return whether a relay has copied or restored something that the epochs of this database lack."""
+    return bool(view.token and view.copied > ends.get(view.token, ZERO)) or view.restoring not in ("", *ends)
+
+
+def stale_copy(tables: Tables, reason: str) -> RefusedError:
+    """Return the refusal to restore a stale copy."""
+    return RefusedError(
+        f"the copy in {tables.url} is stale, so no relay restores it until you trust one side. Trusting the "
+        f"database needs --force. The cause: {reason}"
+    )
+
+
 def check_owner(stream: Stream, tables: Tables, states: Mapping[str, State], *, moved: bool) -> None:
     """Refuse a database that belongs to another prefix or, unless `moved`, to another server."""
     for state in states.values():
@@ -55,7 +74,7 @@ def check_owner(stream: Stream, tables: Tables, states: Mapping[str, State], *, 
         if state.stream == stream.key and state.address != stream.address and not moved:
             raise RefusedError(
                 f"{tables.url} belongs to Redis at {state.address}, not {stream.address}; check --url and "
-                "--database, or add --moved if the accounts have moved to this server"
+                "--database. Only if the accounts have moved from there to here, run a relay with --moved"
             )
 
 
@@ -65,8 +84,11 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
     may_be_old = state is not None and state.complete and not follows(state, view)
     if view.guard.mode == "manual":
         otherwise = f"; but {_AFTER_A_LOSS}" if may_be_old else ""
+        if not view.has_guard("manual") and not (state and state.complete):
+            otherwise = f"; but Redis was restarted since, so check its data, and run `{TRUST_REDIS}`"
         raise RefusedError(
-            f"`redislock reconcile --trust` is running; if it was interrupted, run it again{otherwise}"
+            "`redislock reconcile --trust` or `redislock recovery` is running; if it was interrupted, run it "
+            f"again{otherwise}"
         )
     if state is None:
         if view.has_hash:
@@ -75,29 +97,46 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
                 f"--database and --stream; only if the copy is lost, run `{TRUST_REDIS}`"
             )
         return
+    if state.stale:
+        if view.has_hash:
+            raise stale_copy(tables, state.stale)
+        return
     if not is_in_use(state, view):
         _check_restore(stream, tables, state, view)
+    if state.address != stream.address and not follows(state, view):
+        _check_move(tables, state, view)
     if has_gap(view):
         advice = _CHOOSE if may_be_old else f"run `{TRUST_REDIS}`"
-        raise RefusedError(f"entries of {stream.key} were deleted before a relay had copied them; {advice}")
+        raise MissingChangesError(
+            f"entries of {stream.key} were deleted before a relay had copied them; {advice}"
+        )
+
+
+def _check_move(tables: Tables, state: State, view: View) -> None:
+    """Refuse a server that has been in use while the copy belonged to another one."""
+    has_newer_entries = view.last > tables.epoch_ends(state).get(view.token, ZERO)
+    if has_newer_entries or (view.entries and tables.find_late(state, view.entries)):
+        raise RefusedError(
+            f"this Redis has changes that --moved would undo, because the copy was used at {state.address}. "
+            f"If this one is right, run `{TRUST_REDIS} --moved`; otherwise `{TRUST_DATABASE} --moved`"
+        )
 
 
 def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> None:
     if not state.complete:
         raise RefusedError(
             f"Redis was restarted or replaced before the first copy was complete; make sure that it has its "
-            f"data, if necessary from a backup, and run `{TRUST_REDIS}` again"
+            f"data, if necessary from a backup, and run `{TRUST_REDIS}`"
         )
-    ends = tables.epoch_ends(state)
-    if (view.token and view.copied > ends.get(view.token, ZERO)) or view.restoring not in ("", *ends):
-        raise RefusedError(
+    if lacks_changes(tables.epoch_ends(state), view):
+        raise MissingChangesError(
             f"{tables.url} lacks changes that a relay has copied from this Redis, or Redis has a snapshot "
             "from before the last `--trust redis`. All relays must use the same database: check --database, "
             f"and restore a newer backup if it has lost commits. Otherwise, {_CHOOSE}"
         )
     # This is checked until the restore begins: a client can create an account just before the guard closes.
     must_be_empty = not view.token and not view.restoring
-    if must_be_empty and any(stream.images(view, keys) for keys in stream.scan(view, state.layout)):
+    if must_be_empty and stream.has_keys(view, state.layout):
         raise RefusedError(
             f"Redis contains accounts, but no sign that they were copied to {tables.url}; {_CHOOSE}"
         )

@@ -6,6 +6,7 @@ was read is still true. So several relays can work at the same time, and each ca
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import gc
 import json
@@ -16,8 +17,8 @@ from typing import TYPE_CHECKING, Final
 
 import redislock
 from redislock.recovery import refusals
-from redislock.recovery.entries import to_id
-from redislock.recovery.errors import ConflictError, RefusedError
+from redislock.recovery.entries import epoch_of, to_id
+from redislock.recovery.errors import ConflictError, MissingChangesError, RefusedError
 from redislock.recovery.stream import Stream
 from redislock.recovery.tables import Place, Tables
 
@@ -38,6 +39,8 @@ _CONFLICT_PAUSE: Final = 0.02
 _ERROR_PAUSE: Final = 0.2
 _REPORT_INTERVAL: Final = 1.0
 
+_MAX_RECOVERIES: Final = 10  # in a minute; more cause a warning
+
 
 class Relay:
     """Copies one change stream to a database, and restores what Redis has lost. Use it in one thread only.
@@ -48,7 +51,7 @@ class Relay:
         stream: what the clients pass as `change_stream`, if it is a name.
         batch: maximum number of entries per transaction.
         moved: whether the accounts may have moved to this server from another address.
-        timeout: seconds to wait for a connection to the database.
+        timeout: seconds to wait for the database, unless it is working on a statement.
     """
 
     def __init__(
@@ -70,6 +73,12 @@ class Relay:
         """Entries that this relay has copied."""
         self.error = ""
         """Why the last step of `run` or `drain` has failed, or empty."""
+        self.warning = ""
+        """What the operator must know although the relay works, or empty."""
+        self._epoch: int | None = None
+        self._recoveries: collections.deque[float] = collections.deque(
+            maxlen=_MAX_RECOVERIES + 1
+        )  # their times
         self._restored = 0
         self._name = secrets.token_hex(8)
         self._report_at = 0.0
@@ -101,8 +110,11 @@ class Relay:
             time.sleep(_ERROR_PAUSE if self.error else 0)
         return True
 
-    def step(self) -> bool:
+    def step(self, *, marks: bool = True) -> bool:
         """Make one change. Return False if there was nothing to do.
+
+        With `marks`, it marks the copy as stale if Redis shows that it lacks changes. Redis may lose this
+        evidence with its next restart.
 
         Raises:
             RefusedError: an operator must decide.
@@ -111,7 +123,15 @@ class Relay:
         gc.disable()  # a batch has many objects and no cycles, so collections would only cost time
         try:
             state = self.read_state()
-            return self._work(state, self.stream.read(state.position if state else "", self.batch))
+            view = self.stream.read(state.position if state else "", self.batch)
+            self.warning = self._find_warning(state, view)
+            try:
+                return self._work(state, view)
+            except MissingChangesError as error:
+                if not (marks and state and state.complete and state.address == self.stream.address):
+                    raise
+                self.tables.update(state, stale=str(error))
+                raise refusals.stale_copy(self.tables, str(error)) from None
         except ConflictError:  # another relay has made progress, or Redis has changed
             time.sleep(_CONFLICT_PAUSE)
             return True
@@ -124,18 +144,24 @@ class Relay:
         refusals.check_owner(self.stream, self.tables, states, moved=self.may_move)
         return states.get(self.stream.key)
 
-    def _work(self, state: State | None, view: View) -> bool:
+    def check(self, state: State | None, view: View) -> None:
+        """Raise `RefusedError` if an operator must decide."""
         try:
             refusals.check(self.stream, self.tables, state, view)
         except RefusedError:
             self.tables.check(state)  # Redis may only be newer than the state that was read
             raise
+
+    def _work(self, state: State | None, view: View) -> bool:
+        self.check(state, view)
         if state is None:
             return self.append(view)
         if state.address != self.stream.address:
             self.tables.update(state, address=self.stream.address)
             return True
         self.may_move = False  # otherwise, two relays could move the accounts back and forth
+        if state.stale:
+            return self.append(view)
         if refusals.is_in_use(state, view):
             return self.copy(state, view)
         self._recover(state, view)
@@ -190,25 +216,41 @@ class Relay:
             logger.warning("%s was restarted, replaced or emptied: restored %d keys", url, self._restored)
             self._restored = 0
 
+    def _find_warning(self, state: State | None, view: View) -> str:
+        if state is None or state.stale:
+            copy = "no copy" if state is None else "only a stale copy"
+            warning = f"recovery is off for {self.stream.key}: {self.tables.url} has {copy}"
+            return "" if view.has_hash else f"{warning}, so this relay will restore nothing"
+        if self._epoch not in (None, epoch := epoch_of(state.position)):
+            self._recoveries.append(time.monotonic())
+        self._epoch = epoch
+        if len(self._recoveries) <= _MAX_RECOVERIES or self._recoveries[0] < time.monotonic() - 60:
+            return ""
+        return (
+            f"more than {_MAX_RECOVERIES} recoveries in a minute: two servers may share the address "
+            f"{self.stream.address}, and undo each other's changes; stop the old one"
+        )
+
     def _try_step(self) -> bool:
-        """Do a step, and tell `redislock health` how it went. Return whether to continue at once."""
-        previous, has_worked = self.error, False
+        """Do a step, and report it for `redislock health`. Return whether to continue at once."""
+        previous, has_worked, is_down = (self.error, self.warning), False, False
         try:
             has_worked, self.error = self.step(), ""
         except redislock.ConfigurationError:
             raise
         except redislock.Error as error:
-            self.error = str(error)
-        if self.error != previous or time.monotonic() >= self._report_at:
+            self.error, is_down = str(error), isinstance(error, redislock.ConnectionError)
+        if (self.error, self.warning) != previous or time.monotonic() >= self._report_at:
             self._report_at = time.monotonic() + _REPORT_INTERVAL
-            self._report()
+            self._report(asks_database=not is_down)  # otherwise, the last report would expire meanwhile
         return has_worked
 
-    def _report(self) -> None:
+    def _report(self, *, asks_database: bool = True) -> None:
         # As JSON text, the message can contain any character.
         report: dict[str, object] = {"problem": json.dumps(self.error)}
         with contextlib.suppress(redislock.Error):
-            if state := self.tables.state():
-                report |= {"restorable": bool(state.complete), "late": self.tables.count_late()}
+            if asks_database and (state := self.tables.state()):
+                report |= {"late": self.tables.count_late(), "warning": json.dumps(self.warning)}
+                report |= {} if state.stale else {"restorable": bool(state.complete)}
         with contextlib.suppress(redislock.Error):
             self.stream.call("report", relay=self._name, report=report)

@@ -37,7 +37,9 @@ class State(NamedTuple):
     digest: str
     """Of this entry. Empty at the start of an epoch."""
     complete: str
-    """The position at which the last `reconcile --trust` has ended. Empty during the first copy."""
+    """The position at which the first copy or the last `reconcile --trust` has ended. Empty until then."""
+    stale: str = ""
+    """Why the copy lacks changes, so that no relay may restore it. Empty unless this is known."""
 
 
 relay_state = Table(
@@ -104,6 +106,7 @@ def _table_of_changes(name: str, *more: Column[str]) -> Table:
         Column("action", Text),
         Column("request", Text),
         Column("memo", Text),
+        Column("buyer", Text),
         *more,
         PrimaryKeyConstraint("stream", "entry_id", "digest", "n"),
     )
@@ -126,7 +129,7 @@ FROM (
   SELECT *,
     CAST(sum(refund) OVER (PARTITION BY stream, sku, order_id, is_naive, nth) AS bigint) AS returned_qty
   FROM (
-    SELECT stream, request AS order_id, account AS sku, memo AS user_id, at AS created_at, amount,
+    SELECT stream, request AS order_id, account AS sku, buyer AS user_id, at AS created_at, amount,
       action = 'naive' AS is_naive,
       CASE WHEN action = 'refund' THEN amount ELSE 0 END AS refund,
       count(nullif(action, 'refund'))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from typing import NamedTuple
 
 import redislock
@@ -29,6 +30,8 @@ class RelayStatus(NamedTuple):
     """Changes that a server accepted after it had been replaced. They do not count."""
     problems: list[str]
     """Why relays cannot work."""
+    notices: list[str]
+    """What relays warn of, although they work."""
 
     def describe(self) -> str:
         """Return one line for people."""
@@ -36,20 +39,21 @@ class RelayStatus(NamedTuple):
         behind = f"{self.behind:,} changes behind, for {self.delay:.1f} s" if self.behind else "up to date"
         return f"relay: {state}, {behind}, recovery is {'on' if self.recovery else 'off'}"
 
-    def warnings(self) -> list[str]:
-        """Return what somebody should look at."""
-        found = [f"a relay cannot work: {each}" for each in self.problems]
+    def warnings(self, stream: str | None = None) -> list[str]:
+        """Return what somebody should look at. `stream` is the name of the stream, if it has one."""
+        options = f"--database URL --stream {shlex.quote(stream)}" if stream else "--database URL"
+        found = [f"a relay cannot work: {each}" for each in self.problems] + self.notices
         if self.waiting:
             found.append("all calls wait until a relay has restored the accounts")
         if not self.running:
-            found.append("no relay runs: start one with redislock relay --database URL")
+            found.append(f"no relay runs: start one with redislock relay {options}")
         elif self.recovery and not self.restorable and not self.problems:
             found.append(
-                "the first copy is not complete; wait for it, or repeat: redislock reconcile --trust redis"
+                f"the first copy is not complete; wait for it, or run redislock recovery enable {options}"
             )
         if self.late:
             found.append(
-                f"{self.late} changes came too late and do not count; see the table redislock_late_changes"
+                f"{self.late} changes came too late, and may not count; see the table redislock_late_changes"
             )
         return found
 
@@ -79,4 +83,5 @@ def read_status(client: redislock.Client, stream: str | None = None) -> RelaySta
         delay=max([0, *(found["now"] - each for each in times if each)]) / 1000,
         late=max((each.get("late", 0) for each in reports), default=0),
         problems=sorted({json.loads(each["problem"]) for each in reports} - {""}),
+        notices=sorted({json.loads(each["warning"]) for each in reports if "warning" in each} - {""}),
     )

@@ -106,9 +106,13 @@ class Stream:
             raise ConflictError
         return result
 
-    def read(self, position: str, count: int, expected: View | None = None) -> View:
-        """Return the hash and at most `count` entries. `position` is the database's; empty if it has none."""
-        found = self.call("read", expected, id=position and to_id(position), count=count)
+    def read(self, position: str, count: int, expected: View | None = None, after: str = "") -> View:
+        """Return the hash and at most `count` entries: the oldest ones, or those `after` a position.
+
+        `position` is the database's; empty if it has none.
+        """
+        start = {"after": to_id(after)} if after else {}
+        found = self.call("read", expected, (), id=position and to_id(position), count=count, **start)
         if (position or found["has_hash"]) and not found["server"]:
             raise redislock.ConfigurationError(
                 f"recovery needs INFO replication in scripts, which {self.client.url} does not allow; allow "
@@ -181,6 +185,10 @@ class Stream:
                 if keys := [each for each in found["keys"] if not self.tag or _hash_tag(each) == self.tag]:
                     yield keys
 
+    def has_keys(self, view: View, layout: str) -> bool:
+        """Return whether Redis has any key that a relay would copy."""
+        return any(self.images(view, keys) for keys in self.scan(view, layout))
+
     def images(self, view: View, keys: Iterable[str], *, append: bool = False) -> dict[str, Image]:
         """Return those of the keys that are strings or sorted sets, or `append` them to the stream."""
         images: dict[str, Image] = {}
@@ -192,6 +200,23 @@ class Stream:
         return images
 
 
+def find_streams(client: redislock.Client) -> list[str]:
+    """Return the names of the streams that have a recovery hash or a running relay. This reads all keys."""
+    pattern = quote_pattern(Stream(client).key.removesuffix("changes")) + "*:changes:*"
+    names, cursor = set(), ""
+    while True:
+        keys, cursor = client._run(client._accounts.scan_keys(pattern, cursor))
+        ours = (each for each in keys if each.endswith((":changes:recovery", ":changes:status")))
+        names |= {client._accounts.owner_of(each.encode()) for each in ours}
+        if not cursor:
+            return sorted(each for each in names if each)
+
+
+def quote_pattern(text: str) -> str:
+    """Return a pattern for SCAN that matches only this text."""
+    return re.sub(r"[][*?\\]", r"\\\g<0>", text)
+
+
 def _hash_tag(key: str) -> str:
     """Return the part of a key that decides its slot in a cluster, or an empty string."""
     found = re.match(r"[^{]*\{([^}]*)\}", key)
@@ -200,9 +225,7 @@ def _hash_tag(key: str) -> str:
 
 def _address_of(url: str) -> str:
     """Return what identifies a server in the URL of a client, which shows a password as ``***``."""
-    scheme, _, rest = url.partition("://")
+    _, _, rest = url.partition("://")
     _, _, rest = rest.rpartition("***@")
-    if scheme.endswith("+sentinel"):  # the Sentinels can change
-        _, _, service = rest.partition("/")
-        return f"service {service}"
-    return ",".join(sorted(rest.split(",")))
+    hosts, slash, path = rest.partition("/")  # the name of a Sentinels' service alone is not unique
+    return ",".join(sorted(hosts.split(","))) + slash + path

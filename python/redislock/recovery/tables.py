@@ -85,6 +85,7 @@ class Tables:
             columns.position == old.position,
             columns.address == old.address,
             columns.complete == old.complete,
+            columns.stale == old.stale,
         )
         with self.database.transaction() as db:
             if db.execute(update, new._asdict()).rowcount != 1:
@@ -206,6 +207,7 @@ class Tables:
                 _to_text(entry.fields.get("strategy")),
                 _to_text(entry.fields.get("id")),
                 _to_text(entry.fields.get("memo")),
+                _to_text(change.get("buyer")),
             )
             for entry in entries
             for n, change in enumerate(entry.changes)
@@ -224,7 +226,13 @@ class Tables:
         self.report_late(state, entries)
 
     def report_late(self, state: State, entries: Sequence[Entry]) -> None:
-        """Store the changes of entries that were never copied, and follow their epoch or reuse a position."""
+        """Store the changes of the late ones among these entries."""
+        rows = self._change_rows(self.find_late(state, entries))
+        with self._change(state, state) as db:
+            self.database.upsert(db, late_changes, [(*row, None) for row in rows])
+
+    def find_late(self, state: State, entries: Sequence[Entry]) -> list[Entry]:
+        """Return the entries that were never copied, and follow their epoch or reuse a position."""
         ends = {epoch_of(end): end for end in self.epoch_ends(state).values()}
         changes = account_changes.c
         # PostgreSQL refuses BETWEEN with parameters that have a collation.
@@ -233,14 +241,12 @@ class Tables:
         # A position can have several digests: epochs begin again if the row of the state was deleted.
         copied = {(row.entry_id, row.digest) for row in self.database.read(query)}
         used = {position for position, _ in copied}
-        late = [
+        return [
             each
             for each in entries
             if (each.position, each.digest) not in copied
             and (each.position in used or each.position > ends.get(epoch_of(each.position), ZERO))
         ]
-        with self._change(state, state) as db:
-            self.database.upsert(db, late_changes, [(*row, None) for row in self._change_rows(late)])
 
     def count_late(self) -> int:
         """Return the number of late changes that nobody has handled."""
@@ -277,13 +283,19 @@ class Tables:
 
     # ---- Comparing
 
-    def images(self, names: Sequence[str], position: str) -> tuple[dict[str, Image], set[str]]:
-        """Return the images of some keys, and the names of those that were written after `position`."""
-        query = sa.select(redis_keys).where(redis_keys.c.id.in_([self._id_of(each) for each in names]))
-        keys = self.database.read(query)
-        images = _to_images(keys, self._members_of(keys, "", None), replaces=True)
-        keys = self.database.read(query)  # again, because the members may have changed in between
-        return images, {each.name.decode("latin-1") for each in keys if each.position > position}
+    def images(self, names: Sequence[str]) -> dict[str, Image]:
+        """Return the images of some keys, also of deleted ones."""
+        keys = self._rows_of(names)
+        return _to_images(keys, self._members_of(keys, "", None), replaces=True)
+
+    def written_after(self, names: Sequence[str], position: str) -> set[str]:
+        """Return those of the keys that were written after a position."""
+        return {each.name.decode("latin-1") for each in self._rows_of(names) if each.position > position}
+
+    def _rows_of(self, names: Sequence[str]) -> Sequence[sa.Row[Any]]:
+        return self.database.read(
+            sa.select(redis_keys).where(redis_keys.c.id.in_([*map(self._id_of, names)]))
+        )
 
     def names(self) -> Iterator[list[str]]:
         """Yield lists with the names of all keys."""

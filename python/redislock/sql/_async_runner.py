@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import weakref
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
+import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
+from sqlalchemy.util import greenlet_spawn
 
-from redislock.sql._call import FAILURES
+from redislock._base.errors import ConfigurationError
+from redislock.sql._call import FAILURES, ConnectionInUseError, wait_until_unused
+from redislock.sql._database import for_call
 
 if TYPE_CHECKING:
     from redislock.sql._call import Call
@@ -17,6 +22,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Engine: TypeAlias = AsyncEngine
 Connection: TypeAlias = AsyncConnection | AsyncSession
+
+_loops: weakref.WeakKeyDictionary[sa.Pool, asyncio.AbstractEventLoop] = weakref.WeakKeyDictionary()
+"""The event loop of each pool. Tasks of other loops cannot wait for its connections."""
 
 
 class Runner:
@@ -28,13 +36,22 @@ class Runner:
 
     def __init__(self, database: Database) -> None:
         self._database = database
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._old_pool: sa.Pool | None = None  # connections that were in use still return to it
         self._tasks: set[asyncio.Task[Any]] = set()
         self._permits = asyncio.Semaphore(database.max_calls)
 
     async def run(self, call: Call[T], connection: Connection | None) -> T:
         """Return the result of the call's work."""
-        if connection is not None:
-            return await _to_connection(connection).run_sync(call.run_in)
+        replaced = self._use_running_loop()
+        try:
+            return await (self._run_alone(call) if connection is None else _run_in(call, connection))
+        finally:
+            if replaced is not None:  # not before the call: the caller's transaction could end meanwhile
+                earlier, self._old_pool = self._old_pool, replaced
+                await _close(earlier, replaced)
+
+    async def _run_alone(self, call: Call[T]) -> T:
         task = asyncio.ensure_future(self._make_attempts(call))
         self._tasks.add(task)
         task.add_done_callback(self._forget)
@@ -55,16 +72,37 @@ class Runner:
         if self._tasks:
             await asyncio.wait(self._tasks)
         if self._database.is_own:
+            await _close(self._old_pool)
             await self._database.engine.dispose()
 
+    def _use_running_loop(self) -> sa.Pool | None:
+        """Replace what belongs to an earlier event loop, or raise an error. Return a pool to be closed."""
+        self._database.check_process()
+        loop, engine = asyncio.get_running_loop(), self._database.engine.sync_engine
+        pool = engine.pool
+        if (earlier := _loops.setdefault(pool, loop)) is not loop:
+            if not earlier.is_closed() or not (self._database.is_own or isinstance(pool, sa.NullPool)):
+                raise ConfigurationError(
+                    "the engine belongs to another event loop; create a client and an engine in each loop, "
+                    "or call await client.engine.dispose() before you change the loop"
+                )
+            if self._database.is_own:
+                engine.dispose(close=False)  # replaces the pool at once, before another task can use it
+            _loops[engine.pool] = loop
+        if self._loop is not loop:
+            self._loop, self._tasks = loop, set()
+            self._permits = asyncio.Semaphore(self._database.max_calls)
+        return None if pool is engine.pool else pool
+
     async def _make_attempts(self, call: Call[T]) -> T:
-        engine: AsyncEngine = self._database.engine_for_calls
+        engine: AsyncEngine = self._database.engine
         while True:
             try:
                 async with self._permits if call.is_limited else contextlib.nullcontext():
                     call.prepare_attempt()
-                    async with engine.connect() as own:
-                        return await own.run_sync(call.attempt)
+                    with for_call():
+                        async with engine.connect() as own:
+                            return await own.run_sync(call.attempt)
             except FAILURES as error:
                 pause = call.pause_after(error)
             await asyncio.sleep(pause)
@@ -73,6 +111,22 @@ class Runner:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()  # otherwise asyncio logs the error of a call that has given up
+
+
+async def _close(*pools: sa.Pool | None) -> None:
+    for each in filter(None, pools):
+        await greenlet_spawn(each.dispose)
+
+
+async def _run_in(call: Call[T], connection: Connection) -> T:
+    call.task = asyncio.current_task()
+    try:
+        return await _to_connection(connection).run_sync(call.run_in)
+    except ConnectionInUseError as error:
+        # `asyncio.gather` raises at the first error, and its caller then rolls back. A session refuses this
+        # while the other call is still getting its connection.
+        await wait_until_unused(error.used, call.remaining)
+        raise
 
 
 def _to_connection(given: object) -> Connection:

@@ -6,13 +6,17 @@ itself gets no reply, the outcome is unknown, and only a call with an idempotenc
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import dataclasses
+import math
 import random
 import time
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.util import await_only
 
 from redislock import _core
 from redislock._base.errors import (
@@ -22,6 +26,7 @@ from redislock._base.errors import (
 )
 from redislock._base.waiters import closed_error
 from redislock.sql import _errors
+from redislock.sql._database import check_process_of
 from redislock.sql._errors import CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT, STATEMENT_TIMEOUT, RefusedError
 from redislock.sql._migration import has_tables, missing_tables
 from redislock.sql._request import Outcome
@@ -29,7 +34,7 @@ from redislock.sql._strategies import VersionChangedError
 from redislock.sql._transactions import Limits, OwnTransaction, Savepoint
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from redislock._base.errors import Error
     from redislock.sql._database import Database
@@ -46,6 +51,22 @@ _CONFLICT_PAUSES: Final = tuple(
 )
 _RECONNECT_PAUSES: Final = (0.01, 1.0)
 _ROLLED_BACK: Final = (*CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT)  # a COMMIT with these errors applied nothing
+_ENDS: Final = ("commit", "rollback", "release_savepoint", "rollback_savepoint")  # events of SQLAlchemy
+_POLL_INTERVAL: Final = 0.005  # seconds
+
+calls_in_progress: Final[dict[object, Call[Any]]] = {}
+"""For each connection or session of the application, the call that uses it now. Shared by all clients."""
+
+
+class ConnectionInUseError(RuntimeError):
+    """Two calls cannot share a connection: if one rolls back to its savepoint, it undoes the other, too."""
+
+    def __init__(self, used: object = None) -> None:
+        super().__init__(
+            "another call is running on this connection or session; nothing was applied; "
+            "make the calls one after the other, or give each its own connection"
+        )
+        self.used = used
 
 
 @dataclasses.dataclass
@@ -63,6 +84,8 @@ class Call(Generic[T]):
     has_key: bool = False
     needs_tables: bool = True
     is_change: bool = False
+    task: object = None
+    """With asyncio and `connection=`: the task that runs the call."""
 
     def __post_init__(self) -> None:
         self.started = time.monotonic()
@@ -85,26 +108,29 @@ class Call(Generic[T]):
 
     def run_in(self, given: object) -> T:
         """Do the work once, in the transaction of the caller's connection or session."""
-        connection = given.connection() if isinstance(given, Session | scoped_session) else given
-        if not isinstance(connection, sa.Connection):
+        self._check_database()
+        if isinstance(given, scoped_session):
+            given = given()
+        if not isinstance(given, sa.Connection | Session):
             raise TypeError(f"connection must be a Connection or a Session, not {type(given).__name__}")
-        if connection.dialect.driver != self.database.engine.dialect.driver:
-            raise ValueError("connection has another driver than the client; use one of the client's engine")
-        if self.database.is_closed:
-            raise closed_error()
-        savepoint = Savepoint(connection, self._limits())
-        try:
-            return self._run(savepoint)
-        except sa.exc.DBAPIError as error:
-            if _errors.state_of(error) == LOCK_TIMEOUT and savepoint.survives_errors:
-                raise self._to_error(error) from None
-            raise
+        with self._use_alone(given):
+            if isinstance(given, Session):
+                return self.run_in(given.connection())  # another call may have got this connection directly
+            if given.dialect.driver != self.database.engine.dialect.driver:
+                raise ValueError(
+                    "connection has another driver than the client; use one of the client's engine"
+                )
+            check_process_of(given)
+            if self.task is not None:
+                for event in _ENDS:
+                    sa.event.listen(given, event, _wait_for_call)
+            # A lock timeout must not become a status: the caller could commit half of a payment.
+            return self._run(Savepoint(given, self._limits()))
 
     def prepare_attempt(self) -> None:
         """Raise an error if no connection should be taken for another attempt."""
         self._is_connected = False
-        if self.database.is_closed:
-            raise self._final(closed_error())
+        self._check_database()
         if self.needs_tables and not self.database.has_tables:
             self.database.check_file()
 
@@ -139,6 +165,21 @@ class Call(Generic[T]):
             reason = _errors.reason_of(error)
             return self._reconnect(ConnectionError(f"the connection was lost: {reason}; nothing was applied"))
         raise self._final(self._to_error(error)) from None
+
+    def _check_database(self) -> None:
+        if self.database.is_closed:
+            raise self._final(closed_error())
+        self.database.check_process()
+
+    @contextlib.contextmanager
+    def _use_alone(self, used: object) -> Iterator[None]:
+        try:
+            if calls_in_progress.setdefault(used, self) is not self:
+                raise ConnectionInUseError(used)
+            yield
+        finally:
+            if calls_in_progress.get(used) is self:
+                del calls_in_progress[used]
 
     def _limits(self) -> Limits:
         remaining = self.remaining
@@ -212,6 +253,28 @@ class Call(Generic[T]):
         if self._may_be_applied or self._is_committing:
             return _unknown(str(error).removesuffix("; nothing was applied"))
         return error
+
+
+async def wait_until_unused(used: object, seconds: float = math.inf) -> None:
+    """Wait until no call uses this connection or session, but at most for `seconds`."""
+    deadline = time.monotonic() + seconds
+    while used in calls_in_progress and time.monotonic() < deadline:  # noqa: ASYNC110 - rare, and short
+        await asyncio.sleep(_POLL_INTERVAL)
+
+
+def _wait_for_call(connection: sa.Connection, *_: object) -> None:
+    """Delay a commit or rollback of another task, so that it applies to the whole call.
+
+    This happens after an error in `asyncio.gather`, which leaves its other tasks running. A check before each
+    statement is not enough: the driver may already have queued it behind the rollback.
+    """
+    call = calls_in_progress.get(connection)
+    if call is not None and call.task is not asyncio.current_task():
+        try:
+            await_only(wait_until_unused(connection))
+        except BaseException:
+            connection.invalidate()  # SQLAlchemy now takes the transaction for ended, but has sent nothing
+            raise
 
 
 def _random_pause(failures: int, first: float, longest: float) -> float:

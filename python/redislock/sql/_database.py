@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import math
 import os
 import sqlite3
@@ -17,15 +18,20 @@ from redislock._base.errors import ConfigurationError, ConnectionError  # noqa: 
 from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from sqlalchemy.pool import ConnectionPoolEntry
 
 _DRIVERS: Final = ("psycopg", "pysqlite", "aiosqlite")  # pysqlite is SQLAlchemy's name for sqlite3
 _MIN_SQLITE: Final = (3, 35)  # UPDATE ... RETURNING
 _MAX_POOL_WAIT: Final = 1.0  # seconds; then the call checks its deadline, and waits again
 _MAX_TCP_SECONDS: Final = 3600  # the kernel refuses much larger values
+_PROCESS: Final = "redislock_process"  # in the `info` of a connection: the id of its process
 
 _own_databases: weakref.WeakSet[Database] = weakref.WeakSet()
-_pools_of_parent: list[sa.Pool] = []
+_engines_of_application: weakref.WeakSet[sa.Engine] = weakref.WeakSet()
+_pools_of_parent: list[sa.Pool] = []  # never deleted, because this would close the parent's connections
+_is_for_call = contextvars.ContextVar("redislock_sql_is_for_call", default=False)
 
 
 class Database:
@@ -55,13 +61,20 @@ class Database:
         self._path = path
         if self.dialect == "sqlite" and sqlite3.sqlite_version_info < _MIN_SQLITE:
             raise ConfigurationError(f"SQLite {sqlite3.sqlite_version} is too old; 3.35 or newer is needed")
-        self.engine_for_calls = engine
-        if is_own and self.dialect == "postgresql":
-            # Otherwise psycopg sends BEGIN in a round trip of its own, before the one with the time limits.
-            self.engine_for_calls = engine.execution_options(isolation_level="AUTOCOMMIT")
         if is_own:
             _own_databases.add(self)
             sa.event.listen(_sync_engine(engine), "checkin", self._close_after_last_call)
+            sa.event.listen(_sync_engine(engine), "connect", _note_process)
+        else:
+            _engines_of_application.add(_sync_engine(engine))
+
+    def check_process(self) -> None:
+        """Raise an error if the engine has connections of the parent process."""
+        if self.engine.pool in _pools_of_parent:
+            raise ConfigurationError(
+                "the engine had connections when this process was forked, so two processes would share them; "
+                "first call engine.dispose(close=False) in the child, with await for an AsyncEngine"
+            )
 
     def check_file(self) -> None:
         """Raise an error if the SQLite file of a URL is missing. Connecting would create it."""
@@ -121,6 +134,8 @@ def open_url(
     }
     if url.startswith("sqlite:"):
         path = os.path.abspath(sqlite_path(url))  # noqa: PTH100 - of a str
+        if is_async:
+            import aiosqlite  # noqa: F401 - for PyInstaller, which cannot see how SQLAlchemy imports it
         address = sa.URL.create("sqlite+aiosqlite" if is_async else "sqlite", database=path)
         engine = create(address, connect_args={"timeout": lock_wait}, **pool)
         sa.event.listen(_sync_engine(engine), "connect", _configure_sqlite)
@@ -139,7 +154,43 @@ def open_url(
         "prepare_threshold": None,  # a pooler may run the next transaction in another session
     }
     engine = create("postgresql+psycopg://", connect_args=defaults | given, use_native_hstore=False, **pool)
+    sa.event.listen(_sync_engine(engine), "checkout", _set_autocommit)
     return Database(engine, show_postgres(given), is_own=True, max_connections=max_connections)
+
+
+def check_process_of(connection: sa.Connection) -> None:
+    """Raise an error if a client has opened or used this connection in another process."""
+    if connection.info.setdefault(_PROCESS, os.getpid()) != os.getpid():
+        raise ConfigurationError(
+            "connection was opened before this process was forked, so two processes would share it; open a "
+            "new one in the child, and if the engine is your own, first call engine.dispose(close=False)"
+        )
+
+
+def _note_process(_connection: object, pooled: ConnectionPoolEntry) -> None:
+    pooled.info[_PROCESS] = os.getpid()
+
+
+@contextlib.contextmanager
+def for_call() -> Iterator[None]:
+    """Mark the first connection that the `with` block takes from a pool as that of a call."""
+    try:
+        _is_for_call.set(True)
+        yield
+    finally:
+        _is_for_call.set(False)
+
+
+def _set_autocommit(connection: Any, *_: object) -> None:
+    """Give calls a connection in autocommit mode, and users of `Client.engine` one with transactions.
+
+    Without this mode, psycopg sends BEGIN in a round trip of its own, before the one with the time limits.
+    Switching takes CPU time, so a connection keeps its mode in the pool.
+    """
+    is_for_call = _is_for_call.get()
+    _is_for_call.set(False)
+    if connection.autocommit != is_for_call:
+        connection.autocommit = is_for_call
 
 
 def _sync_engine(engine: sa.Engine | AsyncEngine) -> sa.Engine:
@@ -163,12 +214,20 @@ def _unlock_sqlite(connection: sqlite3.Connection, *_: object) -> None:
         connection.rollback()
 
 
+def _has_connections(pool: sa.Pool) -> bool:
+    if not isinstance(pool, sa.QueuePool):
+        return False  # NullPool keeps none
+    # Prefer the methods that take no lock: another thread may have held it at the fork.
+    return (pool.size() + pool.overflow() if pool.size() else pool.checkedin() + pool.checkedout()) > 0
+
+
 def _after_fork_in_child() -> None:
-    """Give each engine a new pool. The connections of the parent must be neither used nor closed."""
+    """The parent's connections must be neither used nor closed. Only our own engines get a new pool."""
     for database in list(_own_databases):
         engine = _sync_engine(database.engine)
         _pools_of_parent.append(engine.pool)
         engine.dispose(close=False)
+    _pools_of_parent.extend(each.pool for each in _engines_of_application if _has_connections(each.pool))
 
 
 os.register_at_fork(after_in_child=_after_fork_in_child)

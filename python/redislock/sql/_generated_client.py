@@ -51,7 +51,8 @@ class Client(BaseClient):
     - `timeout`: the total time of the call, including retries. Default: the `timeout` of the client.
     - `connection`: a SQLAlchemy Connection or Session. The call becomes a part of its transaction,
       and the result is final only after your commit. The call repeats nothing, and raises SQLAlchemy's errors
-      after a serialization failure, a deadlock or a lost connection. `lock_lease` has no effect then.
+      after a lock timeout, a serialization failure, a deadlock or a lost connection. `lock_lease` has no
+      effect then. If another call is running on the connection, the call raises `RuntimeError`.
       Default: the call commits a transaction of its own.
 
     Args:
@@ -115,7 +116,13 @@ class Client(BaseClient):
         return cast("Engine", self._database.engine)
 
     def migrate(self, *, timeout: Seconds | None = None) -> None:
-        """Create the tables if they are missing. Several processes may call this at the same time."""
+        """Create the missing tables, and accept those made from `tables.metadata`.
+
+        Several processes may call this at the same time.
+
+        Raises:
+            SchemaError: a table has another schema version, or other columns. Nothing was changed.
+        """
         call = self._make_call(_migration.migrate, timeout)
         call.lock_wait, call.needs_tables = call.timeout, False
         self._runner.run(call, None)

@@ -8,7 +8,7 @@ the stored result. If it was rolled back, the second request gets the key.
 from __future__ import annotations
 
 import dataclasses
-import random
+import zlib
 from typing import TYPE_CHECKING, Any, Final
 
 import sqlalchemy as sa
@@ -109,7 +109,8 @@ def _store(transaction: Transaction, request: Request, outcome: Outcome) -> None
     for user, balance in outcome.balances.items():
         result = {"new_status": outcome.status, "new_balance": balance, "ttl_ms": request.ttl_ms}
         transaction.write(_STORE, {"user": user, "key": request.key} | result)
-    if random.randrange(_CLEANUP_INTERVAL) == 0:  # noqa: S311 - not a secret
+    # The same request always sends the same statements, so that the fixture `race` can repeat a run.
+    if zlib.crc32(ascii((request.users, request.key)).encode()) % _CLEANUP_INTERVAL == 0:
         transaction.write(_DELETE_EXPIRED, {})
 
 

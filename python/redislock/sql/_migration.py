@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import sqlalchemy as sa
@@ -19,38 +18,54 @@ _ADVISORY_LOCK: Final = int.from_bytes(b"relock", "big")
 
 def missing_tables() -> SchemaError:
     """Return the error for a database without the tables of redislock."""
-    return SchemaError("this database has no tables of redislock; create them with client.migrate()")
+    return SchemaError(
+        "this database has no tables of redislock, or they have no version yet; "
+        "create or complete them with client.migrate()"
+    )
 
 
 def has_tables(transaction: Transaction) -> bool:
-    """Return whether the tables of redislock exist.
+    """Return whether the tables of redislock exist, and `migrate` has stored their version.
 
     Raises:
         SchemaError: they have another version, or another program has created a table with the same name.
     """
     inspector = sa.inspect(transaction.connection)
-    has_table = partial(inspector.has_table, schema=transaction.connection.schema_for_object(schema))
-    if has_table(schema.name):
+    namespace = transaction.connection.schema_for_object(schema)
+    if inspector.has_table(schema.name, namespace):
         version = transaction.read(sa.select(schema.c.version)).scalar()
-        if version != VERSION:
+        if version == VERSION:
+            return True
+        if version is not None:
             raise SchemaError(
                 f"the tables in this database are of schema version {version}, and this redislock knows "
                 f"version {VERSION}; use the version that created them, or another database"
             )
-        return True
-    for name in filter(has_table, sorted(metadata.tables)):
-        raise SchemaError(
-            f"this database has a table {name!r} that redislock did not make; name another database or schema"
-        )
+    # The application may have created the tables from `metadata`, for example with Alembic.
+    for name, table in sorted(metadata.tables.items()):
+        if inspector.has_table(name, namespace) and not _matches(table, inspector, namespace):
+            raise SchemaError(
+                f"this database has a table {name!r} that redislock did not make, and that differs from "
+                "sql.tables.metadata; name another database or schema"
+            )
     return False
 
 
+def _matches(table: sa.Table, inspector: sa.Inspector, namespace: str | None) -> bool:
+    """Return whether the table in the database has the same columns, types and primary key."""
+    types = {each["name"]: str(each["type"]) for each in inspector.get_columns(table.name, namespace)}
+    key = inspector.get_pk_constraint(table.name, namespace)["constrained_columns"]
+    return (
+        types == {each.name: str(each.type) for each in table.c} and key == table.primary_key.columns.keys()
+    )
+
+
 def migrate(transaction: Transaction) -> Outcome:
-    """Create the tables if they are missing, one caller at a time."""
+    """Create the missing tables and store their version, one caller at a time."""
     transaction.prepare_to_write()  # locks SQLite's file
     if transaction.dialect == "postgresql":
         transaction.read(sa.select(sa.func.pg_advisory_xact_lock(_ADVISORY_LOCK)))
     if not has_tables(transaction):
-        metadata.create_all(transaction.connection, checkfirst=False)
+        metadata.create_all(transaction.connection)
         transaction.write(sa.insert(schema), {"version": VERSION, "singleton": 1})
     return Outcome("ok")

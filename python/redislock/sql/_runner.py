@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from redislock.sql._call import FAILURES
+from redislock.sql._database import for_call
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,7 +41,7 @@ class Runner:
             try:
                 with self._queue.turn(call) if call.is_limited else contextlib.nullcontext():
                     call.prepare_attempt()
-                    with self._database.engine_for_calls.connect() as own:
+                    with for_call(), self._database.engine.connect() as own:
                         return call.attempt(own)
             except FAILURES as error:
                 pause = call.pause_after(error)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import math
+import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 import sqlalchemy as sa
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 _MAX_MILLISECONDS: Final = 2**31 - 1  # of both databases
 _READ_LOCK_TIMEOUT: Final = sa.text("SHOW lock_timeout")
 _SET_LOCK_TIMEOUT: Final = sa.text("SELECT set_config('lock_timeout', :value, true)")  # like SET LOCAL
+
+_staying_open: weakref.WeakSet[Any] = weakref.WeakSet()  # transactions that do not need `_prevent_commit`
 
 
 @dataclasses.dataclass(frozen=True)
@@ -132,40 +135,73 @@ class Savepoint(Transaction):
         super().__init__(connection, limits)
         if self._is_in_autocommit_mode():
             raise ValueError("connection must not be in autocommit mode; use a transaction, or omit it")
-        self._savepoint: sa.NestedTransaction | None = None
+        if self.dialect == "sqlite" and connection.in_nested_transaction():
+            sa.event.listen(connection, "release_savepoint", _prevent_commit)
+            sa.event.listen(connection, "savepoint", _note_open_transaction)
+        self._transaction = connection.get_transaction()
+        self._has_savepoint = False
         self._previous_lock_timeout: str | None = None
 
-    @property
-    def survives_errors(self) -> bool:
-        """Whether the caller's transaction continues after an error. PostgreSQL needs a savepoint for it."""
-        return self.dialect == "sqlite" or self._savepoint is not None
-
     def _is_in_autocommit_mode(self) -> bool:
-        if self._is_open:
-            return False
         if self.dialect == "postgresql":
-            return bool(self._driver.autocommit)
+            return bool(self._driver.autocommit) and not self._is_open
+        # On SQLite, a savepoint also opens a transaction. Only a listener can have sent BEGIN before it.
+        may_lack_begin = self.connection.in_nested_transaction() and not self.connection.dispatch.begin
+        if self._is_open and not may_lack_begin:
+            return False
         sqlite = getattr(self._driver, "_conn", self._driver)  # aiosqlite does not pass `autocommit` on
         return (
             sqlite.isolation_level is None or getattr(sqlite, "autocommit", None) is True
         )  # since Python 3.12
 
     def prepare_to_write(self) -> None:
-        if self._savepoint is not None:
+        self._check_transaction()
+        if self._has_savepoint:
             return
         if self.dialect == "sqlite" and not self._is_open:
             self._begin_immediate()  # outside of a transaction, releasing a savepoint would commit
-        self._savepoint = self.connection.begin_nested()
+        # Not `begin_nested`, because SQLAlchemy does not release a savepoint after a rollback.
+        self.connection.exec_driver_sql("SAVEPOINT redislock")
+        self._has_savepoint = True
+        self._check_transaction()  # a rollback may have been on its way when the call began
         if self.dialect == "postgresql":
             self._previous_lock_timeout = self.read(_READ_LOCK_TIMEOUT).scalar_one()
             self.read(_SET_LOCK_TIMEOUT, {"value": str(_milliseconds(self._limits.lock))})
 
     def commit(self) -> None:
+        self._check_transaction()
         if self._previous_lock_timeout is not None:  # SET LOCAL outlives a savepoint that is released
             self.read(_SET_LOCK_TIMEOUT, {"value": self._previous_lock_timeout})
-        if self._savepoint is not None:
-            self._savepoint.commit()
+        self._release()
 
     def rollback(self) -> None:
-        if self._savepoint is not None:
-            self._savepoint.rollback()
+        if self._has_savepoint and self.connection.get_transaction() is self._transaction:
+            self.connection.exec_driver_sql("ROLLBACK TO SAVEPOINT redislock")
+            self._release()
+
+    def _check_transaction(self) -> None:
+        """Raise an error instead of writing in a later transaction, or committing one with RELEASE."""
+        if self.connection.get_transaction() is not self._transaction:
+            raise RuntimeError("the transaction has ended during the call; end it only after the call")
+
+    def _release(self) -> None:
+        if self._has_savepoint:
+            self._has_savepoint = False
+            self.connection.exec_driver_sql("RELEASE SAVEPOINT redislock")
+
+
+def _prevent_commit(connection: sa.Connection, name: str, _context: None) -> None:
+    """Keep a transaction of SQLite open when SQLAlchemy releases a savepoint.
+
+    sqlite3 sends no BEGIN before SAVEPOINT. If a transaction begins with a savepoint, its RELEASE commits,
+    and a later rollback undoes nothing. SQLite does not tell how a transaction began. So add a savepoint with
+    the same name: RELEASE removes only this one, and the first stays until the commit or rollback.
+    """
+    if connection.get_transaction() not in _staying_open:
+        connection.dialect.do_savepoint(connection, name)
+
+
+def _note_open_transaction(connection: Any, _name: str | None) -> None:
+    """Let savepoints be released if they begin in an open transaction, and outside of all others."""
+    if not connection.in_nested_transaction() and connection.connection.driver_connection.in_transaction:
+        _staying_open.add(connection.get_transaction())

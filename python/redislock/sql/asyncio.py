@@ -1,7 +1,8 @@
 """The asyncio client for PostgreSQL and SQLite, with the same methods as `redislock.sql.Client`.
 
-Like an engine of SQLAlchemy, a client belongs to one event loop. A cancelled call ends at once: its change
-may or may not have been applied.
+Like an engine of SQLAlchemy, a client belongs to one event loop at a time. A call in another loop raises
+`ConfigurationError`, unless the client has a URL and the first loop is closed. A cancelled call ends at once:
+its change may or may not have been applied.
 """
 
 from __future__ import annotations

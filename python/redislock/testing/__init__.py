@@ -5,8 +5,8 @@
     <lambda>: consistency check: passed; 8 users withdrew 3 at a time for 1.0 s: 24,310 ok, 3,040 refused, ...
 
 redislock's pytest plugin provides the fixtures `redislock_server`, `redislock_cluster`, `redislock_sentinel`,
-`redislock_client`, `check_strategy`, `check_strategy_async` and `race`. Each name of this module is imported
-when it is first used.
+`redislock_client`, `check_strategy`, `check_strategy_async`, `race` and `race_postgres`. Each name of this
+module is imported when it is first used.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from redislock._servers.redis import TemporaryServer
     from redislock._servers.sentinel import TemporarySentinel
     from redislock.testing._check import check_strategy, check_strategy_async
+    from redislock.testing._race.postgres import RacePostgres
     from redislock.testing._race.race import Race
     from redislock.testing._report import LostMoneyError, StrategyReport
     from redislock.testing._types import AsyncStrategyCheck, Bank, StrategyCheck
@@ -29,6 +30,7 @@ __all__ = [
     "Bank",
     "LostMoneyError",
     "Race",
+    "RacePostgres",
     "StrategyCheck",
     "StrategyReport",
     "TemporaryCluster",
@@ -45,6 +47,7 @@ _NAMES: Final = {
     "redislock._servers.redis": ["TemporaryServer"],
     "redislock._servers.sentinel": ["TemporarySentinel"],
     "redislock.testing._check": ["check_strategy", "check_strategy_async"],
+    "redislock.testing._race.postgres": ["RacePostgres"],
     "redislock.testing._race.race": ["Race"],
     "redislock.testing._report": ["LostMoneyError", "StrategyReport"],
     "redislock.testing._types": ["AsyncStrategyCheck", "Bank", "StrategyCheck"],

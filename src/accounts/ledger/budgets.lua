@@ -39,22 +39,20 @@ local function list_balances(request)
   return join(request.budgets, 'balance')
 end
 
--- The amounts of `reserve` and `confirm` are payments. Those of change.lua are changes already.
+-- The amounts of `reserve` are payments. Those of change.lua are changes already.
 local function change_of(request, budget)
-  local is_payment = request.action == 'reserve' or request.action == 'confirm'
-  return is_payment and -budget.amount or budget.amount
+  return request.action == 'reserve' and -budget.amount or budget.amount
 end
 
--- Whether the request takes from a stock. A confirmation of 0 units counts, too, but `Stock.add` never does.
+-- Whether a change or `reserve` takes from a stock. `move` never adds to one, and `Stock.add` never counts.
 local function is_order(request)
-  for _, budget in ipairs(request.budgets) do
-    if budget.last.kind == 'stock' and change_of(request, budget) <= 0 then return request.action ~= 'add' end
-  end
-  return false
+  local is_deposit = #request.budgets == 1 and change_of(request, request.budgets[1]) > 0
+  return request.has_stock and request.action ~= 'add' and not is_deposit
 end
 
+-- Refused orders are not stored, because a sold-out item gets far more requests than orders.
 local function refuse(request, status, index)
-  return {status = status, balances = list_balances(request), refused_by = index, order = is_order(request) and 'yes'}
+  return {status = status, balances = list_balances(request), refused_by = index, unstored = is_order(request) and 'yes'}
 end
 
 -- Returns the result if a budget cannot pay its amount, or cannot receive it.
@@ -86,7 +84,6 @@ local function has_same_budgets(request)
   return identity_of(request.record.budgets) == identity_of(request.names) and not request.has_two_records
 end
 
--- A repetition may have another memo, unless the memo is the buyer.
 local function has_other_buyer(request)
-  return request.options.same_memo and (request.record.memo or false) ~= (request.memo or false)
+  return request.options.buyer and request.options.buyer ~= (request.record.buyer or '')
 end

@@ -30,11 +30,11 @@ local function change(request)
   local expected, balance = request.options.expected, request.accounts[1].balance
   if expected and balance and balance ~= tonumber(expected) then return {status = 'conflict'} end
   local result = find_refusal(request) or apply(request)
-  -- Refused orders are not stored, because a sold-out item gets far more requests than orders.
   local is_final = result.status == 'ok' or result.status == 'insufficient' or result.status == 'overflow'
-  if request.id and is_final and not result.order then
+  if request.id and is_final and not result.unstored then
     result.operation, result.budgets, result.requested = operation_of(request), request.names, request.amounts
-    result.memo, result.floors = request.memo, result.operation == 'move' and request.floors  -- `refund` needs those of quotas
+    result.memo, result.buyer = request.memo, request.buyer
+    result.floors = result.operation == 'move' and request.floors  -- `refund` needs those of quotas
     request.new_record = result
   end
   return result

@@ -2,8 +2,8 @@
 -- docs/explanation/protocols.md explains the fields. fields.hpp reads and writes the same format.
 
 local FIELDS = {'state', 'operation', 'budgets', 'floors', 'requested', 'reserved', 'reserve_balances', 'token', 'charges',
-                'balances', 'amounts', 'shortfalls', 'refused_by', 'memo', 'paid', 'refunded', 'refunds', 'order', 'used',
-                'created', 'expires_in', 'expires_at', 'now', 'key'}
+                'balances', 'amounts', 'shortfalls', 'refused_by', 'memo', 'buyer', 'paid', 'refunded', 'refunds', 'unstored',
+                'used', 'created', 'expires_in', 'expires_at', 'now', 'key'}
 
 local function encode(fields)
   local text = 'status=' .. fields.status

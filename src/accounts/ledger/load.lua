@@ -11,7 +11,7 @@
 --   acks       the caller will wait until a relay has copied the entry
 --   trials     KEYS contain the key that never exists; `init`, `delete` and `expire` need it for `write_last`
 --   replaces   for `init` and `delete`: the old balance is not read, only whether the account `existed`
---   same_memo  the memo is the buyer, so a repetition must have the same one
+--   buyer      the `user` of a method of `Stock`, percent-encoded, or empty; a repetition must have the same one
 
 local MAX_BALANCE = 2^53 - 1  -- Lua's numbers are exact up to here
 local MAX_EXPIRED = 1000  -- reservations that one call returns; more would block the server for too long
@@ -34,7 +34,7 @@ local function call(command, key, ...)
 end
 
 -- A stock is an account with the name 'SKU~stock'. A quota is an account for each period, named 'NAME~KIND~BEGIN~END' (ms).
--- It begins at 0, and its floor is -limit. The limit of a buyer is a quota, too, but it need not have a period.
+-- It begins at 0, and its floor is -limit. A quota need not have periods. The limit of a buyer is a quota, too.
 -- Some scripts add fields to an account: `paid` and `refunded` (see `read_payments`); `is_replaced` (`init` and `delete`) or
 -- `has_new_expiry` (`expire`), with the new `expires_at`.
 local function read_account(request, name, floor)
@@ -57,6 +57,7 @@ local function read_account(request, name, floor)
   if string.find(name, '~', 1, true) then
     account.kind, account.begins_at, account.ends_at = string.match(name, '~([^~]+)'), string.match(name, '~(%d+)~(%d+)$')
     account.is_quota = account.kind ~= 'stock'
+    request.has_stock = request.has_stock or not account.is_quota
   end
   return account
 end
@@ -96,10 +97,11 @@ local function read_request()
     check = check and decode(check),  -- only with recovery, see `load_guard`
     record = nil, new_record = nil,   -- before and after the request, with named fields
     is_replayed = nil,                -- the result is that of an earlier request
-    used_keys = 0, last_key = #KEYS, may_return = MAX_EXPIRED, writes = {}, undo = {},
+    used_keys = 0, has_stock = nil, may_return = MAX_EXPIRED, writes = {}, undo = {},
   }
+  request.buyer = request.options.buyer ~= '' and request.options.buyer
   read_budgets(request)
-  local last = request.last_key
+  local last = #KEYS
   if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
   if request.options.stream then request.stream_key, last = KEYS[last], last - 1 end
   if request.check then request.recovery_key, last = KEYS[last], last - 1 end
@@ -163,6 +165,11 @@ local function expiry_of(request, key)
   return time == -1 and '' or time >= 0 and digits(time) or nil
 end
 
+-- A refund may have lowered the usage of a quota since `amount` was reserved. The usage never falls below 0.
+local function return_reserved(account, amount)
+  account.balance = account.is_quota and math.min(0, account.balance + amount) or account.balance + amount
+end
+
 -- The open reservations of an account are a sorted set. A member begins with the amount, and its score is the time at
 -- which it expires. Adds the expired ones to the balance, and lists them in `account.removed`.
 local function load_expired(request, account)
@@ -177,7 +184,8 @@ local function load_expired(request, account)
       request.is_unfinished = true
       return
     end
-    request.may_return, account.balance = request.may_return - 1, account.balance + amount
+    request.may_return = request.may_return - 1
+    return_reserved(account, amount)
     account.removed[#account.removed + 1] = {member = member, score = score}
     -- If this request's own reservation has expired, its money is in the balance again, and nothing is reserved.
     if member == account.member then account.reserved, account.reserved_until = 0, nil end
@@ -185,7 +193,8 @@ local function load_expired(request, account)
 end
 
 -- A quota outside its period has no balance, like an account that does not exist. Within its period, its first use creates
--- the key. So without the key it has the balance 0, and no reservations.
+-- the key. So without the key it has the balance 0, and no reservations. But a quota of the kind 'quota:PER:loaded' must be
+-- created by init.lua, like an account.
 local function load_balances(request)
   for _, account in ipairs(request.accounts) do
     if request.options.replaces and not request.options.if_missing then  -- whatever the key contains
@@ -194,7 +203,10 @@ local function load_balances(request)
       request.has_other_period = true
     else
       account.stored_balance = load_balance(account)
-      account.balance = account.stored_balance or account.is_quota and 0 or nil
+      account.balance = account.stored_balance
+      if not account.balance and account.is_quota and not string.find(account.kind, '^quota:.*:loaded$') then
+        account.balance = 0
+      end
       if account.stored_balance and call('ZCOUNT', account.reservations_key, '-inf', request.now_text) > 0 then
         load_expired(request, account)
       end

@@ -7,6 +7,7 @@ end
 
 -- Load: finds the part of the reservation in each account's sorted set. If a part has expired, `load_expired` later moves it
 -- from `account.reserved` to the balance. `request.reserved_until` is when the last part expires.
+-- `request.lacks_part`: a part is gone, for example because `Stock.set` has discarded it.
 local function load_reservation(request)
   local record, index = request.record, 0
   request.reserved_until = 0
@@ -22,20 +23,23 @@ local function load_reservation(request)
       if score then
         account.reserved, account.reserved_until = amounts[index], tonumber(score)
         request.reserved_until = math.max(request.reserved_until, account.reserved_until)
+      elseif amounts[index] > 0 then
+        request.lacks_part = true
       end
     end
   end
 end
 
+-- An order is sold completely or not at all, so it is open only while all its parts are.
 local function is_open(request)
-  return request.record.state == 'reserved' and request.reserved_until > request.now
+  local is_incomplete_order = request.has_stock and request.lacks_part
+  return request.record.state == 'reserved' and request.reserved_until > request.now and not is_incomplete_order
 end
 
 -- The state that callers see, for any request. A change that was applied is `confirmed`, and a refused one has no state.
 local function state_of(request)
   local record = request.record
   if record.state == 'reserved' then return is_open(request) and 'reserved' or 'expired' end
-  if record.state == 'cancelled' and record.status == 'missing' then return 'expired' end
   return record.state or record.status == 'ok' and 'confirmed'
 end
 
@@ -43,7 +47,8 @@ local function is_charged(state)
   return state == 'confirmed' or state == 'refunded'
 end
 
--- Sets what each account of a charge has `paid`, and how much of it was `refunded`. `paid` is negative if it has received money.
+-- Sets what each account of a charge has `paid`, and how much of it was `refunded`. `paid` is negative if it has received money;
+-- then `refunded` is what it has paid back.
 local function read_payments(request)
   local record = request.record
   local amounts, refunded = split(record.amounts), split(record.refunded or '')
@@ -66,26 +71,32 @@ local function require_reservation(request)
   return require_record(request)
 end
 
--- Lets the parts that have not expired last at least until `time`, and renews the record.
-local function prolong(request, time)
-  for _, account in ipairs(request.accounts) do
-    local old = account.reserved_until
-    if old and old > request.now and old < time then account.new_until = time end
-  end
-  request.new_record = request.record
+-- The option `requested` has the amounts in a call like `confirm({"ann": 30}, id)`. They only identify the request. If it had
+-- other amounts, the script refuses, because the caller may have meant them as the amounts to charge or to refund.
+local function has_other_amounts(request)
+  local named, requested = request.options.requested, request.record.requested
+  return named and named ~= requested and named ~= string.gsub(requested, '%-', '')
 end
 
--- Ends the reservation in all accounts: they get the floors of `reserve`, and their money back, which does not count as `added`.
+-- If the `reserve` of an order has undone itself, the record keeps its token, and the id can be used again. `cancel` and
+-- `confirm` end this, because their caller may now return the buyer's card payment.
+local function forbid_reuse(request)
+  if not request.record.token then return end
+  request.record.token, request.new_record = nil, request.record
+  request.accounts[1].removed = {{member = ''}}  -- a ZREM without an effect, for a server at `maxmemory`; see below
+end
+
+-- Ends the reservation in all accounts: they get these floors, and their money back, which does not count as `added`.
 -- `account.reserved` still says how much it was. Returns whether anything was reserved.
 -- The member is listed in `removed` even if it is gone or listed already, so that the first write is a ZREM. A server at
 -- `maxmemory` checks only the first write of a script, and allows ZREM.
-local function end_reservation(request)
-  local floors, was_reserved = split(request.record.floors), false
+local function end_reservation(request, floors)
+  local was_reserved = false
   for index, account in ipairs(request.accounts) do
-    account.floor = floors[index]  -- that of `reserve`, even if the limit of a quota has changed since
+    account.floor = floors[index]
     -- If the account is gone, `load_expired` has not run, so an expired part still seems reserved.
     if not account.balance and (account.reserved_until or 0) <= request.now then account.reserved = 0 end
-    account.balance = account.balance and account.balance + account.reserved
+    if account.balance then return_reserved(account, account.reserved) end
     account.removed = account.removed or {}
     account.removed[#account.removed + 1] = {member = account.member, score = account.reserved_until}
     was_reserved = was_reserved or account.reserved > 0
@@ -97,7 +108,7 @@ end
 local function store_settlement(request, result)
   local record = request.record
   result.operation, result.budgets, result.floors = 'reserve', record.budgets, record.floors
-  result.requested, result.reserved, result.memo = record.requested, record.reserved, record.memo
+  result.requested, result.reserved, result.memo, result.buyer = record.requested, record.reserved, record.memo, record.buyer
   request.new_record = result
   return result
 end

@@ -71,7 +71,7 @@ local function save_replacement(request, account)
   write_last(request, {'DEL', account.reservations_key}, {'DEL', unused})
   write_last(request, {'DEL', account.history_key}, {'DEL', unused})
   if account.balance then save_value(request, account) end
-  if account.expires_at then save_expiry_of_history(request, account, true) end
+  if account.expires_at and not account.is_quota then save_expiry_of_history(request, account, true) end
 end
 
 -- For `expire`. The reservations remain until the last one has ended.

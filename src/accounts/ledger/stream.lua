@@ -42,6 +42,16 @@ local function percent_decode(text)
   return (string.gsub(text, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end))
 end
 
+-- The buyer of an item is the `user` of the order, or else the user of the item's limit, 'SKU~limit:PER:USER'.
+local function buyer_of(request, stock)
+  if request.new_record and request.new_record.buyer then return request.new_record.buyer end
+  local sku = string.match(stock.name, '^[^~]*')
+  for _, account in ipairs(request.accounts) do
+    local item, user = string.match(account.name, '^([^~]*)~limit:[^:]*:([^~]*)')
+    if item == sku then return user end
+  end
+end
+
 -- Quotas and reservations appear only with recovery.
 local function describe_change(request, account, entry)
   local is_changed = account.added ~= 0 or account.has_new_expiry or account.is_replaced and (account.existed or account.balance)
@@ -49,8 +59,9 @@ local function describe_change(request, account, entry)
   if not is_changed or account.is_quota and not request.guard then return end
   local user, kind = percent_decode(string.match(account.name, '^[^~]*')), account.kind and percent_decode(account.kind)
   local balance = account.balance and digits(account.balance) or account.is_replaced and '0' or ''
-  local fields = {'user', user, 'amount', digits(account.added), 'balance', balance,
-                  'kind', kind or false, 'expires_at', account.ends_at or account.expires_at or false}
+  local buyer = kind == 'stock' and buyer_of(request, account)
+  local fields = {'user', user, 'amount', digits(account.added), 'balance', balance, 'kind', kind or false,
+                  'expires_at', account.ends_at or account.expires_at or false, 'buyer', buyer and percent_decode(buyer) or false}
   for i = 1, #fields, 2 do
     if fields[i + 1] then entry[#entry + 1], entry[#entry + 2] = fields[i], fields[i + 1] end
   end

@@ -46,9 +46,11 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
     if (!settings.client->stream.empty()) {  // only orders of a stock get here; see ledger/stream.lua
         std::vector<std::string_view> memo;
         if (!entry.memo.empty()) memo = {"memo", entry.memo};
+        std::vector<std::string_view> buyer;
+        if (settings.has_buyer()) buyer = {"buyer", *settings.buyer};
         out.add("XADD", settings.client->stream, "*", "strategy", entry.strategy, "id", entry.idempotency_key,
                 "at", entry.time_ms, memo, "user", change.keys.name, "amount", entry.amount, "balance",
-                entry.balance, "kind", change.keys.kind);
+                entry.balance, "kind", change.keys.kind, buyer);
     }
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());

@@ -45,9 +45,10 @@ TEST(codec, reads_every_error) {
     EXPECT_EQ(code_of("status=corrupt"), errc::corrupt_balance);
     EXPECT_EQ(code_of("status=mismatch"), errc::idempotency_mismatch);
     EXPECT_EQ(code_of("status=wrong_type"), errc::wrong_type);
-    EXPECT_EQ(code_of("status=no_charge"), errc::idempotency_mismatch);
+    EXPECT_EQ(code_of("status=added_to_stock"), errc::idempotency_mismatch);
     for (const auto* reply :
-         {"status=different_amounts", "status=more_than_reserved", "status=too_many_refunds"})
+         {"status=different_amounts", "status=more_than_reserved", "status=too_many_refunds",
+          "status=other_amounts", "status=floor_for_order", "status=different_sizes"})
         EXPECT_EQ(code_of(reply), errc::invalid_argument) << reply;
     for (const auto* reply : {"status=needs_recovery", "status=no_info", "status=other_layout"})
         EXPECT_EQ(code_of(reply), errc::configuration) << reply;
@@ -82,13 +83,15 @@ TEST(codec, unexpected_replies_are_protocol_errors) {
 
 TEST(codec, records_can_be_encoded_and_decoded) {
     for (const amount balance : {amount{97}, amount{0}, max_balance, -max_balance}) {
-        const auto text = encode_record(alice(), -3, balance, "");
+        const auto text = encode_record(alice(), -3, balance, settings{});
         const auto decoded =
             decode_budgets(wire::bulk(text + " replayed=yes"), {}, request_of(alice(), -3, "id"));
         ASSERT_TRUE(decoded.has_value()) << text;
         EXPECT_EQ(to_text(*decoded), "=ok " + std::to_string(balance) + " moved -3");
     }
-    EXPECT_EQ(encode_record(alice(), -3, 97, "5% off"),
+    settings noted;
+    noted.memo = "5% off";
+    EXPECT_EQ(encode_record(alice(), -3, 97, noted),
               "status=ok operation=change budgets=alice requested=-3 balances=97 amounts=-3 memo=5%25%20off");
 }
 

@@ -10,7 +10,7 @@
 namespace redislock::accounts {
 namespace {
 
-constexpr std::string_view refused_order = "status=insufficient balances=2 order=yes";
+constexpr std::string_view refused_order = "status=insufficient balances=2 unstored=yes";
 constexpr std::string_view killed = ":1\r\n";
 constexpr std::string_view kill_refused = "-NOPERM no permissions to run the 'client|kill' command\r\n";
 

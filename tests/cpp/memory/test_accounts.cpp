@@ -40,8 +40,11 @@ public:
         return run([&](auto& ctx) { return function(ctx, ann.rules, request); });
     }
     std::string reserve(const std::string& id, amount value) { return call(&accounts::reserve, id, value); }
-    std::string confirm(const std::string& id, std::optional<amount> value = {}) {
-        const auto request = accounts::request_of(ann.keys(), 0, id);
+    // `requested` only identifies the request, like the amount in `confirm({"ann": 30}, id)`.
+    std::string confirm(const std::string& id, std::optional<amount> value = {},
+                        std::optional<amount> requested = {}) {
+        auto request = accounts::request_of(ann.keys(), 0, id);
+        request.budgets.front().amount = requested;
         const accounts::charges charges{value, false, {}};
         return run([&](auto& ctx) { return accounts::confirm(ctx, ann.rules, request, charges); });
     }
@@ -94,6 +97,12 @@ TEST_F(memory_accounts, confirming_more_charges_down_to_the_floor) {
     EXPECT_EQ(reserve("t", 11), "insufficient 0 by 0");
     EXPECT_EQ(reserve("t", 4), "ok -4 reserved");
     EXPECT_EQ(confirm("t", 11), "partial -10 confirmed lacks 1");
+}
+
+TEST_F(memory_accounts, confirming_with_the_amount_of_another_request_changes_nothing) {
+    EXPECT_EQ(reserve("r", 60), "ok 40 reserved");
+    EXPECT_EQ(confirm("r", {}, 25), "-invalid_argument");
+    EXPECT_EQ(confirm("r", 25, 60), "ok 75 confirmed");
 }
 
 TEST_F(memory_accounts, cancelled_reservation_can_be_made_again) {

@@ -137,7 +137,8 @@ TEST(options, query_parameters_set_options) {
     const auto settings = parse(
         "rediss://host?timeout=2.5&connect_timeout=0.25&username=bob&password=p%26w&db=4&client_name=till-1&"
         "max_connections=7&ssl_ca_certs=/ca.pem&ssl_ca_path=/ca&ssl_certfile=/me.pem&ssl_keyfile=/me.key&"
-        "ssl_cert_reqs=none&ssl_check_hostname=false");
+        "ssl_cert_reqs=none&ssl_check_hostname=false&fail_fast=true");
+    EXPECT_TRUE(settings.fail_fast);
     EXPECT_EQ(settings.timeout, 2'500 * millisecond);
     EXPECT_EQ(settings.connect_timeout, 250 * millisecond);
     EXPECT_EQ(settings.effective_connect_timeout(), 250 * millisecond);
@@ -217,6 +218,7 @@ TEST(options, error_names_the_invalid_part) {
         {"redis://host?client_name=a%0ab", "client_name"},
         {"rediss://host?ssl_cert_reqs=optional", "ssl_cert_reqs"},
         {"rediss://host?ssl_check_hostname=maybe", "ssl_check_hostname"},
+        {"redis://host?fail_fast=maybe", "fail_fast"},
         {"redis://host?db=%zz", "db"},
         {"redis://host?colour=blue", "colour"},
         {"redis://host?socket_timeout=soon", "socket_timeout"},

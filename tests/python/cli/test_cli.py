@@ -96,7 +96,7 @@ def test_version():
 COMMANDS = {
     "Compare and demonstrate": ["compare", "race", "bank", "flash-sale"],
     "Accounts and stock": ["init", "balance", "deposit", "withdraw", "history", "refund", "outcome", "stock"],
-    "Database": ["relay", "reconcile"],
+    "Database": ["relay", "reconcile", "recovery"],
     "Locks": ["locks", "unlock"],
     "Servers": ["serve", "health"],
 }

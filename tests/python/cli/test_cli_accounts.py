@@ -163,3 +163,26 @@ def test_url_and_prefix_options_override_the_environment(cli, server):
 def test_default_url_is_localhost():
     result = invoke("health", "--json")
     assert json.loads(result.stdout)["url"] == "redis://localhost:6379/0"
+
+
+def test_all_commands_for_accounts_and_stock_reach_existing_keys(cli, user, raw):
+    raw.mset({f"balance:{user}": 100, f"product:{user}": 10})
+    patterns = ("--balance-key", "balance:{user}", "--stock-key", "product:{sku}")
+    for command in (
+        *("init USER 1 --if-missing", "deposit USER 20", "withdraw USER 30 --idempotency-key k"),
+        *("outcome USER k", "refund USER k", "balance USER", "history USER"),
+        *("stock set SKU 1 --if-missing", "stock add SKU 5 d", "stock level SKU"),
+    ):
+        cli(*command.split(), *patterns, code=OK)
+    assert raw.mget(f"balance:{user}", f"product:{user}") == ["120", "15"]
+    assert raw.keys(f"redislock:{{{user}}}:*") == []
+
+
+@pytest.mark.parametrize(
+    ("command", "kind"),
+    [("balance USER", "balance"), ("withdraw USER 1", "balance"), ("stock level SKU", "stock")],
+)
+def test_missing_key_is_named_with_the_option_for_other_keys(cli, user, command, kind):
+    output = cli(*command.split(), code=REFUSED).output
+    assert f"redislock:{{{user}}}:{kind}" in output
+    assert output.index(f"--{kind}-key") < output.rindex("redislock ")  # before the advice to create it

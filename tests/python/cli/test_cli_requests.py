@@ -67,6 +67,7 @@ def test_refund(cli, application, user):
         *[("m 10 --idempotency-key a --memo broken", OK, f"ok: {user} got 10 back (")] * 2,
         ("m 21 --idempotency-key b", REFUSED, f"insufficient: less is left of what {user} has paid"),
         ("m", REFUSED, f"partial: {user} got 20 back; {user}-bob no longer exists to get 5"),
+        ("m --idempotency-key c", REFUSED, "insufficient: m was refunded completely before"),
         ("other", REFUSED, f"missing: other of {user} does not exist"),
     ]:
         check(cli("refund", "USER", *arguments.split()), code, expected)
@@ -90,6 +91,18 @@ def test_refund_can_be_repeated_after_an_unknown_outcome(cli, application, user,
     result = cli(*command, code=OK)
     assert "stored result" in result.stdout
     assert application.balance(user) == balance
+
+
+def test_refund_of_a_transfer(cli, application, user):
+    seller = f"{user}-bob"
+    application.init(seller, 0)
+    application.transfer(user, seller, 30, idempotency_key="m")
+    part = cli("refund", "USER", "m", "10", "--idempotency-key", "a")
+    check(part, OK, f"ok: {user} got 10 back, {seller} paid 10 back (")
+    application.withdraw(seller, 1)
+    check(cli("refund", "USER", "m"), REFUSED, f"insufficient: {seller} has too little to pay back")
+    application.delete(seller)
+    check(cli("refund", "USER", "m"), REFUSED, f"missing: {seller} no longer exists")
 
 
 def test_refund_of_an_order(cli, application, user):

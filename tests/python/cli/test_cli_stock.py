@@ -22,7 +22,9 @@ def test_missing_stock(cli, user):
 
 
 def test_delivery_is_added_once(cli, user, raw):
-    assert cli("stock", "add", "SKU", "5", "d1").stdout.startswith(f"missing: {user} does not exist; create")
+    missing = cli("stock", "add", "SKU", "5", "d1").stdout
+    assert missing.startswith(f"missing: {user} does not exist; ")
+    assert f"redislock stock set {user} N" in missing
     cli("stock", "set", "SKU", "10")
     for _ in range(2):
         result = cli("stock", "add", "SKU", "5", "d1", code=OK)

@@ -16,6 +16,7 @@ from increx import has_increx
 from programs import finish, redislock_command, start
 from waiting import wait_until
 
+from redislock import load
 from redislock.cli._target import server_from_environment
 
 STRATEGIES = ["lua", "lock", "watch", "naive"]
@@ -42,8 +43,14 @@ def test_default_is_a_private_server(compare):
     assert "no persistence" not in result.output  # no warning for a temporary server
 
 
-def test_increx_is_only_mentioned_by_default(compare, out):
-    result = compare("--url", "memory://", "--json", out)
+def test_increx_is_not_mentioned_on_memory(compare):
+    assert "increx" not in compare("--url", "memory://").output.lower()
+
+
+def test_increx_is_only_mentioned_by_default(compare, out, monkeypatch):
+    with monkeypatch.context() as patch:  # few installed servers have the command
+        patch.setattr("redislock.cli.compare.command._why_not_increx", lambda *_: "")
+        result = compare("--json", out)
     assert list(read(out)["strategies"]) == STRATEGIES
     *others, last = result.stdout.splitlines()
     assert "INCREX" in last
@@ -154,8 +161,19 @@ def test_shared_connections_are_reported(compare, server):
 
 
 def test_hot_key_with_many_accounts_gets_a_hint(compare):
-    result = compare("--strategies", "lua", "--accounts", "4")
+    result = compare("--strategies", "lua", "--accounts", "4", "--keys", "hot")
     assert "--keys uniform" in result.stdout
+
+
+def test_load_is_spread_over_all_accounts(compare, out):
+    # Each account pays for one withdrawal. 1,000 random draws miss none of 10 accounts.
+    compare("--strategies", "lua", "--accounts", "10", "--balance", "3", "--json", out, count=1000)
+    assert read(out)["strategies"]["lua"]["statuses"]["ok"] == 10
+    assert load.run("memory://", accounts=10, balance=3, count=1000, warmup=0).statuses["ok"] == 10
+
+
+def test_single_account_needs_no_word_about_keys(compare):
+    assert not re.search(r"\b(keys|hot|uniform)\b", compare("--strategies", "lua").stdout)
 
 
 # --- lost money

@@ -6,7 +6,7 @@ import functools
 import pytest
 
 from redislock import load
-from redislock.cli.compare.conclusion import conclude
+from redislock.cli.compare.conclusion import conclude, notes
 from redislock.cli.compare.record import Results
 from redislock.load.sweep import Cell, GridPoint
 
@@ -109,3 +109,26 @@ def test_incomparable_results_lead_to_no_recommendation(changes):
 
 def test_interrupted_comparison_only_names_losses():
     assert advise(cell(*LUA), cell(*LOCK), cell("naive", 99, lost=235_161), interrupted=True) == NAIVE
+
+
+def test_note_says_that_losses_are_summed():
+    rounds = cell("naive", 99, 98, lost=5, notes=())
+    assert advise(rounds) == "Do not use naive: it paid out 10 that it did not deduct."
+    assert [text for text, _ in notes([rounds])] == [
+        "the table shows medians; money lost is the sum of all rounds"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("applies", "subject"),
+    [
+        (lambda point: point.users == 1, "1 user"),
+        (lambda point: point.users > 3 and not point.rtt, "4 users and 5 users, no added latency"),
+        (lambda point: point.users > 1, "12 of 15 combinations"),
+        (lambda point: point.users == 1 or not point.rtt, "7 of 15 combinations"),
+    ],
+)
+def test_note_does_not_list_every_combination(applies, subject):
+    grid = [GridPoint(users, rtt=rtt) for rtt in (0, 0.001, 0.002) for users in range(1, 6)]
+    cells = [dataclasses.replace(cell(*LUA, notes=("slow",) * applies(each)), point=each) for each in grid]
+    assert list(notes(cells)) == [(f"{subject}: slow", None)]

@@ -274,3 +274,9 @@ def test_ctrl_c_in_a_sweep_prints_the_results_so_far(compare, on_progress, raw, 
 )
 def test_durations_have_three_digits_and_no_exponent(seconds, text):
     assert show_duration(seconds) == text
+
+
+def test_column_has_no_decimals_after_the_third_digit():
+    seconds = [0.000021, 0.002244, 0.09999, 0.519569, 1.5304]
+    show = METRICS["p99"].unit.column(seconds)
+    assert list(map(show, seconds)) == ["0.021", "2.24", "100", "520", "1,530"]

@@ -142,6 +142,8 @@ def test_page_contains_results_charts_and_settings(page, server):
     assert server.url in text
     assert "<dt>users</dt><dd>1, 8, 16, 32</dd>" in text
     assert "lua.p99&lt;10s" in text
+    assert "<dd>hot</dd>" not in text
+    assert "; and 9 more" in text  # max<1us fails for all 12 results
 
 
 # --- in a browser (luminance and contrast as WCAG defines them)
@@ -256,6 +258,7 @@ def test_scale_depends_on_the_range_of_values(metric, values, scale):
     axes.plot([each or 1.0 for each in values])
     plots._scale(axes, METRICS[metric], values)
     assert axes.get_yscale() == scale
+    assert ("logarithmic" in axes.get_ylabel()) == (scale == "log")
 
 
 @pytest.mark.parametrize("option", ["--html", "--plot"])

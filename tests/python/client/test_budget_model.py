@@ -59,16 +59,19 @@ def test_budgets_behave_like_the_model(api_and_backend, tmp_path):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("api", ["threads", "asyncio"] if LONG else ["threads"])
-def test_budgets_in_memory_behave_like_the_model(api, tmp_path):
+def test_budgets_in_memory_behave_like_the_model(api, tmp_path, monkeypatch):
+    if LONG:
+        monkeypatch.setattr("programs.LIMIT", 3000)  # on a busy machine, the program needs several minutes
     # The lifetime of keys in memory depends on the monotonic clock, so this changes all clocks of a process.
     shim = compile_shim(tmp_path, FROM_FILE, clock="clock")
     offset = tmp_path / "offset"
     offset.write_bytes(bytes(8))
     program = f"""
+        sys.path.append({str(Path(__file__).parent)!r})
         import test_budget_model
         test_budget_model.run_in_memory({api!r}, {str(offset)!r})
     """
-    run_python(program, LD_PRELOAD=shim, CLOCK_OFFSET_FILE=offset, PYTHONPATH=Path(__file__).parent)
+    run_python(program, LD_PRELOAD=shim, CLOCK_OFFSET_FILE=offset)
 
 
 def run_in_memory(api, offset):

@@ -56,13 +56,31 @@ def test_charge_for_another_budget_is_an_error(client, user):
     client.reserve(user, 5000, "r")
     client.cancel(user, "r")
     client.reserve({user: 1, other: 500}, "s")
-    for budget in (user, {user: 1, other: 1}):
+    for budget in (user, {user: 1, other: 500}):
         with pytest.raises(ValueError, match="'nobody'"):
             client.confirm(budget, "s", {"nobody": 900})
         with pytest.raises(ValueError, match=r"amounts .* differ"):
             client.confirm(budget, "s", 900)
     assert balances_of(client, user, other) == [4999, 4500]
     assert client.confirm(user, "s", {other: 100}).amounts == {user: 1, other: 100}
+
+
+def test_floor_of_confirm_records_a_debt(client, user):
+    own, quota = (f"{user}-own",), client.client.quota(user, 10**6)
+    for each in (user, *own):
+        client.init(each, 100)
+    assert client.reserve({user: 100, own: 100, quota: 100}, "r")
+    result = client.confirm(user, "r", 1200, floor=-1000)
+    assert (result.balances[user], result.shortfalls) == (-1000, {user: 100, own[0]: 1100})
+    assert result.amounts[quota] == 1200
+    for floor in (None, 0, -5000):
+        assert client.confirm(user, "r", 1200, floor=floor) == result._replace(replayed=True)
+    assert client.reserve(user, 1, "next").status == "insufficient"
+
+
+@pytest.mark.parametrize(("floor", "balance"), [(None, -50), (0, -20), (-30, -30), (-70, -70)])
+def test_floor_of_confirm_replaces_that_of_reserve(shop, floor, balance):
+    assert shop.reserve("ann", 120, "r", floor=-50).confirm(200, floor=floor).balance == balance
 
 
 def test_other_amount_is_a_mismatch_even_if_the_tuple_has_changed(client, user):

@@ -128,5 +128,5 @@ def test_expired_reservation_cannot_be_confirmed_after_it_was_cancelled(client, 
             client.delete(user)
         client.init(user, 100)
         assert client.confirm(user, "r").status == "missing"
-        assert client.outcome(user, "r").state == "expired"
+        assert client.outcome(user, "r").state == client.refund(user, "r").state == "cancelled"
         assert client.balance(user) == 100

@@ -58,22 +58,32 @@ def test_entries_of_the_change_stream(server, raw, user):
         mugs.set(10, memo="counted")
         mugs.add(-1, "d1", memo=MEMO)
         for strategy in ("lua", "lock", "watch", "naive"):
-            mugs.order(1, strategy, strategy=strategy, user="ann")
+            mugs.order(1, strategy, strategy=strategy, user=MEMO, memo="gift")
         mugs.order(1, "limited", user="bob", limit=1)
         assert not mugs.order(5, "refused")
-        mugs.reserve(2, "r", user="eve").confirm()
+        mugs.reserve(2, "r", user="eve", memo="cart").confirm(memo="paid")
         client.refund(mugs, "r")
         client.expire(mugs, datetime(2100, 1, 1, tzinfo=UTC), memo="season")
         client.delete(mugs, memo="gone")
     entries = [entry for _, entry in raw.xrange(f"{user}:changes")]
+    assert [each.get("buyer") for each in entries] == [
+        None,
+        None,
+        *[MEMO] * 4,
+        "bob",
+        "eve",
+        "eve",
+        None,
+        None,
+    ]
     assert {(each["user"], each["kind"]) for each in entries} == {("mug", "stock")}
-    assert [(each["strategy"], each["id"], int(each["amount"]), each["memo"]) for each in entries] == [
+    assert [(each["strategy"], each["id"], int(each["amount"]), each.get("memo")) for each in entries] == [
         ("init", "", 10, "counted"),
         ("add", "d1", -1, MEMO),
-        *((each, each, -1, "ann") for each in ("lua", "lock", "watch", "naive")),
-        ("move", "limited", -1, "bob"),
-        ("confirm", "r", -2, "eve"),
-        ("refund", "r", 2, "eve"),
+        *((each, each, -1, "gift") for each in ("lua", "lock", "watch", "naive")),
+        ("move", "limited", -1, None),
+        ("confirm", "r", -2, "paid"),
+        ("refund", "r", 2, "cart"),
         ("expire", "", 0, "season"),
         ("delete", "", 0, "gone"),
     ]

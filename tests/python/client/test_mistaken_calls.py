@@ -17,6 +17,48 @@ def test_dict_as_the_budget_of_a_refund_is_not_taken_for_all_that_is_left(shop, 
     assert shop.refund(order, "order").amounts == {mugs: 3, "ann": 90}
 
 
+def test_dict_as_the_budget_of_a_confirmation_is_not_taken_for_its_charge(shop):
+    shop.init("bob", 100)
+    assert shop.reserve("ann", 50, "one", hold=600)
+    assert shop.reserve({"ann": 20, "bob": 20}, "two", hold=600)
+    for budgets, request in (({"ann": 9}, "one"), ({"ann": 20}, "two"), ({"ann": 20, "bob": 9}, "two")):
+        with pytest.raises(ValueError, match="not that of the request"):
+            shop.confirm(budgets, request)
+    assert shop.confirm({"ann": 50}, "one", 9).balance == 71
+    assert shop.confirm({"bob": 20, "ann": 20}, "two").amounts == {"ann": 20, "bob": 20}
+
+
+def test_reservation_is_confirmed_although_its_id_was_reserved_again_with_other_amounts(shop):
+    first = shop.reserve({"ann": 5}, "r", hold=0.001)
+    time.sleep(0.003)
+    assert shop.reserve({"ann": 9}, "r", hold=600)
+    assert first.confirm(2).balance == 98
+
+
+def test_buyer_with_a_limit_has_at_most_256_bytes(mugs):
+    with pytest.raises(ValueError, match="user must be at most 256"):
+        mugs.order(1, "order", user="x" * 257, limit=1)
+
+
+def test_reserve_after_a_partial_confirmation_is_false(shop):
+    assert shop.reserve("ann", 50, "r").confirm(120).status == "partial"
+    again = shop.reserve("ann", 50, "r")
+    assert (bool(again), again.status, again.result.state, again.result.shortfall) == (
+        False,
+        "partial",
+        "confirmed",
+        20,
+    )
+
+
+def test_repetitions_do_not_keep_the_reservation_of_a_dead_caller_open(shop):
+    assert shop.reserve("ann", 50, "r", hold=600)
+    assert shop.reserve("ann", 50, "r", hold=6000).replayed
+    assert shop.outcome("ann", "r").expires_in <= 600
+    assert shop.extend("ann", "r", 6000)
+    assert shop.outcome("ann", "r").expires_in > 600
+
+
 def test_dict_with_a_budget_of_another_request_changes_nothing(shop, mugs):
     shop.init("bob", 100)
     assert shop.reserve({mugs: 1, "ann": 40}, "order", hold=600)
@@ -27,7 +69,8 @@ def test_dict_with_a_budget_of_another_request_changes_nothing(shop, mugs):
 
 
 def test_id_of_an_order_that_has_ended_is_not_for_another_buyer_or_quantity(mugs):
-    assert mugs.reserve(1, "order", user="ann", hold=600).cancel()
+    with mugs.reserve(1, "order", user="ann", hold=600):
+        pass
     for qty, user in ((1, "bob"), (5, "ann")):
         with pytest.raises(redislock.IdempotencyMismatchError):
             mugs.reserve(qty, "order", user=user)

@@ -53,9 +53,73 @@ def test_refusal_by_any_budget_changes_nothing_and_is_not_stored(shop, mugs, lim
     assert shop.move({mugs: -10, limit: -4, "ann": -100}, idempotency_key="o1")
 
 
-def test_request_that_adds_to_a_stock_is_no_order(shop, mugs):
-    refusals = [shop.move({mugs: 1, "ann": -101}, idempotency_key="buy in") for _ in range(2)]
-    assert [(each.status, each.replayed) for each in refusals][1:] == [("insufficient", True)]
+def test_move_never_adds_to_a_stock(shop, mugs):
+    for mistake in (lambda: shop.move({mugs: 1, "ann": 40}), lambda: shop.transfer("ann", mugs, 1)):
+        with pytest.raises(ValueError, match="never adds to a stock"):
+            mistake()
+    assert (mugs.level(), shop.balance("ann")) == (10, 100)
+
+
+def test_deposit_to_a_stock_is_no_order(shop, mugs):
+    mugs.set(2**53 - 1)
+    refusals = [shop.deposit(mugs, 1, idempotency_key="buy in") for _ in range(2)]
+    assert [(each.status, each.replayed) for each in refusals][1:] == [("overflow", True)]
+
+
+@pytest.mark.parametrize("lost", ["stock", "limit", "account"])
+def test_order_that_has_lost_a_part_is_expired(shop, mugs, limit, order, left, lost):
+    assert shop.reserve(order, "o1", hold=600)
+    {"stock": lambda: mugs.set(10), "limit": limit.reset, "account": lambda: shop.init("ann", 100)}[lost]()
+    for result in (shop.outcome("ann", "o1"), shop.extend(mugs, "o1", 600)):
+        assert (result.status, result.state) == ("missing", "expired")
+    again = shop.reserve(order, "o1", hold=600)
+    assert (again.status, again.replayed, left()) == ("ok", False, (8, 2, 60))
+    assert (bool(again.confirm()), left(), shop.reservations("ann").total) == (True, (8, 2, 60), 0)
+
+
+@pytest.mark.parametrize("payer", ["ann", ("coupon", "ann")])
+def test_refused_repetition_returns_the_other_parts(shop, mugs, payer):
+    assert shop.reserve({mugs: 2, "ann": 40}, "o1", hold=600)
+    mugs.set(1)
+    assert shop.reserve({mugs: 2, payer: 40}, "o1").result.refused_by == mugs
+    assert (shop.balance("ann"), shop.reservations("ann").total) == (100, 0)
+
+
+@pytest.mark.parametrize(("level", "status", "balance"), [(2, "ok", 60), (1, "insufficient", 100)])
+def test_order_that_has_lost_a_part_is_sold_completely_or_not_at_all(
+    shop, mugs, order, level, status, balance
+):
+    assert shop.reserve(order, "o1", hold=600)
+    mugs.set(level)
+    assert (shop.confirm("ann", "o1").status, shop.balance("ann"), mugs.level()) == (
+        status,
+        balance,
+        level % 2,
+    )
+
+
+@pytest.mark.parametrize("has_expired", [False, True])
+@pytest.mark.parametrize(
+    ("ends_block", "method"), [(False, "cancel"), (True, "cancel"), (True, "confirm")], ids=str
+)
+def test_cancelled_order_is_not_opened_again(shop, order, left, has_expired, ends_block, method):
+    for _ in range(2 if ends_block else 0):  # this leaves the id usable
+        with shop.reserve(order, "o1", hold=0.001 if has_expired else 600):
+            time.sleep(0.003)
+    assert ends_block or shop.reserve(order, "o1", hold=0.001 if has_expired else 600)
+    time.sleep(0.003)
+    getattr(shop, method)("ann", "o1")
+    for result in (shop.reserve(order, "o1").result, shop.outcome("ann", "o1"), shop.confirm("ann", "o1")):
+        assert (result.status, result.state) == ("missing", "cancelled")
+    assert left() == (10, 4, 100)
+
+
+def test_confirm_of_an_order_has_no_floor(shop, mugs, order, left):
+    assert shop.reserve(order, "o1")
+    for budget in (mugs, "ann", order):
+        with pytest.raises(ValueError, match="floor"):
+            shop.confirm(budget, "o1", floor=0)
+    assert (shop.outcome(mugs, "o1").state, left()) == ("reserved", (8, 2, 60))
 
 
 def test_confirm_can_charge_less_but_not_more(shop, mugs, limit, order, left):

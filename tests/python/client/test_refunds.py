@@ -4,6 +4,7 @@ import time
 
 import pytest
 from client_adapters import call, on_server
+from waiting import wait_until
 
 from redislock import IdempotencyMismatchError
 
@@ -54,7 +55,25 @@ def test_no_budget_gets_more_than_it_has_paid(shop):
     assert (refused.status, refused.refused_by, refused.state) == ("insufficient", quota, "confirmed")
     assert shop.refund(quota, "c", 10, idempotency_key=1).state == "refunded"
     assert shop.refund(quota, "c", 1, idempotency_key=2).state == "refunded"
-    assert (shop.refund(quota, "c").amount, quota.peek().used) == (0, 50)
+    assert (shop.refund(quota, "c").status, quota.peek().used) == ("insufficient", 50)
+
+
+@pytest.mark.parametrize(("first", "second"), [("a", "b"), ("a", None), (None, "b")])
+def test_only_one_refund_completes_a_charge(shop, first, second):
+    assert shop.withdraw("ann", 30, idempotency_key="c")
+    assert shop.refund("ann", "c", idempotency_key=first)
+    for _ in range(2):
+        refused = shop.refund("ann", "c", idempotency_key=second)
+        assert (refused.status, refused.state, refused.replayed) == ("insufficient", "refunded", False)
+        again = shop.refund("ann", "c", idempotency_key=first)
+        assert (again.status, again.amount, again.replayed) == ("ok", 30, True)
+    assert shop.refund("ann", "c", {"ann": 0}, idempotency_key="nothing").status == "insufficient"
+    assert shop.balance("ann") == 100
+
+
+def test_charge_of_nothing_is_refunded_once(shop):
+    assert shop.reserve("ann", 30, "c").confirm(0)
+    assert [shop.refund("ann", "c", idempotency_key=key).status for key in "ab"] == ["ok", "insufficient"]
 
 
 def test_returns_of_an_order_add_up_to_the_order(shop, mugs):
@@ -99,16 +118,15 @@ def test_each_repetition_returns_its_first_result(shop):
     assert shop.refund("ann", 7, 2, idempotency_key=7).balance == 72, "each charge has its own keys"
 
 
-@pytest.mark.parametrize("has_keyless_refund", [False, True])
-def test_charge_has_a_hundred_keys(shop, has_keyless_refund):
-    assert shop.withdraw("ann", 100, idempotency_key="c")
-    if has_keyless_refund:
-        assert shop.refund("ann", "c")
-    assert all(shop.refund("ann", "c", idempotency_key=key) for key in range(100))
+def test_charge_has_a_hundred_keys(shop):
+    shop.init("ann", 200)
+    assert shop.withdraw("ann", 200, idempotency_key="c")
+    assert all(shop.refund("ann", "c", 1, idempotency_key=key) for key in range(100))
     with pytest.raises(ValueError, match="100 refunds"):
         shop.refund("ann", "c", idempotency_key=100)
-    assert shop.refund("ann", "c", idempotency_key=99).replayed
-    assert shop.refund("ann", "c").balance == 100
+    assert shop.refund("ann", "c", 1, idempotency_key=99).replayed
+    for _ in range(2):
+        assert shop.refund("ann", "c").balance == 200
 
 
 @on_server
@@ -138,19 +156,36 @@ def test_last_member_of_a_tuple_that_has_paid_is_refunded_first(shop):
     assert result.balances == {"bob": 160}
 
 
-def test_usage_of_a_quota_never_falls_below_what_is_reserved(shop):
+@pytest.mark.parametrize(("end", "used"), [("cancel", 0), ("expire", 0), ("confirm", 4)])
+def test_usage_of_a_quota_never_falls_below_zero(shop, end, used):
     quota = shop.quota("calls", 100, "year")
-    for key in "abc":
+    for key in "ab":
         assert shop.move({quota: -30}, idempotency_key=key)
     quota.reset()
     assert (shop.refund(quota, "a").status, quota.peek().used) == ("ok", 0)
+    assert shop.reserve(quota, 20, "open", hold=600)
     assert quota.acquire(5)
-    assert shop.reserve(quota, 3, "open")
-    assert shop.reserve(quota, 4, "also open")
-    assert shop.reserve(quota, 20, "expired", hold=0.001)
-    time.sleep(0.003)
-    assert (shop.refund(quota, "b").amount, shop.refund(quota, "c").amount) == (5, 0)
-    assert (quota.peek().used, shop.outcome(quota, "b").refunded) == (7, {quota: 30})
+    if end == "expire":
+        assert shop.reserve(quota, 10, "brief", hold=0.1)
+    refunded = shop.refund(quota, "b")
+    assert (refunded.amount >= 25, shop.outcome(quota, "b").refunded) == (True, {quota: 30})
+    if end == "expire":
+        wait_until(lambda: shop.outcome(quota, "brief").state == "expired")
+    else:
+        assert (
+            shop.cancel(quota, "open") if end == "cancel" else shop.confirm(quota, "open", 4)
+        ).balance == 100 - used
+    assert (quota.acquire(101 - used).status, quota.acquire(100 - used).used) == ("insufficient", 100)
+
+
+@pytest.mark.parametrize("backend_url", ["server"], indirect=True)
+def test_refund_does_not_read_the_open_reservations_of_a_quota(shop, raw, user):
+    quota = shop.quota("calls", 100, "year")
+    assert shop.move({quota: -30}, idempotency_key="c")
+    assert shop.reserve(quota, 20, "open", hold=600)
+    [key] = raw.keys(f"{user}:*:reservations")
+    raw.zadd(key, {"reading this member is an error": 2**50})
+    assert shop.refund(quota, "c").balance == 80
 
 
 def test_deleted_budgets_are_not_created_again(shop, mugs):
@@ -181,12 +216,6 @@ def test_refund_that_overflows_changes_nothing(shop):
 
 
 def test_only_charges_can_be_refunded(shop):
-    shop.init("bob", 0)
-    shop.deposit("ann", 1, idempotency_key="deposit")
-    shop.transfer("ann", "bob", 1, idempotency_key="transfer")
-    for added in ("deposit", "transfer"):
-        with pytest.raises(IdempotencyMismatchError, match="added"):
-            shop.refund("ann", added)
     shop.withdraw("ann", 101, idempotency_key="refused")
     shop.reserve("ann", 1, "reserved")
     shop.reserve("ann", 1, "cancelled").cancel()

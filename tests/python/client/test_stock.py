@@ -34,14 +34,14 @@ def test_each_method_in_each_api(client, user):
 
 
 def test_order_is_sold_once(shop, mugs, strategy):
-    first = mugs.order(3, 5, strategy=strategy, user=7)
+    first = mugs.order(3, 5, strategy=strategy, user=7, memo="gift")
     assert (first.status, first.balance, first.amount, first.replayed) == ("ok", 7, -3, False)
     assert (first.balances, first.amounts, first.refused_by) == ({mugs: 7}, {mugs: -3}, None)
     assert mugs.order(1, "other", strategy=strategy)
     again = mugs.order(3, "5", strategy=strategy, user="7")
     assert (again.status, again.balance, again.replayed, mugs.level()) == ("ok", 7, True, 6)
     entry = shop.history(mugs)[1]
-    assert (entry.amount, entry.strategy, entry.idempotency_key, entry.memo) == (-3, strategy, "5", "7")
+    assert (entry.amount, entry.strategy, entry.idempotency_key, entry.memo) == (-3, strategy, "5", "gift")
 
 
 def test_refused_order_is_not_stored(shop, mugs, strategy):
@@ -100,7 +100,7 @@ def test_names_may_contain_any_characters(shop):
     for name in names:
         stock = shop.stock(name)
         stock.set(10)
-        assert stock.reserve(1, name, user=name, limit=1).confirm()
+        assert stock.reserve(1, name, user=name, limit=1, memo=str(name)).confirm()
         assert stock.order(1, "o", user=name, limit=1).refused_by == stock.limit(name, 1)
         assert shop.outcome(stock, name).paid == {stock: 1, stock.limit(name, 1): 1}
         assert (stock.level(), shop.history(stock)[0].memo) == (9, str(name))

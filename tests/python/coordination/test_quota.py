@@ -158,7 +158,7 @@ ZONES = [
 
 @settings(max_examples=2000 if LONG else 300)
 @given(
-    per=st.sampled_from(["day", "week", "month", "year"]),
+    per=st.sampled_from(["minute", "day", "week", "month", "year", timedelta(hours=5), timedelta(seconds=7)]),
     zone=st.sampled_from(ZONES).map(ZoneInfo),
     at=st.integers(0, 4_102_444_800),  # until 2100
     start=st.none() | st.dates(date(1990, 1, 1), date(2100, 12, 31)),
@@ -198,6 +198,8 @@ def test_start_sets_the_first_day(per, start, at, begin, end):
         ("day", "America/Havana", "2026-03-08T12:00+00:00", "2026-03-08T05:00+00:00", 23),
         ("day", "America/St_Johns", "2010-11-07T03:00+00:00", "2010-11-07T02:30+00:00", 25),
         ("day", "Pacific/Apia", "2011-12-30T10:00+00:00", "2011-12-30T10:00+00:00", 24),
+        ("minute", "Asia/Kathmandu", "2026-06-01T18:14:59+00:00", "2026-06-01T18:14+00:00", 1 / 60),
+        (timedelta(hours=5), "Asia/Kolkata", "1970-01-02T00:59+00:00", "1970-01-01T20:00+00:00", 5),
         ("hour", "UTC", "2026-06-01T18:00+00:00", "2026-06-01T18:00+00:00", 1),
         ("hour", "Asia/Kolkata", "2026-06-01T18:29:59+00:00", "2026-06-01T17:30+00:00", 1),
         ("hour", "Asia/Kathmandu", "2026-06-01T18:15+00:00", "2026-06-01T18:15+00:00", 1),
@@ -232,7 +234,8 @@ def invalid_calls(client):
         yield "limit", error, lambda limit=limit: create("k", limit)
     for start, error in (("2026-01-17", TypeError), (datetime(2026, 1, 17, tzinfo=UTC), TypeError)):
         yield "start", error, lambda start=start: create("k", 1, start=start)
-    for per in ("minute", "Month", None, ["day"]):
+    yield "create", TypeError, lambda: create("k", 1, create="no")
+    for per in ("second", "Month", 60, "", ["day"], *map(timedelta, (0, -1, 1.5 / 86_400, 4000))):
         yield "per", ValueError, lambda per=per: create("k", 1, per=per)
     for tz in ("Europe/Atlantis", "Europe", "", "../UTC", "/etc/passwd", "\0", "\ud800"):
         yield "tz=.*pip install tzdata", ValueError, lambda tz=tz: create("k", 1, tz=tz)

@@ -182,6 +182,14 @@ def test_sqlite(tmp_path, strategy):
     assert report.operations == 75  # including transfers
 
 
+def test_python_may_be_the_limit_only_on_sql(plan_file, tmp_path):
+    path = plan_file("[[user]]\nname = 1\nstart = 4\nwithdrawals = [{count = 4, amount = 1}]")
+    for url, strategy in [(f"sqlite:///{tmp_path}/bank.db", "atomic"), ("memory://", "lua")]:
+        output = invoke("bank", "--url", url, "--strategy", strategy, "--plan", path).stdout
+        assert "4 of 4 operations ok" in output
+        assert ("Python may be the limit" in output) == (strategy == "atomic")
+
+
 @pytest.mark.ci
 def test_naive_fails_on_postgres(postgres):
     report = bank.run(postgres.url, strategy="naive", plan=SMALL)

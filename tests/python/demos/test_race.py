@@ -73,13 +73,13 @@ def test_steps_and_deletion_of_keys(url, raw, user, strategy):
         assert saved == {}
         assert [each.number for each in race.steps if each.text.lost] == [4]
         assert race.steps[3].text.lost.startswith("the balance was 4 by then, not the 5 that B had read")
-        assert (race.consistency.summary, race.sold, race.end) == ("lost 1", 2, 4)
+        assert (race.consistency.summary, race.withdrawn, race.end) == ("lost 1", 2, 4)
     else:
         [(number, reason)] = saved.items()
         assert number == PREVENTED_LOSSES[strategy][0]
         assert reason.startswith(PREVENTED_LOSSES[strategy][1])
         assert not any(each.text.lost for each in race.steps)
-        assert (race.consistency.summary, race.sold, race.end) == ("passed", 2, 3)
+        assert (race.consistency.summary, race.withdrawn, race.end) == ("passed", 2, 3)
 
 
 @pytest.mark.parametrize("strategy", TIMELINES)
@@ -90,19 +90,19 @@ def test_race_is_reproducible(url, user, strategy):
 
 @pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
 @pytest.mark.parametrize(("balance", "amount", "buyers"), [(5, 1, 4), (5, 3, 3), (0, 1, 2), (1, 1, 12)])
-def test_safe_strategies_pass_with_more_buyers_than_stock(url, user, strategy, balance, amount, buyers):
+def test_safe_strategies_pass_with_more_buyers_than_money(url, user, strategy, balance, amount, buyers):
     race = redis_race.run(url, strategy=strategy, prefix=user, balance=balance, amount=amount, buyers=buyers)
     successful = min(buyers, balance // amount)
     assert race.consistency.summary == "passed"
-    assert (race.sold, race.end) == (successful * amount, balance - successful * amount)
+    assert (race.withdrawn, race.end) == (successful * amount, balance - successful * amount)
     statuses = [str(each.status) for each in race.results.values()]
     assert sorted(statuses) == ["insufficient"] * (buyers - successful) + ["ok"] * successful
     assert [each.status for each in race.steps if each.status].count("ok") == successful
 
 
-def test_naive_sells_the_last_item_to_everybody(url, user):
+def test_naive_pays_the_last_unit_to_everybody(url, user):
     race = redis_race.run(url, strategy="naive", prefix=user, balance=1, buyers=5)
-    assert (race.sold, race.end, race.consistency.lost) == (5, 0, 4)
+    assert (race.withdrawn, race.end, race.consistency.lost) == (5, 0, 4)
     assert [bool(each.text.lost) for each in race.steps] == [False] * 6 + [True] * 4
 
 
@@ -205,15 +205,15 @@ def test_race_needs_only_its_own_keys_and_harmless_commands(own_server, own_raw)
     # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
     rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
     own_raw.execute_command("ACL", "SETUSER", "shop", *rules.split())
-    own_raw.set("shop:{stock}:balance", 7)
+    own_raw.set("shop:{shared}:balance", 7)
     url = own_server.url.replace("://", "://shop:secret@")
     for strategy in TIMELINES:
-        assert redis_race.run(url, strategy=strategy, prefix="shop").sold == 2
+        assert redis_race.run(url, strategy=strategy, prefix="shop").withdrawn == 2
     for lost_reply in ("repeat", "idempotency_key"):
-        assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").sold == 2
+        assert redis_race.run(url, strategy="lua", lost_reply=lost_reply, prefix="shop").withdrawn == 2
     assert own_raw.acl_log() == []
-    assert own_raw.keys() == [b"shop:{stock}:balance"]
-    assert own_raw.get("shop:{stock}:balance") == b"7"
+    assert own_raw.keys() == [b"shop:{shared}:balance"]
+    assert own_raw.get("shop:{shared}:balance") == b"7"
 
 
 def test_error_of_a_buyer_names_the_server(own_server, own_raw):

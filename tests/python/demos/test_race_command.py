@@ -31,13 +31,13 @@ def race(*arguments, code=None):
     return invoke("race", *arguments, code=code)
 
 
-def test_naive_oversells_on_a_private_server():
+def test_naive_loses_an_update_on_a_private_server():
     result = race("naive", code=OK)
     lines = result.stdout.splitlines()
     assert "-server" in lines[0]
     assert "temporary" in lines[0]
     assert lines[1:] == [
-        "naive: 2 buyers want 1 each; 5 in stock",
+        "naive: 2 buyers withdraw 1 each from a balance of 5",
         "",
         " 1  A: reads 5   balance 5  [GET balance | TIME | EXISTS reservations]",
         " 2  B: reads 5   balance 5  [GET balance | TIME | EXISTS reservations]",
@@ -47,7 +47,7 @@ def test_naive_oversells_on_a_private_server():
         "",
         "A: ok, balance 4",
         "B: ok, balance 4",
-        "sold 2 of 5; balance 4",
+        "withdrew 2 of 5; balance 4",
         "consistency check: lost 1 (expected)",
     ]
 
@@ -60,10 +60,10 @@ def test_naive_oversells_on_a_private_server():
         ("watch", "    SAVED: EXEC returned null"),
     ],
 )
-def test_safe_strategies_do_not_oversell(server, raw, user, strategy, expected):
+def test_safe_strategies_lose_no_update(server, raw, user, strategy, expected):
     result = race(strategy, "--url", server.url, "--prefix", user, code=OK)
     assert expected in result.stdout
-    assert "sold 2 of 5; balance 3\nconsistency check: passed\n" in result.stdout
+    assert "withdrew 2 of 5; balance 3\nconsistency check: passed\n" in result.stdout
     assert "LOST" not in result.stdout
     assert raw.keys(f"{user}*") == []
 
@@ -82,7 +82,7 @@ def test_json_output(server):
     assert [each["balance"] for each in report["steps"]] == [9, 9, 7, 7, 5]
     assert [each["buyer"] for each in report["steps"]] == list("ABABB")
     assert report["results"]["B"] == {"status": "ok", "balance": 5, "attempts": 2}
-    assert (report["sold"], report["end"], report["consistency"]["summary"]) == (4, 5, "passed")
+    assert (report["withdrawn"], report["end"], report["consistency"]["summary"]) == (4, 5, "passed")
 
 
 def test_loss_by_a_safe_strategy_fails_the_command(server, monkeypatch):
@@ -95,7 +95,7 @@ def test_loss_by_a_safe_strategy_fails_the_command(server, monkeypatch):
 
     monkeypatch.setattr(redis_race, "run", run_naive)
     result = race("lua", "--url", server.url, code=REFUSED)
-    assert "consistency check: account stock: lost 1: balance is 4, expected 3" in result.stdout
+    assert "consistency check: account shared: lost 1: balance is 4, expected 3" in result.stdout
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
@@ -108,7 +108,7 @@ def test_failed_diagram_does_not_affect_the_output(server):
 
 def test_without_a_strategy_naive_comes_first(server):
     result = race("--url", server.url, "--json", code=OK)
-    assert [(each["strategy"], each["sold"]) for each in json.loads(result.stdout)] == [
+    assert [(each["strategy"], each["withdrawn"]) for each in json.loads(result.stdout)] == [
         ("naive", 2),
         ("lua", 2),
     ]
@@ -120,10 +120,10 @@ def test_lost_reply_charges_twice_unless_there_is_an_idempotency_key(server):
     assert "lua without an idempotency key" in without_key
     assert "A: script: 5 - 1 = 4, reply lost" in without_key
     assert "A is charged twice" in without_key
-    assert "sold 2 of 5; balance 2\nconsistency check: lost 1 (expected)\n" in without_key
+    assert "withdrew 2 of 5; balance 2\nconsistency check: lost 1 (expected)\n" in without_key
     assert "A: script: 5 - 1 = 4, reply lost" in with_key
     assert "LOST" not in with_key
-    assert with_key.endswith("sold 2 of 5; balance 3\nconsistency check: passed\n")
+    assert with_key.endswith("withdrew 2 of 5; balance 3\nconsistency check: passed\n")
 
 
 def test_lost_reply_as_json_and_diagram(server, tmp_path):
@@ -154,7 +154,7 @@ def test_password_and_database_work_and_the_password_is_never_shown(start_server
     ):
         for arguments in (("watch", "--svg", diagram), ("lua", "--lose-reply", "--json")):
             result = race(*arguments, "--url", url, code=OK)
-            assert re.search('sold 2 of 5|"sold": 2', result.stdout)
+            assert re.search('withdrew 2 of 5|"withdrawn": 2', result.stdout)
             assert "same" not in result.output + diagram.read_text(encoding="utf-8")
 
 
@@ -301,8 +301,8 @@ def test_diagram_shows_the_race(server, tmp_path, strategy):
     assert {"buyer A", "buyer B", "buyer C", "server: 5"} <= set(texts)
     assert any(each.startswith("lost: " if strategy == "naive" else "saved: ") for each in texts)
     assert texts[-1] == {
-        "naive": "sold 3 of 5, balance 4; consistency check: lost 2",
-    }.get(strategy, "sold 3 of 5, balance 2; consistency check: passed")
+        "naive": "withdrew 3 of 5, balance 4; consistency check: lost 2",
+    }.get(strategy, "withdrew 3 of 5, balance 2; consistency check: passed")
     assert "prefers-color-scheme: dark" in text
     assert not re.search(r"https?://(?!www\.w3\.org/2000/svg)|<script|<image|url\(", text)
 

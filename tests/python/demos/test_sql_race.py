@@ -27,9 +27,9 @@ def test_for_update_waits_for_the_row_lock(postgres):
     assert "row locked" in race.steps[1].text.prevented
     assert (
         race.steps[0].commands[1]
-        == "SELECT balance FROM redislock_accounts WHERE user_id = 'stock' FOR UPDATE"
+        == "SELECT balance FROM redislock_accounts WHERE user_id = 'shared' FOR UPDATE"
     )
-    assert (race.end, race.sold, race.consistency.summary) == (3, 2, "passed")
+    assert (race.end, race.withdrawn, race.consistency.summary) == (3, 2, "passed")
 
 
 def test_only_one_buyer_waits_for_the_row_lock_at_a_time(postgres):

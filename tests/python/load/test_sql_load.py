@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 
 import pytest
 from command_line import invoke
@@ -70,14 +69,11 @@ def test_no_withdrawal_starts_after_ctrl_c(url):
     assert (report.statuses, report.errors, report.missed) == ({"ok": 1}, {}, 0)
 
 
-def test_compare_says_if_the_client_was_the_limit(postgres, monkeypatch):
+def test_compare_always_says_that_python_may_be_the_limit(postgres):
     command = ["compare", "--url", postgres.url, "--strategies", "atomic", "--users", "1", "--warmup", "0"]
-    waiting = invoke(*command, "--count", "2", "--rtt", "50ms").stdout
+    waiting = invoke(*command, "--count", "2", "--rtt", "50ms").stdout  # uses almost no CPU time
     assert "consistency check passed" in waiting
-    assert "the limit" not in waiting
-    # A busy machine gives no process a whole core, so replace the clock of the CPU time.
-    monkeypatch.setattr(time, "process_time", time.monotonic)
-    assert "the client was the limit" in invoke(*command, "--count", "2").stdout
+    assert "Python may be the limit" in waiting
 
 
 def test_sqlite_runs_only_its_strategies(url):

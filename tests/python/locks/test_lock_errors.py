@@ -73,24 +73,28 @@ def test_other_errors_can_be_converted_to_errors_of_redis_py(error_class, redis_
     assert isinstance(error, builtins.ConnectionError) is issubclass(error_class, builtins.ConnectionError)
 
 
-def test_connection_errors_can_be_caught_as_errors_of_redis_py(tmp_path):
-    missing = str(tmp_path / "missing")
+MISSING_SOCKET = "/missing/redis.sock"  # on macOS, tmp_path is too long for a socket
+
+
+def test_connection_errors_can_be_caught_as_errors_of_redis_py():
     for lock_class in (redis.lock.Lock, redislock.Lock):
-        with redis.Redis(unix_socket_path=missing, retry=Retry(NoBackoff(), 0)) as client:
+        with redis.Redis(unix_socket_path=MISSING_SOCKET, retry=Retry(NoBackoff(), 0)) as client:
             lock = client.lock("name", lock_class=lock_class)
             with pytest.raises(redis.exceptions.ConnectionError):
                 lock.acquire(blocking=False)
             with pytest.raises(redis.exceptions.ConnectionError):
                 lock.locked()
-    with redislock.Client(f"unix://{missing}") as client, pytest.raises(redislock.ConnectionError) as caught:
+    with (
+        redislock.Client(f"unix://{MISSING_SOCKET}") as client,
+        pytest.raises(redislock.ConnectionError) as caught,
+    ):
         client.lock("name").locked()
     assert caught.type is redislock.ConnectionError
 
 
-def test_connection_errors_can_be_caught_as_errors_of_redis_py_for_asyncio(tmp_path):
+def test_connection_errors_can_be_caught_as_errors_of_redis_py_for_asyncio():
     async def use(lock_class):
-        missing = str(tmp_path / "missing")
-        client = redis.asyncio.Redis(unix_socket_path=missing, retry=AsyncRetry(NoBackoff(), 0))
+        client = redis.asyncio.Redis(unix_socket_path=MISSING_SOCKET, retry=AsyncRetry(NoBackoff(), 0))
         with pytest.raises(redis.exceptions.ConnectionError):
             await client.lock("name", lock_class=lock_class).acquire(blocking=False)
         await client.aclose()

@@ -146,6 +146,28 @@ print(json.dumps([balance, record.ok, record.unknown, record.unknown_count]))
     assert counts == [94, 3, 3, 1]
 
 
+def test_refunds_of_transfers_and_floors_of_confirmations_are_recorded(run_with_buyer, user):
+    run_with_buyer(f"""
+buyer, ann, bob = Buyer(environment), {user!r}, {user!r} + "-bob"
+client = buyer.client
+for each in (ann, bob):
+    client.init(each, 100)
+assert client.transfer(ann, bob, 30, idempotency_key="sale")
+# What the check allows if the outcome of the refund is unknown.
+assert client._meter.largest_changes(bob, "sale", None, 1) == {{ann: 30, bob: -30}}
+assert client._meter.largest_changes(ann, "sale", 5, 1) == {{ann: 5, bob: -5}}
+assert client.reserve(ann, 1, "debt").confirm(80, floor=-10)
+assert recorder.money("Buyer", ann).floor == -10
+stock = client.stock(ann)
+stock.set(1)
+for _ in range(2):  # the end of a block leaves the id usable
+    with stock.reserve(1, "order"):
+        pass
+    assert (events[-1]["name"], events[-1]["response"].status) == ("cancel", "ok")
+buyer.on_stop()
+""")
+
+
 def test_malformed_reply_is_unknown(run_with_buyer, user):
     counts = run_with_buyer(f"""
 from fake_server import FakeServer

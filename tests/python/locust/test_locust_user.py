@@ -48,11 +48,13 @@ buyer.client.init({user!r}, 100)
 with buyer.client.reserve({user!r}, 30, "r-1") as reservation:
     assert reservation.extend(60)
     assert reservation.confirm(12)
+with buyer.client.reserve({user!r}, 30, "r-0"):
+    pass
 with buyer.client.reserve({user!r}, 30, "r-2"):
     with buyer.client.reserve({user!r}, 30, "r-2"):  # a repetition must not cancel the first call's money
         pass
     assert buyer.client.balance({user!r}) == 58
-assert buyer.client.balance({user!r}) == 88
+assert buyer.client.balance({user!r}) == 58  # no block ends a shared reservation
 try:
     with buyer.client.reserve({user!r}, 1000, "r-3"):
         raise SystemExit("nothing was reserved")
@@ -67,8 +69,8 @@ assert isinstance(events[-1]["exception"], redislock.ConnectionError)
 buyer.on_stop()
 print(json.dumps([event["name"] for event in events]))
 """)
-    expected = "init reserve extend confirm reserve reserve balance cancel balance reserve reserve"
-    assert " ".join(names) == expected
+    expected = "init reserve extend confirm reserve cancel reserve reserve balance cancel balance"
+    assert " ".join(names) == f"{expected} reserve reserve"
 
 
 def test_each_call_with_a_stock_is_one_request(run_with_buyer, user):

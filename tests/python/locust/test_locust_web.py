@@ -115,6 +115,26 @@ def test_tab_in_a_browser(start, browser, server, user, arguments, external_work
 
 
 @pytest.mark.ci
+def test_downloaded_report_shows_the_check_in_a_browser(start, browser, user, blocking_client, tmp_path):
+    def read_report():
+        file = tmp_path / "report.html"
+        urllib.request.urlretrieve(f"{site.url}/stats/report?download=1", file)
+        browser.get(file.as_uri())
+        table = wait_until(lambda: browser.find_elements("tag name", "table"))[0]  # drawn by Locust's script
+        check = browser.find_element("id", "consistency")
+        assert check.location["y"] < table.location["y"]
+        return check.text
+
+    site = start("LuaUser")
+    site.post("/swarm", user_count=2, spawn_rate=2)
+    wait_until(lambda: site.ok("withdraw_lua"))
+    assert read_report() == "Consistency check: at the end of the run"
+    blocking_client.deposit(user, 1_000_000)  # money that the run does not know about
+    site.post("/stop")
+    assert read_report().startswith("Consistency check: lost 1,000,000")
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("workers", [0, 2])
 def test_class_picker_selects_strategies(start, server, user, workers):
     arguments = ("--class-picker", "--user-id", "", "--key-prefix", user)

@@ -78,18 +78,25 @@ def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
     monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
     report.write({})
     runs = {"redislock": [{"rate": 3000}, {"rate": 1000}, {"rate": 2000}], "redis-py": [{"cpu": 5}]}
-    report.save("sync", "today", runs)
+    report.save("sync", "abc", "today", runs)
     page = "<!-- bench: {} sync -->\n{}\n<!-- bench end -->"
     table = "| per second | redislock | redis-py |\n| --- | ---: | ---: |\n| 1 thread | 2,000 | - |"
     assert report.render(page.format("rate", "old")) == page.format("rate", table)
     table = "| 1 thread | per second | client CPU time |\n| --- | ---: | ---: |\n"
     table += "| redislock | 2,000 | - |\n| redis-py | - | 5 µs |"
     assert report.render(page.format("rate,cpu", "old")) == page.format("rate,cpu", table)
-    assert report.render(page.format("conditions", "old")) == page.format("conditions", "today")
+    assert report.render(page.format("conditions", "old")) == page.format("conditions", "Commit abc, today")
     for name, rate in (("databases", 1234), ("databases-accounts", 5678)):
-        report.save(name, "", {"atomic, PostgreSQL": [{"rate": rate}], "lua, Redis": [{"rate": 10 * rate}]})
+        report.save(
+            name, "abc", "", {"atomic, PostgreSQL": [{"rate": rate}], "lua, Redis": [{"rate": 10 * rate}]}
+        )
     sentence = report.DATABASES.search((TOP / "README.md").read_text(encoding="utf-8"))[0]
     assert re.findall(r"\d[\d,]*", report.render(sentence)) == ["1,200", "12,000", "5,700", "57,000"]
+    report.save("sync", "def", "today", runs)
+    with pytest.raises(
+        SystemExit, match=r"different commits.*\n  def: sync\n  abc: databases databases-accounts"
+    ):
+        report.render(page.format("rate", "old"))
 
 
 def test_wrong_balance_is_detected(bench):

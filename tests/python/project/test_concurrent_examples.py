@@ -167,6 +167,14 @@ def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user):
     assert bank.balance(user) == 10_000 - 1
 
 
+def test_gateway_does_not_prolong_the_reservation_of_a_dead_process(gateway, bank, user):
+    bank.init(user, 10_000)
+    assert bank.reserve(dict.fromkeys(gateway.find_budgets(bank, user), 50), f"{user}:key", hold=100)
+    with serve(gateway.app) as port, ask(port, user, "word", "key") as response:
+        assert response.status == 409
+    assert bank.outcome(user, f"{user}:key").expires_in <= 100
+
+
 @pytest.mark.ci
 def test_gateway_charges_for_answers_that_its_shutdown_interrupts(gateway, bank, user):
     bank.init(user, 10_000)
@@ -207,10 +215,10 @@ def test_carts_are_never_oversold_and_repeated_webhooks_change_nothing(load_exam
         return f"{user}-{number}", dict.fromkeys(names, 1)
 
     def check_out(number):
-        return bool(shop.check_out(*cart(number)))
+        return shop.check_out(*cart(number)) == "please pay"
 
     def on_payment(number):
-        return shop.on_payment(*cart(number), paid=number in paid)
+        return shop.on_payment(*cart(number), "paid" if number in paid else "abandoned")
 
     with contextlib.closing(shop.client), ThreadPoolExecutor(CALLERS) as callers:
         reserved = callers.map(check_out, range(CALLERS))

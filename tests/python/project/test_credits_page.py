@@ -31,7 +31,7 @@ def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop):
     monkeypatch.setenv("REDISLOCK_URL", url)
     run_snippets(PAGE[: PAGE.index("## When the balance is low")])
     for_once = [each for each in documented_rule("worker") if each[0] in "+&"]
-    admin.execute_command("ACL", "SETUSER", "shop", "~low:*", "~{*", *for_once)
+    admin.execute_command("ACL", "SETUSER", "shop", "~low:*", "~user-*", "~{*", *for_once)
     run_snippets(PAGE)
 
 

@@ -84,9 +84,16 @@ def test_containers_have_minimal_rights():
 def test_compose_and_kubernetes_run_the_same_servers():
     (compose,) = read(DEPLOY / "compose.yaml")
     images = {each["image"] for each in containers()}
-    assert images == {each["image"] for each in compose["services"].values()}
+    services = compose["services"].values()
+    assert images == {"redislock" if "build" in each else each["image"] for each in services}
     valkey = compose["services"]["valkey"]["command"]
     assert [valkey] == [each["args"] for each in containers() if each["name"] == "valkey"]
+
+
+def test_no_two_services_build_the_same_tag():
+    (compose,) = read(DEPLOY / "compose.yaml")
+    tags = [each.get("image", name) for name, each in compose["services"].items() if "build" in each]
+    assert len(tags) == len(set(tags))
 
 
 def test_host_names_exist():

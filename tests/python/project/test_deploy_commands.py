@@ -15,7 +15,7 @@ from waiting import wait_until
 from web_application import serve
 
 from redislock import Client
-from redislock._servers.redis import find_server
+from redislock._servers.redis import check_port, find_server
 
 yaml = pytest.importorskip("yaml")
 
@@ -102,11 +102,11 @@ def test_bank_keeps_its_accounts_in_postgresql(postgres):
 
 def test_server_accepts_its_options(tmp_path):
     _, *arguments = SERVICES["valkey"]["command"]
-    path = tmp_path / "valkey.sock"
-    programs.start([find_server().path, *arguments, "--port", "0", "--unixsocket", path, "--dir", tmp_path])
-    with Client(f"unix://{path}") as client:
+    port = check_port(0)
+    programs.start([find_server().path, *arguments, "--port", port, "--bind", "127.0.0.1", "--dir", tmp_path])
+    with Client(f"redis://127.0.0.1:{port}") as client:
         wait_until(client.health)
-    with redis.Redis(unix_socket_path=str(path), decode_responses=True) as server:
+    with redis.Redis("127.0.0.1", port, decode_responses=True) as server:
         config = server.config_get("append*", "maxmemory-policy")
     options = dict(zip(arguments[::2], arguments[1::2], strict=True))
     assert {name: config[name.removeprefix("--")] for name in options} == options

@@ -21,7 +21,7 @@ EXAMPLES = Path(__file__).parents[3] / "examples"
 # The expected output. The number of attempts in the gevent example varies.
 PROGRAMS = {
     "cart.py": (
-        r"\{'tee': 1, 'cap': 1\} ordered ordered\n\{'cap': 1, 'tee': 1\} cap is sold out\n"
+        r"\{'tee': 1, 'cap': 1\} ignored ordered ordered\n\{'cap': 1, 'tee': 1\} cap is sold out\n"
         r"\{'tee': 2\} cancelled cancelled\n2 tees left\n"
     ),
     "monthly_quota.py": (

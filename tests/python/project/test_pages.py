@@ -22,7 +22,8 @@ def test_examples_work_twice_in_any_order(request, start_server, monkeypatch, tm
         monkeypatch.setenv("REDISLOCK_URL", start_server(port=0).url)
         monkeypatch.setenv("DATABASE_URL", request.getfixturevalue("postgres").url)
     else:
-        pages = [page for page, text in TEXTS.items() if "from redislock import sql" not in text]
+        needs_server = ("from redislock import sql", "redis.Redis.from_url(os.environ")
+        pages = [page for page, text in TEXTS.items() if not any(each in text for each in needs_server)]
         monkeypatch.setenv("REDISLOCK_URL", "memory://pages")
     for page in random.sample(pages * 2, 2 * len(pages)):
         run_snippets(TEXTS[page])

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+from nested_pytest import run_pytest
 
 TOP = Path(__file__).parents[3]
 PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
@@ -39,13 +40,10 @@ def test_correct_program_passes(race, names, name):
     names[name](race)
 
 
-def test_readme(race, names):
+def test_block_of_readme_runs_in_a_file_of_its_own(tmp_path):
     section = (TOP / "README.md").read_text(encoding="utf-8").split("\n## pytest\n")[1]
     code, report = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:2]
-    exec(code, names)
-    with pytest.raises(AssertionError) as failure:
-        names["test_last_ticket"](race)
-    start, end = report.split("  ...\n")
-    printed = f"{failure.value}\n".replace("\n\n", "\n")
-    assert printed.startswith(start)
-    assert printed.endswith(end)
+    (tmp_path / "test_shop.py").write_text(code, encoding="utf-8")
+    result = run_pytest("test_shop.py", cwd=tmp_path)
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines([f"E *{line}" for line in report.splitlines()])

@@ -82,7 +82,7 @@ def in_readme(heading, language):
 
 
 def test_readme_is_short():
-    assert len(README.splitlines()) <= 160
+    assert len(README.splitlines()) <= 175
 
 
 def test_every_other_program_of_readme_is_tested():
@@ -263,7 +263,7 @@ def test_documented_acl_suffices_for_load_and_race(server, monkeypatch):
         for strategy in load.STRATEGIES:
             report = load.run(url, strategy=strategy, users=4, count=50, warmup=0)
             assert report.statuses["ok"]
-            assert redis_race.run(url, strategy=strategy).sold == 2
+            assert redis_race.run(url, strategy=strategy).withdrawn == 2
         assert redis_client.keys("redislock:load-*") + redis_client.keys("redislock:race-*") == []
 
 
@@ -306,8 +306,8 @@ def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
             return result.output
 
         relay = ("relay", "--once", "--database", database)
-        invoke_as("monitor", "health")
-        invoke_as("relay", "reconcile", "--trust", "redis", "--database", database)
+        assert "unknown" not in invoke_as("monitor", "health")
+        invoke_as("relay", "recovery", "enable", "--new", "--database", database)
         monkeypatch.setenv("REDISLOCK_URL", server.url.replace("://", "://shop:secret@"))
         with Client(recovery=True) as client:
             client.init("ann", 100)

@@ -1,25 +1,13 @@
-"""The recipes on pages and in examples/ lose neither money nor goods if they are killed or repeated."""
+"""The recipes on pages lose neither money nor goods if they are killed or repeated."""
 
 import os
-import runpy
 import signal
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
-import redis
-from recipes import DAY, Recipes, statements
+from recipes import DAY, section
 
-from redislock import Client
-
-TOP = Path(__file__).parents[3]
-
-
-def section(page, first, last=None):
-    """Return the statements of a page from one text up to another, or to the end."""
-    text = (TOP / page).read_text(encoding="utf-8")
-    return statements(text[text.index(first) : last and text.index(last)])
-
+from redislock import Client, IdempotencyMismatchError
 
 PAGES = {
     "README": section("README.md", "**[Credits]", "**[Locks]"),
@@ -31,17 +19,6 @@ PAGES = {
     "usage": section("docs/how-to/usage.md", "## Lost connections"),
     "stock": section("docs/how-to/stock.md", "# Stock"),
 }
-
-
-@pytest.fixture
-def recipes(start_server, monkeypatch):
-    url = start_server(port=0).url
-    monkeypatch.setenv("REDISLOCK_URL", url)
-    with redis.Redis.from_url(url) as raw:
-        recipes = Recipes(raw, monkeypatch)
-        yield recipes
-    for client in recipes.clients:
-        client.close()
 
 
 @pytest.fixture
@@ -98,6 +75,80 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
         recipes.pass_time(DAY + 1)
 
 
+def test_first_deposit_counts_once_if_its_webhook_returns_after_days(recipes):
+    deposit = next(each for each in PAGES["credits"] if each.startswith("client.deposit("))
+    for each in PAGES["credits"][: PAGES["credits"].index(deposit) + 1]:
+        recipes.run(each)
+    recipes.pass_time(29 * DAY)
+    recipes.run(deposit)
+    assert recipes.names["client"].balance("acme") == 6000
+
+
+# --- credits.md: reserve_up_to ----------------------------------------------------------------------
+
+
+@pytest.fixture
+def up_to(recipes, client):
+    """Return a function that asks for 100 from two accounts. One of them has only 60."""
+    recipes.names["IdempotencyMismatchError"] = IdempotencyMismatchError
+    recipes.run(next(each for each in PAGES["credits"] if each.startswith("def reserve_up_to")))
+    client.init("key", 500)
+    client.init("team", 60)
+    return lambda request_id="req": recipes.names["reserve_up_to"](100, ["key", "team"], request_id)
+
+
+@pytest.mark.parametrize(("team", "price"), [(60, 0), (60, 20), (60, 60), (60, 70), (500, 20)])
+def test_finished_request_gets_nothing_more(client, up_to, team, price):
+    client.init("team", team)
+    assert up_to() == (min(team, 100), "reserved")
+    client.confirm("key", "req", price)
+    assert (up_to(), client.balance("key")) == ((0, "confirmed"), 500 - price)
+    if price:
+        assert client.refund("key", "req")
+        assert (up_to(), client.balance("key")) == ((0, "refunded"), 500)
+
+
+@pytest.mark.parametrize("amount", [3, 30])
+@pytest.mark.parametrize("end", ["cancel", "confirm"])
+def test_order_that_has_ended_gets_nothing_more(recipes, client, up_to, amount, end):
+    stock = client.stock("tee")
+    stock.set(10)
+    assert recipes.names["reserve_up_to"](amount, [stock], "req") == (min(amount, 10), "reserved")
+    stock.set(1)
+    getattr(client, end)(stock, "req")
+    assert recipes.names["reserve_up_to"](amount, [stock], "req") == (0, "cancelled")
+
+
+@pytest.mark.parametrize("call", [1, 2])
+def test_repetition_of_a_killed_request_gets_the_whole_hold(recipes, client, up_to, call):
+    recipes.kill_after(call, up_to)
+    recipes.pass_time(100)
+    assert [up_to(), up_to(), up_to("other")] == [(60, "reserved"), (60, "reserved"), (0, "insufficient")]
+    assert client.outcome("key", "req").expires_in > 100
+    recipes.pass_time(121)
+    assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
+
+
+def test_simultaneous_repetitions_share_one_reservation(client, up_to):
+    with ThreadPoolExecutor(8) as threads:
+        assert set(threads.map(up_to, ["req"] * 16)) == {(60, "reserved")}
+    assert client.balance("key") == 440
+
+
+def test_id_of_another_request_raises(client, up_to):
+    client.reserve("key", 7, "open")
+    client.reserve("team", 7, "unrelated")
+    client.withdraw("key", 501, idempotency_key="refused")
+    for each in ("open", "unrelated", "refused"):
+        with pytest.raises(IdempotencyMismatchError):
+            up_to(each)
+
+
+def test_missing_account_allows_no_work(client, up_to):
+    client.delete("team")
+    assert up_to() == (0, "missing")
+
+
 # --- the tutorial's `buy` -------------------------------------------------------------------------
 
 
@@ -120,6 +171,15 @@ def test_buyer_whose_process_died_has_both_ticket_and_charge_or_neither(interrup
     assert (client.stock("concert").level(), client.balance("alice")) == (1, 100)
     assert [interrupted_buy("alice", "order") for _ in range(2)] == ["ok", "ok"]
     assert (client.stock("concert").level(), client.balance("alice")) == (0, 60)
+
+
+def test_buyer_who_returns_gets_the_whole_hold(recipes, interrupted_buy, client):
+    recipes.kill_after(1, lambda: interrupted_buy("bob", "other order"))
+    recipes.pass_time(50)
+    recipes.kill_after(2, lambda: interrupted_buy("bob", "other order"))
+    assert client.outcome("bob", "other order").expires_in > 50
+    assert [interrupted_buy("bob", "other order") for _ in range(2)] == ["ok", "ok"]
+    assert (client.stock("concert").level(), client.balance("bob")) == (0, 60)
 
 
 def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_buy, client):
@@ -145,6 +205,9 @@ def low(recipes, client):
     recipes.names["charge_card"] = lambda _user, _amount, key: recipes.raw.rpush("payments", key)
     client.init("ann", 600)
     return recipes.names
+
+
+TOP_UP_CALLS = range(1, 11)  # all calls to the server of a withdrawal and a top-up
 
 
 def end_leases(raw):
@@ -204,7 +267,7 @@ def test_caller_that_is_overtaken_after_a_read_adds_no_top_up(recipes, client, l
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("call", range(1, 10))  # all calls to the server
+@pytest.mark.parametrize("call", TOP_UP_CALLS)
 def test_next_caller_completes_the_top_up_of_a_killed_process(recipes, client, low, call):
     def charge_and_top_up():
         client.withdraw("ann", 200, idempotency_key="request")
@@ -215,6 +278,36 @@ def test_next_caller_completes_the_top_up_of_a_killed_process(recipes, client, l
     for _ in range(2):
         low["top_up_if_low"]("ann")
         assert (client.balance("ann"), recipes.raw.llen("payments")) == (2400, 1)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("call", TOP_UP_CALLS)
+@pytest.mark.parametrize("refund", ["none", "at once", "later"])
+def test_old_payment_is_never_credited_again(recipes, client, low, call, refund):
+    def charge_and_top_up():
+        client.withdraw("ann", 200, idempotency_key="request")
+        low["top_up_if_low"]("ann")
+
+    recipes.kill_after(call, charge_and_top_up)
+    end_leases(recipes.raw)
+    refunds = refund == "at once" and bool(client.refund("ann", "ann:top-ups:0"))
+    low["top_up_if_low"]("ann")  # the periodic job
+    if refund == "later":
+        assert client.refund("ann", "ann:top-ups:0")
+        refunds = 1
+    recipes.pass_time(31 * DAY)
+    spent = client.balance("ann") - 400
+    assert not spent or client.withdraw("ann", spent)
+    for _ in range(2):
+        low["top_up_if_low"]("ann")
+    payments = recipes.raw.lrange("payments", 0, -1)
+    assert len(payments) == len(set(payments))
+    assert client.balance("ann") == 2400 == 400 - spent + 2000 * (len(payments) - refunds)
+
+
+def test_top_up_is_killed_after_each_of_its_calls(recipes, client, low):
+    client.withdraw("ann", 200)
+    assert 1 + recipes.calls_of(lambda: low["top_up_if_low"]("ann")) == len(TOP_UP_CALLS)
 
 
 @pytest.mark.ci
@@ -249,54 +342,3 @@ def test_declined_card_adds_no_credits(client, low):
         with pytest.raises(RuntimeError, match="declined"):
             low["top_up_if_low"]("ann")
     assert client.balance("ann") == 400
-
-
-# --- examples/cart.py -----------------------------------------------------------------------------
-
-CHECK_OUT = "check_out('order', {'tee': 2, 'cap': 1})"
-
-
-@pytest.fixture
-def webhook(recipes, client):
-    """Load the example, with 3 tees and 1 cap. Return a function that sends the webhook of CHECK_OUT."""
-    recipes.names.update(runpy.run_path(str(TOP / "examples" / "cart.py")))
-    client.stock("tee").set(3)
-    client.stock("cap").set(1)
-    return lambda paid=True: recipes.names["on_payment"]("order", {"tee": 2, "cap": 1}, paid=paid)
-
-
-def levels(client):
-    return client.stock("tee").level(), client.stock("cap").level()
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize(("paid", "left"), [(True, (1, 0)), (False, (3, 1))])
-def test_cart_can_be_killed_and_repeated(recipes, client, webhook, paid, left):
-    recipes.names["webhook"] = webhook
-    recipes.check(CHECK_OUT)
-    recipes.check(f"webhook({paid})")
-    assert levels(client) == left
-
-
-def test_webhook_of_a_sold_order_is_unknown_after_a_day(recipes, client, webhook):
-    recipes.run(CHECK_OUT)
-    assert [webhook(), webhook(), webhook(paid=False)] == ["ordered"] * 3
-    recipes.pass_time(DAY + 3600)
-    assert [webhook(), webhook(paid=False)] == ["unknown order"] * 2
-    assert levels(client) == (1, 0)
-
-
-@pytest.mark.parametrize("reason", ["sold to others", "cancelled", "cancelled too late"])
-def test_webhook_cannot_succeed_after_the_money_was_returned(recipes, client, webhook, reason):
-    recipes.run(CHECK_OUT)
-    if reason == "cancelled":
-        assert webhook(paid=False) == "cancelled"
-    recipes.pass_time(3600)
-    if reason == "cancelled too late":
-        assert webhook(paid=False) == "cancelled"
-    assert client.stock("cap").order(1, "other order")
-    assert webhook() == "return the money"
-    assert client.refund(client.stock("cap"), "other order")
-    recipes.run(CHECK_OUT)
-    assert webhook() == "return the money"
-    assert levels(client) == (3, 1)

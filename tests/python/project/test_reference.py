@@ -3,9 +3,11 @@
 import ast
 import re
 import runpy
+import sys
 from pathlib import Path
 
 import pytest
+from programs import run, skip_without
 
 import redislock
 from redislock._base.options import ClientOptions
@@ -50,3 +52,16 @@ def test_table_of_settings_is_up_to_date():
     assert script["render"](page) == page, "run: python docs/reference/make_settings.py"
     assert set(script["documented"]()) == set(ClientOptions.__annotations__)
     assert all(row[2] for row in script["rows"]()), "an option has no default"
+
+
+def test_page_of_calls_is_up_to_date():
+    skip_without("locust")
+    page = (FOLDER / "calls.md").read_text(encoding="utf-8")
+    current = run(
+        [sys.executable, FOLDER / "make_calls.py", "--print"], PYTHONUTF8=1, encoding="utf-8"
+    ).stdout
+    assert page == current, "run: python docs/reference/make_calls.py"
+    assert not re.findall(r"(?m)^.*: ?$", page), "a docstring is missing"
+    assert [each for each in PUBLIC if f"`{each}." not in page] == [
+        "pytest_redislock"
+    ]  # fixtures have no prefix

@@ -42,31 +42,28 @@ def measured(monkeypatch):
 
 
 def test_statements_about_strategies_match_the_results(measured):
-    """If this fails after a new measurement, change the article or scaling.md."""
+    """If this fails after a new measurement, change the article."""
     others = ("lock", "watch")
-    ratios = [measured("users-64", "lua", "rate") / measured("users-64", name, "rate") for name in others]
-    for page in ("README.md", "docs/explanation/article.md"):
-        text = " ".join((TOP / page).read_text(encoding="utf-8").split())
-        assert f"is {min(ratios):.0f} to {max(ratios):.0f} times as fast as" in text
     for name in others:
-        # "the p99 latency is more than 30 times as high"
+        # "lua is much faster than lock and watch"
+        hot = measured("users-64", "lua", "rate") / measured("users-64", name, "rate")
+        assert hot > 3
+        # "the p99 latency is far higher"
         assert measured("users-64", name, "p99") > 30 * measured("users-64", name, "p50")
-        # "lock and watch need about two round trips"
+        # With many accounts, they "rarely retry, and come closer to lua"
         assert measured("accounts", name, "round_trips") < 2.1
+        assert measured("accounts", "lua", "rate") / measured("accounts", name, "rate") < hot
     # "With watch, most attempts fail, and some callers give up"
     assert measured("users-64", "watch", "attempts") > 2
     assert measured("users-64", "watch", "gave_up") > 0
-    # "naive is the fastest ... It also lost most of its withdrawals"
+    # "naive is fast", and loses money
     assert measured("naive", "naive", "rate") > measured("users-64", "lua", "rate")
     assert 0.5 < measured("naive", "naive", "lost") < 1
-    # "lua is the fastest of the three correct strategies in every row"
+    # lua "is the fastest and simplest"
     for row in ("users-64", "accounts", "accounts-rtt-0.5", "accounts-rtt-2"):
         assert all(measured(row, "lua", "rate") > measured(row, name, "rate") for name in others)
-    # An idempotency key "costs about 20% of the throughput".
-    assert 0.7 < measured("keys", "redislock", "rate") / measured("asyncio", "redislock", "rate") < 0.9
-    # With `acks`, "the median latency grows by 10 to 90%".
-    for row in ("acks-1", "acks-16", "acks-64"):
-        assert 1.1 < measured(row, "acks=1", "p50") / measured(row, "acks=0", "p50") < 1.95
+    # Storing the result for an idempotency key "takes time"
+    assert measured("server-key", "redislock", "server_cpu") > measured("server", "redislock", "server_cpu")
 
 
 def test_statements_about_databases_match_the_results(measured):
@@ -74,11 +71,11 @@ def test_statements_about_databases_match_the_results(measured):
         return measured(row, client, "rate")
 
     hot, spread, lua, atomic = "databases", "databases-accounts", "lua, Redis", "atomic, PostgreSQL"
-    # On one account, "lua is several times as fast as atomic"
+    # On one account, "lua is faster than atomic"
     assert rate(hot, lua) > 3 * rate(hot, atomic)
-    # "With many accounts ... PostgreSQL is much faster"
+    # "With many accounts ... PostgreSQL is faster"
     assert rate(spread, atomic) > 2 * rate(hot, atomic)
-    # "for_update needs more round trips than atomic, and is slower"
+    # for_update costs "one statement more than atomic"
     assert all(rate(row, "for_update, PostgreSQL") < rate(row, atomic) for row in (hot, spread))
     # README shows these rates, rounded to two digits.
     readme = " ".join((TOP / "README.md").read_text(encoding="utf-8").split())

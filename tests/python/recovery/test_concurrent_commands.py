@@ -6,6 +6,7 @@ import sys
 import greenlet
 import pytest
 from relay_steps import (
+    before_erasing,
     before_next,
     before_script,
     contents,
@@ -32,9 +33,9 @@ def test_redis_that_was_erased_during_the_question_is_not_trusted(
     first = greenlet.greenlet(lambda: trust_database(relay, print))
     second = greenlet.greenlet(lambda: trust_redis(make_relay(), pause))
     pause = greenlet.getcurrent().switch
-    before_next(monkeypatch, reconcile, "_copy_entries", pause)
+    before_next(monkeypatch, reconcile, "copy_entries", pause)
     first.switch()
-    assert second.switch() == "The complete copy in the database will be deleted."
+    assert second.switch().startswith("The complete copy in the database will be deleted. Redis has 1 keys")
     before_script(monkeypatch, relay, "forget", pause)
     first.switch()
     with pytest.raises(ConflictError):
@@ -46,7 +47,7 @@ def test_redis_that_was_erased_during_the_question_is_not_trusted(
 def test_trusting_redis_warns_if_another_command_is_about_to_erase_it(
     relay, make_relay, monkeypatch, copied_ann
 ):
-    before_script(monkeypatch, relay, "scan", lambda: trust_redis(make_relay(), sys.exit))
+    before_erasing(monkeypatch, relay, lambda: trust_redis(make_relay(), sys.exit))
     with pytest.raises(SystemExit, match="may have lost changes"):
         trust_database(relay, print)
 
@@ -56,7 +57,10 @@ def test_two_commands_do_not_erase_one_side_each(bank, relay, make_relay, monkey
 
     def fail_before(operation):
         other = make_relay()
-        before_script(monkeypatch, other, operation, interrupt)
+        if operation == "scan":
+            before_erasing(monkeypatch, other, interrupt)
+        else:
+            before_script(monkeypatch, other, operation, interrupt)
         with pytest.raises(InterruptedError):
             trust_database(other, print)
 

@@ -29,6 +29,7 @@ from redislock.recovery.reconcile import trust_database
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "how-to" / "recovery.md").read_text(encoding="utf-8")
+PAGE += (DOCS / "reference" / "relay-tables.md").read_text(encoding="utf-8")
 HOUR = 3_600_000
 
 

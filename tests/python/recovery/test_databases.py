@@ -48,7 +48,7 @@ def test_second_relay_takes_over_from_a_frozen_one(bank, relay, own_server, data
         bank.init(f"user-{number}", 1)
     frozen = start_python(FREEZING_RELAY, own_server.url, database, place)
     assert frozen.stdout.readline() == "in the transaction\n"  # an earlier stop has another cause
-    os.waitid(os.P_PID, frozen.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+    os.waitpid(frozen.pid, os.WUNTRACED)
     attempts = 0  # each waits one second for the lock
     while True:
         try:

@@ -126,7 +126,7 @@ def test_commands_of_several_operators_lose_nothing(relay, make_relay, raw, seed
 
     def run(command):
         with contextlib.suppress(redislock.Error):
-            command(slow, confirm)
+            command(slow, confirm, force=True)
 
     choose, test, slow = random.Random(seed), greenlet.getcurrent(), make_relay()
     freeze_before_each_access(slow)
@@ -134,7 +134,7 @@ def test_commands_of_several_operators_lose_nothing(relay, make_relay, raw, seed
     for number in range(200):
         requests |= write_some(raw, choose, number)
         if len(frozen) < 3:
-            command = choose.choice((trust_redis, trust_database, lambda *_: slow.step()))
+            command = choose.choice((trust_redis, trust_database, lambda *_, **__: slow.step()))
             frozen.append(greenlet.greenlet(lambda command=command: run(command)))
         proceed(choose.choice(frozen), choose.choice((1, 2, 4, 8, 16, 64)))
         frozen = [each for each in frozen if not each.dead]

@@ -8,11 +8,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from all_keys import read_all
 from increx import require_increx
-from relay_steps import HASH, STREAM, contents, crash, finish, go_back
+from relay_steps import HASH, STREAM, agree, contents, crash, finish, go_back
 from waiting import in_background, wait_until
 
 import redislock
-from redislock.recovery.reconcile import compare
 
 
 @pytest.fixture
@@ -25,7 +24,7 @@ def connect(own_server, stack):
 def crash_and_restore(own_server, relay):
     def run():
         finish(relay)
-        assert compare(relay) == []
+        assert agree(relay)
         crash(own_server)
         finish(relay)
 
@@ -258,7 +257,7 @@ def test_calls_wait_until_recovery_is_switched_on(connect, make_relay, raw):
         with pytest.raises((redislock.TimeoutError, redislock.OutcomeUnknownError)) as caught:
             client.withdraw("ann", 1, timeout=0.1)
         is_timeout = caught.errisinstance(redislock.TimeoutError)
-        return is_timeout and "redislock reconcile --trust redis" in str(caught.value)
+        return is_timeout and "redislock recovery enable --database URL`" in str(caught.value)
 
     # On a slow machine, the time ends while the client connects, or before the refusal arrives.
     assert any(names_the_command() for _ in range(10))
@@ -311,4 +310,4 @@ def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay,
             refused.append(name)
             assert readable_contents() == before, name
     assert refused
-    assert compare(relay) == []
+    assert agree(relay)

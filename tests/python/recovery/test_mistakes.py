@@ -8,10 +8,12 @@ import pytest
 from relay_steps import (
     HASH,
     STREAM,
+    before_erasing,
     before_next,
     before_script,
     crash,
     decline,
+    during_first_copy,
     execute,
     finish,
     interrupt,
@@ -66,13 +68,13 @@ def test_waiting_changes_survive_if_the_operator_changes_sides(bank, relay, monk
 
 def test_incomplete_copy_is_not_deleted_without_a_question_after_a_loss(bank, relay, raw, monkeypatch):
     bank.init("ann", 100)
-    before_next(monkeypatch, relay.stream, "images", interrupt)
+    during_first_copy(monkeypatch, relay, interrupt)
     with pytest.raises(InterruptedError):
         switch_on(relay)
     assert bank.deposit("ann", 5)
     finish(relay)
     raw.flushall()
-    assert "may have lost changes" in switch_on(relay)
+    assert "may have lost changes" in switch_on(relay, force=True)
 
 
 def test_database_acknowledges_nothing_until_the_first_copy_is_complete(bank, relay, raw, monkeypatch):
@@ -87,7 +89,7 @@ def test_database_acknowledges_nothing_until_the_first_copy_is_complete(bank, re
 
     calls = []
     bank.init("ann", 100)
-    before_next(monkeypatch, relay.stream, "images", deposit)
+    during_first_copy(monkeypatch, relay, deposit)
     switch_on(relay)
     assert calls[0].result(30).balance == 105
 
@@ -115,13 +117,13 @@ def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch
     bank.reserve("ann", 60, "job")
     scan = relay.stream.scan
     with monkeypatch.context() as patch, pytest.raises(InterruptedError):  # noqa: PT012
-        patch.setattr(relay.stream, "scan", scan_one_page)
+        before_script(patch, relay, "close", lambda: patch.setattr(relay.stream, "scan", scan_one_page))
         trust_database(relay, print)
     with redislock.Client(own_server.url) as other, pytest.raises(redislock.ConfigurationError):
         other.init("ann", 100, if_missing=True)
     assert "run it again" in refusal(relay)
     with pytest.raises(SystemExit, match="half restored"):
-        trust_redis(relay, sys.exit)
+        trust_redis(relay, sys.exit, force=True)
     trust_database(relay, print)
     assert bank.balance("ann") == 40
 
@@ -198,7 +200,7 @@ def test_advice_after_a_loss_is_to_trust_the_database(
     if cause == "gap":
         raw.delete(STREAM)
     assert "an old snapshot, run `redislock reconcile --trust database`" in refusal(relay)
-    trust_database(relay, print)
+    trust_database(relay, print, force=cause != "manual guard")  # otherwise, the copy is marked as stale
     assert bank.balance("ann") == 40
 
 
@@ -224,7 +226,7 @@ def test_trusting_redis_warns_that_late_changes_may_count(bank, relay, raw, monk
     for amount in (1, 50):
         assert bank.deposit("ann", amount)
     raw.xtrim(STREAM, 1, approximate=False)
-    before_script(monkeypatch, relay, "scan", interrupt)
+    before_erasing(monkeypatch, relay, interrupt)
     with pytest.raises(InterruptedError):
         trust_database(relay, print)
     assert "redislock_late_changes" in switch_on(relay)
@@ -251,7 +253,7 @@ def test_nothing_is_copied_to_a_deleted_file(bank, relay, raw, database):
 
 def test_first_copy_says_if_the_prefix_has_no_accounts(cli, database, raw):
     raw.set("shop:{ann}:balance", 100)
-    switch = ("reconcile", "--trust", "redis", "--database", database, "--prefix")
+    switch = ("reconcile", "--trust", "redis", "--yes", "--database", database, "--prefix")
     assert "no accounts with the prefix 'shpo'" in cli(*switch, "shpo")
     execute(database, "DELETE FROM redislock_relay_state")
     assert "contains all accounts" in cli(*switch, "shop")

@@ -36,7 +36,10 @@ def test_view_has_one_row_for_each_item_of_each_order(shop, database):
     for qty, strategy in enumerate(("lua", "lock", "watch"), 1):
         assert mugs.order(qty, strategy, strategy=strategy, user="ann")
     assert mugs.order(4, "limit", user="bob", limit=4)
-    assert client.reserve({mugs: 9, caps: 2, "mug": 30}, "both", memo="eve").confirm({mugs: 5})
+    assert client.reserve(
+        {mugs: 9, caps: 2, caps.limit("e ve:~", 2, "day"): 2, "mug": 30}, "both", memo="cart"
+    ).confirm({mugs: 5})
+    assert mugs.reserve(8, "paid", user="ann").confirm(memo="paid")
     assert client.withdraw(mugs, 6)
     assert client.change(mugs, lambda _: -7)
     assert client.refund(mugs, "both", {mugs: 2, "mug": 7}, idempotency_key=1, memo="broken")
@@ -51,21 +54,22 @@ def test_view_has_one_row_for_each_item_of_each_order(shop, database):
     assert mugs.set(3)
     assert caps.delete()
     assert orders() == [
-        ("both", "cap", 2, "eve", 0),
+        ("both", "cap", 2, "e ve:~", 0),
         ("lua", "mug", 1, "ann", 0),
         ("lock", "mug", 2, "ann", 0),
         ("watch", "mug", 3, "ann", 0),
         ("limit", "mug", 4, "bob", 4),
-        ("both", "mug", 5, "eve", 3),
+        ("both", "mug", 5, None, 3),
         (None, "mug", 6, None, 0),
         (None, "mug", 7, None, 0),
+        ("paid", "mug", 8, "ann", 0),
     ]
     assert all(abs(at / 1000 - time.time()) < 60 for (at,) in orders("created_at"))
     refunds = "SELECT memo FROM redislock_account_changes WHERE action = 'refund' AND amount > 0"
     assert query(database, f"{refunds} AND kind = 'stock' ORDER BY entry_id") == [
         ("broken",),
-        ("eve",),
-        ("bob",),
+        ("cart",),
+        (None,),
     ]
 
 
@@ -141,7 +145,7 @@ def test_stream_with_an_error_does_not_stop_another(own_server, raw, database):
     raw.set("redislock:{bad}:changes", "no stream")
     arguments = ("relay", "--url", own_server.url, "--database", database, "--stream=bad", "--stream=good")
     program = programs.start(programs.redislock_command(*arguments))
-    error = program.stderr.readline()
+    error = program.stderr.readline() + program.stderr.readline()  # `good` says that recovery is off
     assert "WRONGTYPE" in error
     with redislock.Client(own_server.url, change_stream="good") as client:
         client.stock("good").set(5)
@@ -149,4 +153,4 @@ def test_stream_with_an_error_does_not_stop_another(own_server, raw, database):
     program.send_signal(signal.SIGTERM)
     result = programs.finish(program, FAULT)
     assert result.stdout.endswith("total: 1 moved\n")
-    assert result.stderr == error
+    assert [each for each in error.splitlines(keepends=True) if "WRONGTYPE" in each] == [result.stderr]

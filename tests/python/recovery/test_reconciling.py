@@ -9,7 +9,7 @@ import threading
 import pytest
 from command_line import FAULT, REFUSED, USAGE, error_message, invoke
 from programs import redislock_command, start
-from relay_steps import HASH, STREAM, contents, crash, execute, finish, on_both_databases
+from relay_steps import HASH, STREAM, contents, crash, finish, on_both_databases
 from sql_query import query
 from waiting import in_background, wait_until
 
@@ -91,7 +91,7 @@ def test_comparison_needs_a_restored_server(reconcile, bank, raw):
 def test_redis_is_right(reconcile, bank, raw, relay, database):
     assert bank.withdraw("bob", 7)  # waits in the stream
     damage(bank, raw)
-    reconcile("--trust", "redis", "--yes")
+    reconcile("--trust", "redis", "--yes", "--force")
     reconcile()
     raw.flushall()
     finish(relay)
@@ -105,7 +105,7 @@ def test_database_is_right(reconcile, bank, raw):
     damage(bank, raw)
     raw.set("redislock:unrelated", 1)
     raw.lpush(bank.keys("list")["balance"], "no balance")
-    reconcile("--trust", "database", "--yes")
+    reconcile("--trust", "database", "--yes", "--force")
     assert (balances(bank), bank.balance("new")) == ([100, 173, 300], None)
     assert raw.exists("redislock:unrelated", bank.keys("list")["balance"]) == 2
     reconcile()
@@ -125,7 +125,7 @@ def test_changes_that_trusting_the_database_undoes_are_reported(reconcile, bank,
 @pytest.mark.parametrize("side", ["redis", "database"])
 def test_nothing_is_replaced_without_confirmation(reconcile, bank, raw, relay, side):
     raw.flushall()
-    output = reconcile("--trust", side, code=REFUSED)
+    output = reconcile("--trust", side, "--force", code=REFUSED)
     assert "--yes" in output
     assert ("may have lost changes" in output) == (side == "redis")
     assert raw.keys() == []
@@ -139,7 +139,7 @@ def test_question_on_a_terminal(bank, raw, own_server, database, answer, code, b
     damage(bank, raw)
     keyboard, terminal = os.openpty()
     command = redislock_command(
-        "reconcile", "--trust", "database", "--database", database, "--url", own_server.url
+        "reconcile", "--trust", "database", "--force", "--database", database, "--url", own_server.url
     )
     program = start(command, stdin=terminal)
     os.write(keyboard, answer)
@@ -226,15 +226,6 @@ def test_hash_tag_cannot_be_added_to_the_default_stream(reconcile, bank):
     assert "without --stream" in reconcile("--trust", "redis", "--stream", "{eu}", code=FAULT)
 
 
-def test_recovery_can_be_switched_off_as_documented(bank, raw, own_server, database, make_relay):
-    raw.delete(HASH, STREAM)
-    with redislock.Client(own_server.url, change_stream=True) as client:
-        assert client.withdraw("ann", 1).balance == 99
-    execute(database, "DELETE FROM redislock_relay_state")
-    finish(make_relay())
-    assert query(database, "SELECT account FROM redislock_account_changes WHERE amount = -1") == [("ann",)]
-
-
 def test_commands_behave_like_the_clients_of_the_accounts(cli, bank, relay, database, raw):
     cli("deposit", "ann", "7")
     assert "not running, 1 changes behind" in cli("health")
@@ -279,6 +270,9 @@ def test_commands_record_changes_for_a_relay_without_recovery(cli, make_relay, d
         "reconcile --database postgresql://ann:s3/cret@host/db",
         "reconcile --database postgresql://ann:s3@cret@host/db",
         "reconcile --database sqlite:///x.db --yes",
+        "reconcile --database sqlite:///x.db --force",
+        "recovery enable",
+        "recovery disable --database mysql://x",
         "reconcile --database sqlite:///x.db --url memory://",
         "relay --moved",
     ],

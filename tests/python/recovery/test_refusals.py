@@ -1,10 +1,21 @@
-"""If the relay cannot know which side is right, it changes nothing, says what to do, and keeps trying."""
+"""If the relay cannot know which side is right, it replaces neither, says what to do, and keeps trying."""
 
 import json
 
 import pytest
 from command_line import FAULT, REFUSED, invoke
-from relay_steps import HASH, STREAM, before_next, contents, crash, execute, finish, refusal, step_until
+from relay_steps import (
+    HASH,
+    STREAM,
+    before_next,
+    contents,
+    crash,
+    during_first_copy,
+    execute,
+    finish,
+    refusal,
+    step_until,
+)
 from sql_query import query
 from waiting import wait_until
 
@@ -28,13 +39,21 @@ def trust(cli, database):
 
 
 @pytest.fixture
-def refuses(raw, database):
-    """Check that a relay refuses, and changes neither side. Return its message."""
+def refuses(raw):
+    """Check that a relay refuses, and changes nothing, unless it `marks` the copy. Return its message."""
 
-    def check(relay):
-        before = contents(raw), query(database, "SELECT * FROM redislock_relay_state")
+    def check(relay, *, marks=False):
+        def read():
+            states = relay.tables.states().values()
+            return (
+                contents(raw),
+                [each._replace(stale="") for each in states],
+                any(each.stale for each in states),
+            )
+
+        *before, was_stale = read()
         message = refusal(relay)
-        assert (contents(raw), query(database, "SELECT * FROM redislock_relay_state")) == before
+        assert read() == (*before, marks or was_stale)
         return message
 
     return check
@@ -53,7 +72,7 @@ def test_database_without_a_copy(bank, make_relay, refuses, tmp_path):
 def test_empty_database_after_a_crash_erases_nothing(bank, relay, make_relay, own_server, tmp_path):
     crash(own_server)
     finish(make_relay(database=f"sqlite:///{tmp_path}/typo.db"))
-    with pytest.raises(redislock.TimeoutError, match="--trust redis"):
+    with pytest.raises(redislock.TimeoutError, match="recovery enable"):
         bank.init("bob", 1, timeout=0.3)
     finish(relay)
     assert (bank.balance("ann"), bank.balance("bob")) == (100, None)
@@ -106,7 +125,7 @@ def test_another_user_is_the_same_server_and_its_password_is_never_shown(
 
 def test_database_of_another_first_copy(bank, relay, make_relay, refuses, tmp_path):
     make_relay(database=f"sqlite:///{tmp_path}/other.db", switch_on=True)
-    assert "same database" in refuses(relay)
+    assert "same database" in refuses(relay, marks=True)
 
 
 @pytest.mark.parametrize(("side", "balance"), [("redis", 40), ("database", 100)])
@@ -117,8 +136,8 @@ def test_database_that_has_lost_commits(
     assert bank.withdraw("ann", 60)
     finish(relay)
     outdated = make_relay(database=backup)
-    assert "newer backup" in refuses(outdated)
-    cli("reconcile", "--trust", side, "--yes", "--database", backup)
+    assert "newer backup" in refuses(outdated, marks=True)
+    cli("reconcile", "--trust", side, "--yes", "--database", backup, *["--force"] * (side == "database"))
     finish(outdated)
     assert bank.balance("ann") == balance
 
@@ -127,7 +146,7 @@ def test_half_restored_from_another_database(bank, relay, make_relay, refuses, r
     backup = back_up(database, tmp_path / "backup.db")
     raw.flushall()
     step_until(relay, lambda: raw.hget(HASH, "restoring"))
-    assert "lacks changes" in refuses(make_relay(database=backup))
+    assert "lacks changes" in refuses(make_relay(database=backup), marks=True)
     assert "half restored" in cli("reconcile", "--trust", "redis", "--database", backup, code=REFUSED)
 
 
@@ -150,7 +169,7 @@ def test_gap_in_the_stream(bank, relay, raw, own_server, refuses, trust, deleted
     if deleted.endswith("restart"):
         raw.save()
         crash(own_server)
-    assert "--trust redis" in refuses(relay)
+    assert "--trust redis" in refuses(relay, marks=True)
     trust("redis")
     raw.flushall()
     finish(relay)
@@ -182,7 +201,7 @@ def test_accounts_without_the_hash(bank, relay, raw, own_server, refuses, trust,
 def test_loss_during_the_first_copy(bank, relay, make_relay, raw, own_server, refuses, trust, monkeypatch):
     command = make_relay()
     raw.save()
-    before_next(monkeypatch, command.stream, "images", lambda: crash(own_server))
+    during_first_copy(monkeypatch, command, lambda: crash(own_server))
     with pytest.raises(redislock.Error, match="run the command again"):
         trust_redis(command, print)
     assert "before the first copy was complete" in refuses(relay)
@@ -195,7 +214,7 @@ def test_snapshot_from_the_time_of_the_first_copy(
     bank, relay, make_relay, raw, own_server, refuses, trust, monkeypatch
 ):
     command = make_relay()
-    before_next(monkeypatch, command.stream, "images", raw.save)
+    during_first_copy(monkeypatch, command, raw.save)
     trust_redis(command, print)
     assert bank.withdraw("ann", 60)
     finish(relay)

@@ -5,13 +5,12 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from relay_steps import STREAM, contents, crash, finish, go_back, on_both_databases
+from relay_steps import STREAM, agree, contents, crash, finish, go_back, on_both_databases
 from sql_query import query
 from waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock.recovery.reconcile import compare
 
 
 @pytest.fixture
@@ -20,7 +19,7 @@ def lose_everything(relay, raw):
 
     def lose():
         finish(relay)
-        assert compare(relay) == []
+        assert agree(relay)
         raw.flushall()
         finish(relay)
 
@@ -168,7 +167,7 @@ def test_calls_wait_for_the_relay_until_their_timeout(own_server):
             "delete": lambda: client.delete("ann"),
         }
         for name, call in calls.items():
-            with pytest.raises(redislock.TimeoutError, match=r"relay --database.*reconcile --trust redis"):
+            with pytest.raises(redislock.TimeoutError, match=r"relay --database.*recovery enable"):
                 pytest.fail(f"{name} returned {call()}")
         with client.lock("ann"):  # locks do not wait
             pass

@@ -22,7 +22,6 @@ from redislock._servers import redis as redis_server
 from redislock._servers.redis import PortInUseError, ServerError, TemporaryServer
 
 pytestmark = pytest.mark.usefixtures("server")  # skips the tests without an installed server
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs prctl's parent death signal")
 
 
 def send_command(server, *arguments):
@@ -180,7 +179,7 @@ def test_server_survives_the_thread_that_started_it():
         server.stop()
 
 
-@on_linux
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 def test_sanitizer_variables_are_not_inherited(monkeypatch):
     monkeypatch.setenv("ASAN_OPTIONS", "detect_leaks=1")
     monkeypatch.setenv("TSAN_OPTIONS", "exitcode=66")
@@ -257,7 +256,7 @@ def test_cleanup_at_interpreter_exit(end):
     assert is_cleaned_up(int(pid), url)
 
 
-@on_linux
+@pytest.mark.skipif(sys.platform != "linux", reason="needs prctl's parent death signal")
 @pytest.mark.parametrize("too_long", [False, True])
 def test_cleanup_after_the_owner_was_killed(tmp_path, monkeypatch, too_long):
     variables = {}

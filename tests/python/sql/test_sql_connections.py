@@ -102,6 +102,9 @@ def test_tasks_use_their_transaction(client, url, user, begin):
                     assert await shop.withdraw(user, 30, idempotency_key="k", connection=connection)
                     await getattr(connection, end)()
                 assert await shop.balance(user) == balance
+            async with begin(engine) as connection, connection.begin_nested():  # without a commit
+                assert await shop.withdraw(user, 1, connection=connection)
+            assert await shop.balance(user) == 70
             with client.engine.connect() as blocking, pytest.raises(TypeError, match="AsyncConnection"):
                 await shop.withdraw(user, 1, connection=blocking)
         await engine.dispose()
@@ -133,13 +136,91 @@ def test_a_second_transaction_with_the_same_key_waits_for_the_first(client, engi
 
     with engine.connect() as first, engine.begin() as second:
         assert withdraw(first)
-        assert withdraw(second, wait=0.01).status == "lock_busy"
+        with pytest.raises(sa.exc.OperationalError, match="lock"):
+            withdraw(second, wait=0.01)
         waiting = in_background(lambda: withdraw(second))
         if client.dialect == "postgresql":
             wait_until(lambda: query(url, "SELECT 1 FROM pg_locks WHERE NOT granted"))
         getattr(first, end)()
         result = waiting.result(30)
     assert (result.balance, result.replayed, client.balance(user)) == (70, end == "commit", 70)
+
+
+@only_postgres
+def test_a_lock_timeout_does_not_commit_half_of_a_payment(client, engine, user):
+    other = f"{user}-2"
+    client.init(other, 100)
+
+    def pay():
+        with sql.connect(engine, lock_wait=0.01) as impatient, engine.begin() as connection:
+            assert impatient.withdraw(user, 30, connection=connection)
+            impatient.deposit(other, 30, connection=connection)
+
+    with engine.begin() as opposite:
+        assert client.withdraw(other, 5, connection=opposite)
+        with pytest.raises(sa.exc.OperationalError, match="lock timeout"):
+            pay()
+        assert client.deposit(user, 5, connection=opposite)
+    assert (client.balance(user), client.balance(other)) == (105, 95)
+
+
+def test_refusals_release_their_savepoints(client, engine, user):
+    sent = []
+    with engine.begin() as connection:
+        sa.event.listen(connection, "before_cursor_execute", lambda *event: sent.append(event[2].split()[0]))
+        assert client.withdraw(user, 1, idempotency_key="k", connection=connection)
+        assert client.withdraw(user, 1, idempotency_key="k", connection=connection).replayed
+        assert not client.withdraw(user, 100, connection=connection)
+        with pytest.raises(redislock.IdempotencyMismatchError):
+            client.withdraw(user, 2, idempotency_key="k", connection=connection)
+    assert sent.count("SAVEPOINT") == sent.count("RELEASE") == 4
+    assert client.balance(user) == 99
+
+
+@only_sqlite
+@pytest.mark.parametrize("begin", [sa.Engine.connect, Session], ids=["connection", "session"])
+def test_a_transaction_that_begins_with_a_savepoint_is_rolled_back(client, engine, user, begin):
+    with begin(engine) as connection:
+        for end, balance in [("rollback", 100), ("rollback", 100), ("commit", 69)]:
+            with connection.begin_nested(), connection.begin_nested():
+                assert client.withdraw(user, 30, connection=connection)
+            with connection.begin_nested() as undone:
+                assert client.withdraw(user, 7, connection=connection)
+                undone.rollback()
+            with connection.begin_nested():
+                assert client.withdraw(user, 1, connection=connection)
+            assert client.balance(user) == 100
+            getattr(connection, end)()
+            assert client.balance(user) == balance
+
+
+@only_sqlite
+@pytest.mark.filterwarnings("ignore:nested transaction already deassociated")
+def test_the_first_savepoint_can_be_released_before_a_later_one(client, engine, user):
+    with engine.connect() as connection:
+        with connection.begin_nested():
+            connection.begin_nested()
+            assert client.withdraw(user, 30, connection=connection)
+        connection.rollback()
+    assert client.balance(user) == 100
+
+
+@only_sqlite
+def test_only_the_first_savepoint_of_the_caller_stays_open(client, engine, user):
+    sent = []
+    with engine.begin() as connection:
+        sa.event.listen(connection, "before_cursor_execute", lambda *event: sent.append(event[2].split()[0]))
+        for _ in range(5):
+            with connection.begin_nested():
+                assert client.withdraw(user, 1, connection=connection)
+    assert sent.count("SAVEPOINT") == sent.count("RELEASE") + 1
+
+
+@only_sqlite
+def test_a_savepoint_in_autocommit_mode_is_refused(client, make_engine, user):
+    with make_engine(isolation_level="AUTOCOMMIT").begin() as connection, connection.begin_nested():  # noqa: SIM117
+        with pytest.raises(ValueError, match="autocommit"):
+            client.withdraw(user, 30, connection=connection)
 
 
 @only_postgres
@@ -209,6 +290,8 @@ def test_sqlite_with_the_listeners_that_sqlalchemy_recommends(client, make_engin
     with sql.connect(engine) as other, engine.connect() as connection:
         assert other.withdraw(user, 1)
         assert other.withdraw(user, 30, connection=connection)
+        with connection.begin_nested():
+            assert other.withdraw(user, 30, connection=connection)
         connection.rollback()
     assert client.balance(user) == 99
 

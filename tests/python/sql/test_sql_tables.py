@@ -5,9 +5,10 @@ import sqlite3
 
 import psycopg
 import pytest
+import sqlalchemy as sa
 from sql_query import query
 
-from redislock import sql
+from redislock import SchemaError, sql
 
 APPLICATION_TABLES = ("accounts", "history", "orders")
 # The name and the table of each table, index, sequence, view and constraint.
@@ -66,3 +67,47 @@ def test_redislock_uses_only_names_with_its_prefix(application_url):
     created = {name for name, _ in after - before}
     assert {"redislock_accounts", "redislock_history"} <= created
     assert {name for name in created if not name.startswith("redislock_")} == set()
+
+
+def test_migrate_accepts_tables_made_from_the_metadata(application_url):
+    with sql.connect(application_url) as client:
+        sql.tables.metadata.create_all(client.engine)
+        sql.tables.history.drop(client.engine)
+        with client.engine.begin() as connection:
+            connection.execute(sa.insert(sql.tables.accounts), {"user_id": "ann", "balance": 100})
+        with pytest.raises(SchemaError, match=r"migrate\(\)"):
+            client.balance("ann")
+        client.migrate()
+        assert client.withdraw("ann", 1, idempotency_key="k").balance == 99
+
+
+@pytest.mark.parametrize(
+    "columns",
+    [
+        "user_id TEXT PRIMARY KEY, balance BIGINT",
+        "user_id TEXT PRIMARY KEY, balance REAL, version BIGINT",
+        "user_id TEXT, balance BIGINT, version BIGINT",
+    ],
+    ids=["column", "type", "key"],
+)
+def test_migrate_refuses_tables_that_differ_from_the_metadata(database, columns):
+    with sql.connect(database) as client:
+        with client.engine.begin() as connection:
+            connection.exec_driver_sql(f"CREATE TABLE redislock_accounts ({columns})")
+        sql.tables.metadata.create_all(client.engine)
+        with pytest.raises(SchemaError, match=r"'redislock_accounts'.*differs"):
+            client.migrate()
+    assert query(database, "SELECT * FROM redislock_schema") == []
+
+
+@pytest.mark.parametrize("application_url", ["postgresql"], indirect=True)
+def test_tenants_share_the_tables_only_if_they_are_in_public(application_url):
+    def balance_after_init(tenant, balance):
+        with sql.connect(f"{application_url}&options=-csearch_path%3D{tenant},public") as client:
+            with client.engine.begin() as connection:
+                connection.exec_driver_sql(f"CREATE SCHEMA IF NOT EXISTS {tenant}")
+            client.migrate()
+            return client.init("ann", balance, if_missing=True).balance
+
+    tenants = ["first", "second", "public", "third"]
+    assert [balance_after_init(each, number) for number, each in enumerate(tenants)] == [0, 1, 2, 2]

@@ -166,12 +166,12 @@ def test_assertion_of_a_caller_fails_even_if_the_data_is_right(race, r):
         race(visit, visit, timeout=LONG)
 
 
-def test_changing_binary_data_needs_a_check(race, r):
+def test_changing_binary_value_is_left_out_with_a_warning(race, r):
     def save():
         r.set("session", pickle.dumps(time.time_ns()))
 
-    with pytest.raises(AssertionError, match=r"binary data.*check="):
-        race(save, save, timeout=LONG)
+    with pytest.warns(RuntimeWarning, match="binary values of session differ"):
+        race(save, save, faults=(), timeout=LONG)
     race(save, save, check=lambda *_: r.exists("session"), faults=(), timeout=LONG)
 
 

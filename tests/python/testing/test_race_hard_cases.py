@@ -107,7 +107,8 @@ def test_refusal_is_no_random_token(race, r, refusal, token):
         r.delete("lock")
         return token()
 
-    race(buy, buy, faults=(), depth=1, timeout=LONG)
+    with pytest.warns(RuntimeWarning, match=f"B returns {refusal!r}"):
+        race(buy, buy, faults=(), depth=1, timeout=LONG)
 
 
 def test_lock_expires_although_its_name_resembles_a_random_key(race, r):
@@ -179,9 +180,11 @@ def test_caller_that_sleeps_after_its_crash_does_not_outlive_its_run(race, r):
 
     def buy():
         running.append(1)
-        r.set("started", 1, ex=600)
-        insist(r.incr, "sold", pause=1.5)
-        running.pop()
+        try:
+            r.set("started", 1, ex=600)
+            insist(r.incr, "sold", pause=1.5)
+        finally:
+            running.pop()
 
     race(buy, buy, order="AAA!", timeout=LONG)
     assert not running

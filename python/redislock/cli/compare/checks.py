@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from redislock.load import LoadSettings
     from redislock.load.sweep import Cell, GridPoint
 
+_MAX_FAILURES: Final = 3  # that a check describes
 _OPERATORS: Final[dict[str, Callable[[float, float], bool]]] = {
     "<": operator.lt,
     "<=": operator.le,
@@ -148,12 +149,17 @@ def evaluate(check: Check, cells: Sequence[Cell]) -> CheckResult:
         if value is None or not _OPERATORS[check.op](value, check.limit)
     ]
     if failed:
-        return CheckResult(check.text, passed=False, detail="; ".join(failed))
+        return CheckResult(check.text, passed=False, detail=_list_failures(failed))
     measured = [value for value, _ in values if value is not None]
     if not measured:
         return CheckResult(check.text, passed=False, detail="nothing was measured")
     closest, bound = (max(measured), "at most") if "<" in check.op else (min(measured), "at least")
     return CheckResult(check.text, passed=True, detail=f"{bound} {show(check.metric, closest)}")
+
+
+def _list_failures(failed: Sequence[str]) -> str:
+    others = len(failed) - _MAX_FAILURES
+    return "; ".join(failed[:_MAX_FAILURES]) + f"; and {others:,} more" * (others > 0)
 
 
 def show(metric: str, value: float | None) -> str:
@@ -227,7 +233,7 @@ def compare(check: Check, cells: Sequence[Cell], baseline: Baseline) -> CheckRes
                 f"{cell.describe()}: {show(check.metric, before)} before, {show(check.metric, now)} now"
             )
     if failed:
-        return CheckResult(check.text, passed=False, detail="; ".join(failed))
+        return CheckResult(check.text, passed=False, detail=_list_failures(failed))
     if not degradations:
         return CheckResult(check.text, passed=False, detail=f"{baseline.name} has no value to compare with")
     worst = max(degradations)

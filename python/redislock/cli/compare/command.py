@@ -90,7 +90,7 @@ def compare(
 
     Examples:
         redislock compare
-        redislock compare --strategies lua,watch --accounts 100 --keys zipf
+        redislock compare --strategies lua,watch --accounts 1000
         redislock compare --users 1,8,64,256 --repeat 3 --html result.html
         redislock compare --rtt 0,0.5ms,2ms --plot chart.png
         redislock compare --url redis://db.example:6379 --json result.json
@@ -104,7 +104,7 @@ def compare(
     names = options.parse_strategies(strategies)
     grid = options.parse_grid(users, accounts, rtt, timeout)
     settings = LoadSettings(
-        keys=keys or ("uniform" if len({each.accounts for each in grid}) > 1 else "hot"),
+        keys=keys or ("uniform" if any(each.accounts > 1 for each in grid) else "hot"),
         amount=amount,
         jitter=jitter,
         balance=balance,
@@ -136,13 +136,15 @@ def compare(
         )
         only_sql = len(on_sql) == len(names)
         target = database if database and only_sql else stack.enter_context(open_target(url, timeout))
-        if target.shown_url.startswith("memory:") and processes > 1:
+        in_memory = target.shown_url.startswith("memory:")
+        if in_memory and processes > 1:
             invalid("--processes", "memory:// exists only inside this process; use a server with --url")
         if acks and target.temporary:
             invalid("--acks", "needs a server with replicas: use --url")
         suggest_increx = False
-        with contextlib.suppress(redislock.Error):  # a missing hint is no reason to end the comparison
-            suggest_increx = not (only_sql or "increx" in names or _why_not_increx(target.url, timeout))
+        if not (only_sql or in_memory or "increx" in names):
+            with contextlib.suppress(redislock.Error):  # a missing hint is no reason to end the comparison
+                suggest_increx = not _why_not_increx(target.url, timeout)
         if "increx" in names and (reason := _why_not_increx(target.url, timeout)):
             if names == ["increx"]:
                 invalid("--strategies", reason)
@@ -233,7 +235,8 @@ class _Comparison:
         for warning in dict.fromkeys(warnings):
             write(f"warning: {warning}", "yellow")
         variation = f" ± {settings.jitter:,}" if settings.jitter else ""
-        load_text = f"keys {settings.keys}, amount {settings.amount:,}{variation}"
+        choice = "" if settings.keys == "hot" else f"{settings.keys} choice of accounts, "
+        load_text = f"{choice}amount {settings.amount:,}{variation}"
         length = f"{settings.count:,} withdrawals" if settings.count else f"{settings.duration:g} s"
         each_run = f"each run: {settings.warmup:g} s warm-up, then {length}; seed {settings.seed}"
         if len(grid) == 1:
@@ -249,7 +252,7 @@ class _Comparison:
         if settings.acks:
             write(f"acks {settings.acks}: each withdrawal waits for the acknowledgement of replicas")
         if self._results.repeat > 1:
-            write(f"{self._results.repeat:,} rounds, strategies in turn; the table shows medians")
+            write(f"{self._results.repeat:,} rounds, strategies in turn")
         if settings.keys == "hot" and any(each.accounts > 1 for each in grid):
             write("--keys hot uses the first account only; try --keys uniform or zipf")
 

@@ -7,7 +7,7 @@ from statistics import geometric_mean
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from redislock._base.strategies import BACKEND_TITLES, STRATEGIES, UNSAFE, backend_of
-from redislock.load.sweep import varying
+from redislock.load.sweep import DIMENSIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -22,6 +22,8 @@ _PREFERRED: Final = ("lua", "atomic", "increx")
 """Recommended unless others are faster. The first two are the defaults of `withdraw`."""
 _UNCERTAINTY: Final = 0.1
 """How much the rate of a single run may vary, as a share. Several runs have a range instead."""
+_MAX_VALUES: Final = 3
+"""How many values of one dimension a note lists."""
 
 
 def conclude(results: Results) -> Iterator[tuple[str, bool]]:
@@ -56,17 +58,30 @@ def notes(cells: Sequence[Cell]) -> Iterator[tuple[str, str | None]]:
     for (text, colour), about in found.items():
         subject = _describe(about, cells)
         yield f"{subject}: {text}" if subject else text, colour
+    if any(len(each.reports) > 1 for each in cells):
+        sums = "; money lost is the sum of all rounds" * any(each.lost for each in cells)
+        yield f"the table shows medians{sums}", None
 
 
 def _describe(some: Sequence[Cell], cells: Sequence[Cell]) -> str:
     """Return the strategies and the grid points of some cells, without what all cells have in common."""
-    varied = varying([each.point for each in cells])
-    parts = []
-    for name_of in (lambda cell: cell.strategy, lambda cell: cell.point.describe(varied)):
-        names = dict.fromkeys(map(name_of, some))
-        if len(names) < len(set(map(name_of, cells))):
-            parts.append(_join(names))
+    names = dict.fromkeys(each.strategy for each in some)
+    parts = [_join(names)] if len(names) < len({each.strategy for each in cells}) else []
+    parts += _describe_points([each.point for each in some], {each.point for each in cells})
     return ", ".join(parts)
+
+
+def _describe_points(some: Sequence[GridPoint], grid: set[GridPoint]) -> Iterator[str]:
+    """Yield the values that select these points from the grid. If they select more, also yield a count."""
+    selected = grid
+    for dimension in DIMENSIONS:
+        values = dict.fromkeys(each.describe([dimension]) for each in some)
+        matching = {each for each in selected if each.describe([dimension]) in values}
+        if len(values) <= _MAX_VALUES and matching != selected:
+            selected = matching
+            yield _join(values)
+    if selected != set(some):
+        yield f"{len(set(some)):,} of {len(selected):,} combinations"
 
 
 def _join(parts: Iterable[str]) -> str:

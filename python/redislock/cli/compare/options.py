@@ -58,16 +58,16 @@ SqlUrl = Annotated[
 Users = Annotated[
     str, option("N,...", "Number of users, each with one withdrawal in flight; a list runs a sweep.")
 ]
-Accounts = Annotated[str, option("N,...", "Number of accounts; a list runs a sweep.")]
+Accounts = Annotated[str, option("N,...", "Number of accounts that share the load; a list runs a sweep.")]
 Rtt = Annotated[
     str, option("TIME,...", "Latency added to each round trip, e.g. 0,0.5ms,2ms; a list runs a sweep.")
 ]
 Keys = Annotated[
     AccountChoice | None,
     option(
-        "hot|uniform|zipf",
-        "How to choose the account of each withdrawal: hot (always the first), uniform, or zipf "
-        "(s = 0.99, as in YCSB). Default: hot; uniform if --accounts is a list.",
+        "uniform|zipf|hot",
+        "How to choose among several accounts: uniform (all equally often), zipf (the first ones most often; "
+        "s = 0.99, as in YCSB), or hot (always the first). Default: uniform.",
     ),
 ]
 Amount = Annotated[int, number("Amount of each withdrawal.", 1, MAX_AMOUNT)]
@@ -195,16 +195,16 @@ def check_sql(names: Sequence[str], url: str | None, processes: int, url_option:
         return on_sql
     if processes > 1:
         invalid("--processes", f"must be 1 with {on_sql[0]}, whose load comes from threads of one process")
-    try:
-        require_sql()
-        from redislock import sql
+    require_sql()
+    if url is None:
+        return on_sql
+    from redislock import sql
 
-        strategies: tuple[str, ...] = ON_SQL_ONLY
-        if url is not None:
-            with sql.connect(url) as client:
-                strategies = client.strategies
+    try:
+        with sql.connect(url) as client:
+            strategies = client.strategies
     except redislock.ConfigurationError as error:
-        invalid("--strategies" if url is None else url_option, error)
+        invalid(url_option, error)
     for each in on_sql:
         if each not in strategies:
             invalid("--strategies", f"{each} does not run on SQLite, which has no row locks")
@@ -244,4 +244,6 @@ class OutputFiles:
                 invalid(f"--{name}", f"{file} is the same file as --{other}")
         for name in ("html", "plot"):
             if files[name] is not None and not plots.is_available():
-                invalid(f"--{name}", "matplotlib is not installed: pip install 'redislock[plots]'")
+                raise redislock.ConfigurationError(
+                    f"--{name} needs matplotlib; install it with: pip install 'redislock[plots]'"
+                )

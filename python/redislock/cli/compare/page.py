@@ -175,6 +175,8 @@ def _settings(facts: Mapping[str, Any]) -> Iterator[str]:
         **{name: _text(value, name) for name, value in facts["settings"].items() if value is not None},
         "seed": str(facts["seed"]),
     }
+    if shown["keys"] == "hot":  # there is no choice of accounts
+        del shown["keys"]
     rows = "".join(f"<dt>{escape(name)}</dt><dd>{escape(text)}</dd>\n" for name, text in shown.items())
     yield f"<h2>Settings</h2>\n<dl>\n{rows}</dl>\n"
 

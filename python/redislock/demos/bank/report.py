@@ -78,6 +78,8 @@ class BankReport:
     """Whether the strategy can lose updates. A correct result then only means that no race occurred."""
     interrupted: bool = False
     """Whether Ctrl-C ended it early."""
+    notes: tuple[str, ...] = ()
+    """Remarks on the duration."""
 
     @property
     def correct(self) -> bool:
@@ -106,10 +108,11 @@ class BankReport:
         return "\n".join(self.lines())
 
     def lines(self) -> Iterator[str]:
-        """Yield the table, the total, the counts and the conclusion."""
+        """Yield the table, the total, the counts, the notes and the conclusion."""
         yield from self._table()
         yield self._total()
         yield self._counts()
+        yield from self.notes
         yield from (f"{kind}, {each['count']:,} times: {each['first']}" for kind, each in self.errors.items())
         yield f"{self.result}: {self.conclusion()}"
 
@@ -132,6 +135,7 @@ class BankReport:
         return {
             **dataclasses.asdict(self),
             "users": [each.as_dict() for each in self.users],
+            "notes": list(self.notes),
             "raced": self.raced,
             "result": self.result,
             "conclusion": self.conclusion(),

@@ -22,6 +22,7 @@ from redislock.demos._backends import check_strategy, is_sql
 from redislock.demos.bank.plan import BUILT_IN, account_of
 from redislock.demos.bank.report import BankReport, BankUser
 from redislock.load.callers import Call, Callers
+from redislock.load.report import PYTHON_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -220,8 +221,9 @@ async def _run_once(  # noqa: PLR0917 - has one caller
     except Error as unreadable:
         error = error or unreadable
         balances = {each.name: (None, f"the balance cannot be read: {unreadable}") for each in plan.users}
+    notes = () if isinstance(bank, Client) else (PYTHON_LIMIT,)
     report = plan_run.report(
-        strategy, balances, runs=number, unsafe=strategy in UNSAFE, interrupted=interrupted
+        strategy, balances, runs=number, unsafe=strategy in UNSAFE, interrupted=interrupted, notes=notes
     )
     if error is not None and not interrupted:
         error.report = report  # type: ignore[attr-defined]

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from redislock import ConfigurationError
+from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_AMOUNT
 from redislock.cli._common import (
     Json,
@@ -22,7 +24,7 @@ from redislock.cli._common import (
     number,
     option,
 )
-from redislock.cli._group import FAULT, INTERRUPTED, REFUSED, print_text
+from redislock.cli._group import FAULT, INTERRUPTED, REFUSED, print_error, print_text
 from redislock.cli._target import Keep  # noqa: TC001 - typer reads it at run time
 from redislock.demos._cli import (
     StrategyOfScenario,
@@ -60,13 +62,14 @@ def flash_sale(
     processes: Annotated[int, number("Number of processes that send orders.", 1, 64)] = 3,
     orders: Annotated[int, number("Total number of orders.", 1, 100_000_000)] = 40,
     delivery: Annotated[
-        Delivery,
+        Delivery | None,
         option(
             "|".join(DELIVERIES),
             "How orders reach the database: through the change stream (the outbox pattern), written directly "
-            "while the lock is held (only with --strategy lock), or not at all.",
+            "while the lock is held (only with --strategy lock), or not at all. Default: outbox; "
+            "none if the extra sql is not installed.",
         ),
-    ] = "outbox",
+    ] = None,
     per_user_limit: Annotated[
         int | None,
         number(
@@ -153,7 +156,7 @@ def flash_sale(
         processes=processes,
         concurrency=concurrency,
         per_user_limit=per_user_limit,
-        delivery=delivery,
+        delivery=delivery or "outbox",
         database=database,
         backlog=backlog,
         crash_at=crash or 0,
@@ -162,6 +165,8 @@ def flash_sale(
     largest = max(1, min(stock, -(-orders // processes)))
     if sale.crash_at > largest:
         invalid("--crash", f"must be at most {largest:,}, the units that the first process can sell")
+    if delivery is None and join is None:
+        sale = _omit_missing_database(sale)
     sales = [dataclasses.replace(sale, strategy=each) for each in strategies][-1 if join else 0 :]
     for each in sales:
         _check(each, joins=join is not None)
@@ -170,6 +175,18 @@ def flash_sale(
         for each in sales:
             report = _run(each, process, print_report, keep=keep, json=json)
             _exit_after(report, expects_fault=is_fault_expected(each.strategy, strategy))
+
+
+def _omit_missing_database(sale: Sale) -> Sale:
+    """Return the sale without a database if the extra `sql` is missing, unless an option needs it."""
+    try:
+        require_sql()
+    except ConfigurationError as error:
+        if sale.on_sql or sale.database is not None or sale.backlog or sale.crash_at:
+            raise
+        print_error(f"the orders are not copied to a database, because {error}")
+        return dataclasses.replace(sale, delivery="none")
+    return sale
 
 
 def _check(sale: Sale, *, joins: bool) -> None:

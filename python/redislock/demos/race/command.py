@@ -49,8 +49,8 @@ def race(
         ),
     ] = None,
     *,
-    balance: Annotated[int, number("Units in stock.", 0, MAX_BALANCE)] = 5,
-    amount: Annotated[int, number("Units that each buyer wants.", 1, MAX_AMOUNT)] = 1,
+    balance: Annotated[int, number("Initial balance of the account.", 0, MAX_BALANCE)] = 5,
+    amount: Annotated[int, number("Amount that each buyer withdraws.", 1, MAX_AMOUNT)] = 1,
     buyers: Annotated[int, number(f"Number of buyers, 2 to {MAX_BUYERS}.", 2, MAX_BUYERS)] = 2,
     lose_reply: Annotated[
         bool, flag("Lose a reply of lua twice: without an idempotency key, and with one.", "--lose-reply")
@@ -61,11 +61,11 @@ def race(
     svg: Annotated[str | None, option("FILE", "Also draw a sequence diagram.")] = None,
     json: Json = False,
 ) -> None:
-    """Let buyers compete for one stock, step by step, always in the same order.
+    """Let buyers withdraw from one account, step by step, always in the same order.
 
-    The buyers take turns, so that all of them read the stock before the first one writes. The strategy naive
-    is a counter-example: it oversells. For the other strategies, the output marks the step that prevents
-    overselling with SAVED.
+    The buyers take turns, so that all of them read the balance before the first one writes. The strategy
+    naive is a counter-example: it loses an update. For the other strategies, the output marks the step that
+    prevents the loss with SAVED.
 
     With --lose-reply, the reply to the first script of buyer A is lost. In the first race, A simply repeats
     the script, and is charged twice. In the second race, it has an idempotency key, and is charged once.

@@ -72,7 +72,7 @@ class _Diagram:
 
     def svg(self) -> str:
         race, width = self._race, self.width
-        title = escape(f"{race.title}: {len(race.buyers)} buyers, {race.balance:,} in stock", quote=False)
+        title = escape(f"{race.title}: {len(race.buyers)} buyers, balance {race.balance:,}", quote=False)
         colours = STYLES[race.strategy]
         style = _STYLE.replace("LIGHT", colours.colour).replace("DARK", colours.dark_colour)
         steps = [line for step in race.steps for line in self._round_trip(step)]
@@ -142,7 +142,7 @@ class _Diagram:
             yield from self._band(describe_interruption(race), "balance")
             self._y += 8
         if (check := race.consistency) is not None:
-            text = f"sold {race.sold:,} of {race.balance:,}, balance {show_balance(race.end)}"
+            text = f"withdrew {race.withdrawn:,} of {race.balance:,}, balance {show_balance(race.end)}"
             text += f"; consistency check: {check.summary}"
             yield from self._band(text, "saved" if check else "lost")
 

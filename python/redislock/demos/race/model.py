@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 MAX_BUYERS: Final = len(string.ascii_uppercase)
 HISTORY_LIMIT: Final = 1000
-USER: Final = "stock"
+USER: Final = "shared"
 NO_REPLY: Final = "reply lost"
 """`StepText.reply` of a step whose reply did not arrive."""
 
@@ -99,7 +99,7 @@ class Race:
         return f"{self.strategy} {'without' if self.lost_reply == 'repeat' else 'with'} an idempotency key"
 
     @property
-    def sold(self) -> int:
+    def withdrawn(self) -> int:
         """Sum of the successful withdrawals."""
         return self.amount * sum(map(bool, self.results.values()))
 
@@ -112,7 +112,7 @@ class Race:
             user=USER,
             start=self.balance,
             end=end,
-            ok=self.sold,
+            ok=self.withdrawn,
             unknown=self.amount * unknown,
             unknown_count=unknown,
             entries=entries,
@@ -134,7 +134,7 @@ class Race:
             "buyers": list(self.buyers),
             "steps": steps,
             "results": results,
-            "sold": self.sold,
+            "withdrawn": self.withdrawn,
             "consistency": None if self.consistency is None else self.consistency.as_dict(),
         }
 

@@ -27,9 +27,8 @@ class TimelinePrinter:
     def print(self, race: Race, server: str) -> None:
         """Print all steps, the results and the consistency check."""
         self._print(server)
-        self._print(
-            f"{race.title}: {len(race.buyers)} buyers want {race.amount:,} each; {race.balance:,} in stock"
-        )
+        buyers = f"{len(race.buyers)} buyers withdraw {race.amount:,} each"
+        self._print(f"{race.title}: {buyers} from a balance of {race.balance:,}")
         self._print("")
         width = self._console.width
         if self._console.is_terminal and width >= _OTHER_COLUMNS + _MIN_COLUMN * len(race.buyers):
@@ -44,7 +43,7 @@ class TimelinePrinter:
         if race.interrupted_by:
             self._print(describe_interruption(race), "yellow")
         if (check := race.consistency) is not None:
-            self._print(f"sold {race.sold:,} of {race.balance:,}; balance {show_balance(race.end)}")
+            self._print(f"withdrew {race.withdrawn:,} of {race.balance:,}; balance {show_balance(race.end)}")
             text, style = check.detail or check.summary, "green" if check else "bold red"
             if race.is_unsafe and not check:
                 text, style = f"{check.summary} (expected)", "yellow"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from redislock._servers.resp import to_text
-from redislock.testing._race.model import Entry
+from redislock.testing._race.model import Entry, show_value
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from redislock._servers.resp import Stream
+    from redislock._servers.resp import Command, Stream
 
 # For each type, the command that reads a key, and its arguments after the key.
 _READ: Final = {
@@ -46,6 +46,16 @@ class Database:
         _, _, rest = self._call(b"INFO", b"persistence").partition(b"rdb_changes_since_last_save:")
         return int(rest.partition(b"\r")[0])
 
+    def keys_of(self, commands: Iterable[Command]) -> set[str] | None:
+        """Return the keys of commands, or None if one has none, or is a script, which can use any key."""
+        keys: set[str] = set()
+        for command in commands:
+            found = self._call(b"COMMAND", b"GETKEYS", *command)
+            if not isinstance(found, list) or not found or command[0].upper().startswith((b"EVAL", b"FCALL")):
+                return None
+            keys.update(map(to_text, found))
+        return keys
+
     def expiring_strings(self) -> set[bytes]:
         """Return the keys that could be locks."""
         keys = self._call(b"KEYS", b"*")
@@ -62,10 +72,12 @@ class Database:
         command, *arguments = _READ.get(kind, b"DUMP").split()
         value = self._call(command, key, *arguments)
         if kind in {b"hash", b"zset"}:
-            members = [f"{to_text(a)}: {to_text(b)}" for a, b in zip(value[::2], value[1::2], strict=True)]
+            members = [
+                f"{show_value(a)}: {show_value(b)}" for a, b in zip(value[::2], value[1::2], strict=True)
+            ]
         else:
             members = value if kind == b"set" else [value]
-        return (Entry(to_text(key), to_text(each), expires) for each in members)
+        return (Entry(to_text(key), show_value(each), expires) for each in members)
 
     def _expires(self, key: bytes) -> bool:
         return bool(self._call(b"PTTL", key) != -1)

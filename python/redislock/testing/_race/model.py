@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import re
+import zlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from redislock._servers.resp import to_text
 
 if TYPE_CHECKING:
     from redislock._servers.resp import Command
@@ -13,6 +17,13 @@ LOST_REPLY: Final = "?"
 CRASH: Final = "!"
 PAUSE: Final = "~"
 FAULTS: Final = {"crash": CRASH, "pause": PAUSE, "lost_reply": LOST_REPLY}
+
+SQL: Final = b"SQL"
+"""A statement is a command with this name, and with its text as the only argument."""
+FIRST_ID: Final = 712_000_000
+"""During a run, sequences give out numbers above this one."""
+ID: Final = re.compile(r"(?<![1-9])712\d{6}(?!\d)")
+BINARY: Final = re.compile(r"binary-[0-9a-f]{8}")
 
 # Parts of a repr that differ between equal results: three fields of `Result`, and addresses of objects.
 _IGNORED: Final = re.compile(r", attempts=\d+, elapsed=[^,]+, replayed=\w+| at 0x[0-9a-f]+")
@@ -35,12 +46,25 @@ def parse_order(order: str, names: str) -> Plan:
     return tuple(Move(*each) for each in re.findall(r"(\w)(\W?)", order))
 
 
+def show_value(value: Any) -> str:
+    """Return a value of Redis as text."""
+    if isinstance(value, list):
+        return f"[{', '.join(map(show_value, value))}]"
+    is_binary = isinstance(value, bytes) and to_text(value).encode() != value
+    return name_binary(value) if is_binary else to_text(value)
+
+
+def name_binary(value: bytes) -> str:
+    """Return one word for a binary value, so that it is compared or masked as a whole."""
+    return f"binary-{zlib.crc32(value):08x}"
+
+
 class Entry(NamedTuple):
-    """A string or a list, or one member of another type."""
+    """A string or a list, one member of another type, or a row of a table."""
 
     key: str
     value: str
-    expires: bool
+    expires: bool = False
 
     def __str__(self) -> str:
         return f"{self.key} = {self.value}{' (expires)' * self.expires}"
@@ -56,6 +80,11 @@ class Outcome:
     crashed: bool = False
 
     def __str__(self) -> str:
+        return self.text
+
+    @functools.cached_property
+    def text(self) -> str:
+        """`repr` can send requests. So use this first after the run has ended, and before the next one."""
         return "crashed" if self.crashed else "raised " * self.raised + _IGNORED.sub("", repr(self.value))
 
 
@@ -71,16 +100,18 @@ class Step:
     holds_lock: bool
     commands: list[Command] = dataclasses.field(default_factory=list)
     replies: list[Any] = dataclasses.field(default_factory=list)
+    keys: set[str] | None = None
+    """Of its commands. None if they may touch any data."""
     wrote: bool = False
     shares_connection: bool = False
     """Whether another request has waited on the same connection."""
 
 
 class Event(NamedTuple):
-    """Something that the report shows between the steps."""
+    """Something that the report shows between the steps. Without a text, it is the end of the caller."""
 
     caller: str
-    text: str
+    text: str = ""
 
 
 @dataclasses.dataclass
@@ -94,6 +125,8 @@ class Run:
     data: list[Entry] = dataclasses.field(default_factory=list)
     expiring_keys: set[str] = dataclasses.field(default_factory=set)
     """The keys of all strings that have had an expiry during the run."""
+    ids: set[str] = dataclasses.field(default_factory=set)
+    """The numbers that sequences have given out."""
     left_plan: bool = False
 
     @property

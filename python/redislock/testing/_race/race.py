@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import inspect
+import gc
+import secrets
 import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final
@@ -14,13 +15,16 @@ from redislock._base.arguments import check_integer, check_seconds
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST, TemporaryServer
 from redislock._servers.resp import connect
+from redislock.testing._race.caller import call
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
+from redislock.testing._race.postgres import RacePostgres
 from redislock.testing._race.scheduler import Scheduler
 from redislock.testing._race.search import Search
+from redislock.testing._race.statements import Statements
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Collection, Iterator
     from typing import Self
 
     from redislock.testing._race.model import Plan, Run
@@ -33,15 +37,20 @@ _SERVER_TIMEOUT: Final = 30.0
 
 
 class Race:
-    """Finds lost updates and double charges in unchanged code, with any Redis client.
+    """Finds lost updates and double charges in unchanged code, with any client of Redis or PostgreSQL.
 
     Use it in a `with` block, or through the pytest fixture `race`. It starts a private server, and a proxy on
-    a free loopback port. Connect your code to `url`, and call this object. If no server is installed, the
-    constructor raises an error that says how to install one. Only one thread may use it at a time.
+    a free loopback port. Connect your code to `url` or `postgres_url`, and call this object. If no server is
+    installed, the constructor raises an error that says how to install one. Only one thread may use it at a
+    time.
+
+    Args:
+        postgres: a server that lives longer than this object. Default: one of its own, started if it is used.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, postgres: RacePostgres | None = None) -> None:
         with contextlib.ExitStack() as resources:
+            self._postgres = postgres or resources.enter_context(RacePostgres())
             address = str(resources.enter_context(TemporaryServer()).socket)
             self._proxy = resources.enter_context(Proxy(address, timeout=_SERVER_TIMEOUT))
             connection = connect(address, _SERVER_TIMEOUT)
@@ -53,6 +62,15 @@ class Race:
         """The port of the proxy on 127.0.0.1."""
         self.url: str = f"redis://{HOST}:{self.port}"
         """The address of the proxy. Outside of a search, it forwards all commands at once."""
+
+    @functools.cached_property
+    def postgres_url(self) -> str:
+        """The address of a new, empty database, through a proxy. The first use starts PostgreSQL."""
+        name = f"race_{secrets.token_hex(4)}"
+        connection = self._resources.enter_context(self._postgres.connect())
+        connection.execute(f"CREATE DATABASE {name}")
+        self._resources.callback(connection.execute, f"DROP DATABASE {name} WITH (FORCE)")
+        return self._postgres.url.removesuffix("postgres") + name
 
     def __enter__(self) -> Self:
         return self
@@ -80,10 +98,11 @@ class Race:
 
         Args:
             callers: two or three functions without arguments. The report calls them A, B and C.
-            setup: creates the data. Before each run, all data is deleted and this is called.
+            setup: creates the data. Before each run, all keys of Redis are deleted, the rows and sequences of
+                PostgreSQL are restored to what they were when the search began, and this is called.
             check: replaces the comparison with serial orders. After each run, it gets the result of each
-                caller: its value, its exception, or None if it has crashed. It fails by an exception or by a
-                false value other than None.
+                caller: its value, its exception, or None if it has crashed or still waits. It fails by an
+                exception or by a false value other than None.
             faults: which faults to try, at most one per run.
             order: makes only this run and the serial ones. Copy it from a report.
             depth: how many switches between callers and faults a run combines.
@@ -97,16 +116,20 @@ class Race:
         functions = {name: _bind(self._loop, each) for name, each in zip(_NAMES, callers, strict=False)}
 
         def execute(names: str, plan: Plan, baseline: Baseline) -> Run:
+            gc.collect(0)  # the objects of the last run
             self._database.flush()
+            sql.restore()
             if setup:
-                _call(self._loop, setup)
-            scheduler = Scheduler(self._proxy, self._database, baseline, timeout)
-            with self._proxy.changed:
-                return scheduler.execute({name: functions[name] for name in names}, plan)
+                call(self._loop, setup)
+            sql.begin_run()
+            scheduler = Scheduler(self._proxy, self._database, sql, baseline, timeout)
+            return scheduler.execute({name: functions[name] for name in names}, plan)
 
         names = "".join(functions)
-        search = Search(names, execute, _bind(self._loop, check), faults, max_runs)
-        return search.explore((), depth) if order is None else search.explore(parse_order(order, names), 0)
+        first = () if order is None else parse_order(order, names)
+        search = Search(names, execute, _bind(self._loop, check), faults, max_runs, self._proxy.scripts)
+        with _without_collections(), Statements(self._postgres, self._proxy) as sql:
+            return search.explore(first, depth if order is None else 0)
 
     async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
         """Do the same as a call, but run coroutines in the running event loop, with its clients."""
@@ -119,18 +142,28 @@ class Race:
 
         Raises TimeoutError if a coroutine needs more than 30 seconds, e.g. because a caller blocks the loop.
         """
-        return _call(self._loop, function, timeout=_SERVER_TIMEOUT)
+        return call(self._loop, function, timeout=_SERVER_TIMEOUT)
+
+
+@contextlib.contextmanager
+def _without_collections() -> Iterator[None]:
+    """Keep the garbage collector from running by itself.
+
+    A finalizer can send a request in any thread, such as the UNWATCH of an abandoned pipeline. In a caller's
+    thread, it would change the run. In the scheduler's thread, it would wait for ever for its own turn.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _bind(loop: asyncio.AbstractEventLoop, value: Any) -> Any:
     """Turn a function into a blocking one whose coroutine runs in `loop`. Other values stay as they are."""
-    return functools.partial(_call, loop, value) if callable(value) else value
-
-
-def _call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout: float | None = None) -> Any:
-    if inspect.isawaitable(value := function(*args)):  # wait_for turns any awaitable into a coroutine
-        return asyncio.run_coroutine_threadsafe(asyncio.wait_for(value, None), loop).result(timeout)
-    return value
+    return functools.partial(call, loop, value) if callable(value) else value
 
 
 def _start_loop(resources: contextlib.ExitStack) -> asyncio.AbstractEventLoop:

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import collections
 import dataclasses
-import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._servers.resp import Message, to_text
+from redislock.testing._race.caller import Caller
 from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
+from redislock.testing._race.statements import SqlRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from redislock._servers.resp import Command
     from redislock.testing._race.database import Database
     from redislock.testing._race.model import Plan
+    from redislock.testing._race.statements import Statements
 
 # The commands that block, and the position of their timeout.
 _BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
@@ -45,51 +47,44 @@ class Baseline:
     """Seconds of silence after which a caller counts as waiting for another one."""
     is_left_behind: Callable[[str], bool] = dataclasses.field(default=lambda _: True)
     """Whether a serial run leaves this key behind. Other strings that expire are locks."""
-
-
-@dataclasses.dataclass(eq=False)
-class _Caller:
-    name: str
-    function: Callable[[], Any]
-    outcome: Outcome | None = None
-    """Its thread sets this."""
-    last_step: int = -1
-    blocked: bool = False
-    """Whether its request is a blocking command that has found nothing."""
-    sent: collections.Counter[object] = dataclasses.field(default_factory=collections.Counter)
-    """The signatures of its requests since another caller has written."""
-    locks: set[bytes] = dataclasses.field(default_factory=set)
-
-    @property
-    def started(self) -> bool:
-        return self.last_step >= 0
+    waiters: str = ""
+    """The callers that may wait for another one, and never end without it."""
 
 
 class Scheduler:
     """Executes one run. `timeout` is its limit in seconds."""
 
-    def __init__(self, proxy: Proxy, database: Database, baseline: Baseline, timeout: float) -> None:
-        self._proxy, self._database, self._baseline = proxy, database, baseline
+    def __init__(
+        self, proxy: Proxy, database: Database, sql: Statements, baseline: Baseline, timeout: float
+    ) -> None:
+        self._proxy, self._database, self._sql, self._baseline = proxy, database, sql, baseline
         self._deadline = time.monotonic() + timeout
-        self._callers: list[_Caller] = []  # those that have not ended
-        self._owners: dict[Request, _Caller] = {}
-        self._current: _Caller | None = None
+        self._callers: list[Caller] = []  # those that have not ended
+        self._owners: dict[Request | SqlRequest, Caller] = {}
+        self._current: Caller | None = None
         self._locks: set[bytes] = set()
         self._has_waited = False
         self._run = Run(())
 
     def execute(self, functions: Mapping[str, Callable[[], Any]], plan: Plan) -> Run:
-        """Run the functions until all have ended, or the time is up.
+        """Run the functions until all have ended, or the time is up."""
+        # This list also keeps the results, whose finalizers must not send requests during the run.
+        callers = [Caller(*each) for each in functions.items()]
+        # Only waiting releases this lock. Otherwise the proxy could close the connection of a request in the
+        # middle of a step, because its client has left.
+        with self._proxy.changed:
+            self._schedule(callers, plan)
+        for each in callers:
+            if each.outcome and each.thread:
+                each.thread.join()  # or it could release its result during the next run
+        return self._run
 
-        Hold the lock `Proxy.changed` during this call, which releases it only while waiting. Otherwise the
-        proxy could close the connection of a request in the middle of a step, because its client has left.
-        """
-        callers = [_Caller(*each) for each in functions.items()]
+    def _schedule(self, callers: Sequence[Caller], plan: Plan) -> None:
         self._callers = list(callers)
         self._run.plan, moves = plan, collections.deque(plan)
         self._proxy.holding = True
         try:
-            while self._callers and not self._is_overdue():
+            while self._callers and not self._is_overdue() and not self._waits_for_ever():
                 if moves and not self._await_planned(moves[0]):
                     self._run.left_plan = True
                     moves.clear()
@@ -102,32 +97,45 @@ class Scheduler:
             self._run.left_plan |= bool(moves)
             self._run.hanging = [each.name for each in self._callers if each.started]
             self._run.data = self._database.read()
+            for each in self._callers:  # one that hangs can have locked a table
+                self._roll_back(each)
+            self._sql.read(self._run)
         finally:
             self._end(callers)
-        return self._run
 
     def _is_overdue(self) -> bool:
         return time.monotonic() > self._deadline and any(each.started for each in self._callers)
 
-    def _end(self, callers: Sequence[_Caller]) -> None:
+    def _waits_for_ever(self) -> bool:
+        """Return whether only waiters are left, in blocking commands. A serial run starts no others."""
+        left = [each for each in self._callers if each.started or self._baseline.repeats is not None]
+        return bool(left) and all(
+            each.name in self._baseline.waiters and each.blocked and not each.has_timeout for each in left
+        )
+
+    def _end(self, callers: Sequence[Caller]) -> None:
         """Let callers that hang or have crashed end if they can, so that they do not disturb the next run."""
         for each in [each for each in self._callers if each.started]:
             self._crash(each, self._baseline.silence)
         if unfinished := [each for each in callers if each.started and not each.outcome]:
             self._database.swap()  # `check` must not see what they do from now on
-            self._stop_holding(self._proxy.disconnect)  # forwarding a blocking command could hang
+            self._sql.refuses = True
+            self._stop_holding(self._proxy.disconnect, self._sql.disconnect)  # a blocking command could hang
             self._wait(lambda: all(each.outcome for each in unfinished), self._deadline - time.monotonic())
             self._database.swap()
-        self._stop_holding(self._proxy.forward)
+            self._sql.refuses = False
+        self._stop_holding(self._proxy.forward, self._sql.answer)
 
-    def _stop_holding(self, release: Callable[[Request], object]) -> None:
+    def _stop_holding(
+        self, on_redis: Callable[[Request], object], on_postgres: Callable[[SqlRequest], object]
+    ) -> None:
         self._proxy.holding = False
         while held := self._proxy.held:
-            release(held[0])
+            (on_postgres if isinstance(held[0], SqlRequest) else on_redis)(held[0])
 
     # --- Who can continue ---
 
-    def _request_of(self, caller: _Caller) -> Request | None:
+    def _request_of(self, caller: Caller) -> Request | SqlRequest | None:
         """Return the oldest request of a caller. Find an owner for the new ones first."""
         held = self._proxy.held
         for request in held:
@@ -138,13 +146,18 @@ class Scheduler:
                     self._owners[request] = min(alive, key=lambda each: (each in busy, -each.last_step))
         return next((each for each in held if self._owners.get(each) is caller), None)
 
-    def _is_ready(self, caller: _Caller) -> bool:
+    def _is_ready(self, caller: Caller) -> bool:
         """Return whether a caller can move. The requests of one connection must keep their order."""
+        if self._waits_for_row(caller):
+            return False
         if request := self._request_of(caller):
             return request is next((each for each in self._proxy.held if each.client is request.client), None)
         return not caller.started
 
-    def _polls(self, caller: _Caller) -> bool:
+    def _waits_for_row(self, caller: Caller) -> bool:
+        return isinstance(request := self._request_of(caller), SqlRequest) and request.is_running
+
+    def _polls(self, caller: Caller) -> bool:
         """Return whether a caller repeats a request although nobody else has written."""
         request, repeats = self._request_of(caller), self._baseline.repeats
         if request is None or repeats is None:
@@ -167,14 +180,17 @@ class Scheduler:
         if active := [each for each in ready if not self._polls(each)]:
             return Move(min(active, key=lambda each: (each is not self._current, each.last_step)).name)
         # After a fault, a lock may have no holder. A caller behind a poll on its connection is not stuck.
-        if self._run.fault and all(self._polls(each) or not self._request_of(each) for each in self._callers):
+        if self._run.fault and all(
+            self._polls(each) or self._waits_for_row(each) or not self._request_of(each)
+            for each in self._callers
+        ):
             self._expire_locks()
         if ready:
             return Move(min(ready, key=lambda each: each.last_step).name)
         self._proxy.wait(lambda: any(each.outcome or self._is_ready(each) for each in self._callers), _SLICE)
         return None
 
-    def _settle(self, caller: _Caller) -> None:
+    def _settle(self, caller: Caller) -> None:
         """Wait until a caller sends or ends. If it could be waiting for another one, wait only briefly."""
         overlaps = any(each.started for each in self._callers if each is not caller)
         can_wait = overlaps or (self._run.fault and self._locks)
@@ -191,8 +207,7 @@ class Scheduler:
             if outcome := caller.outcome:
                 self._callers.remove(caller)
                 self._run.outcomes[caller.name] = outcome
-                verb = "" if outcome.raised else "returns "
-                self._run.timeline.append(Event(caller.name, f"{verb}{outcome}"))
+                self._run.timeline.append(Event(caller.name))
 
     # --- Moves ---
 
@@ -210,23 +225,43 @@ class Scheduler:
             self._expire_locks()
         else:
             if is_new:
-                threading.Thread(target=self._call, args=[caller], name="redislock-race", daemon=True).start()
+                may_crash = (
+                    Move(caller.name, CRASH) in self._run.plan or caller.name in self._baseline.waiters
+                )
+                caller.start(self._proxy.notify, may_crash=may_crash)
+            elif isinstance(request := self._request_of(caller), SqlRequest):
+                self._run_statements(request, caller, step)
             else:
                 self._round_trip(caller, step)
             self._settle(caller)
+        self._sql.settle(self._deadline)  # the move may have released locks
 
-    def _call(self, caller: _Caller) -> None:
-        try:
-            caller.outcome = Outcome(caller.function())
-        except BaseException as error:  # noqa: BLE001 - the verdict decides which errors are failures
-            caller.outcome = Outcome(error, raised=True)
-        self._proxy.notify()
+    def _run_statements(self, request: SqlRequest, caller: Caller, step: Step) -> None:
+        """If they wait for a lock, the caller gets their replies with a later move."""
+        step.commands = request.commands
+        if not request.started.is_set():
+            caller.sent[signature(request.commands)] += 1
+            self._sql.start(request)
+            self._sql.settle(self._deadline)
+        if request.reply is None:
+            self._has_waited = True
+            return
+        step.replies, step.wrote = [request.reply], self._sql.has_committed(request)
+        if step.wrote:
+            self._note_write(caller)
+        if step.move.fault == LOST_REPLY:
+            caller.sent.clear()  # a retry is no poll
+            self._sql.disconnect(request)
+        else:
+            self._sql.answer(request)
 
-    def _round_trip(self, caller: _Caller, step: Step) -> None:
-        while request := self._request_of(caller):
+    def _round_trip(self, caller: Caller, step: Step) -> None:
+        while (request := self._request_of(caller)) and not isinstance(request, SqlRequest):
             changes = self._database.count_changes()
             replies = self._execute(request, caller)
-            step.commands, step.replies = request.commands, [each.value for each in replies]
+            step.commands = [*request.queued, *request.commands]
+            step.replies = [each.value for each in replies]
+            step.keys = self._database.keys_of(step.commands)
             step.shares_connection = sum(each.client is request.client for each in self._proxy.held) > 1
             step.wrote = self._database.count_changes() != changes
             if step.wrote:
@@ -244,21 +279,22 @@ class Scheduler:
                 self._proxy.answer(request, replies)
             return
 
-    def _execute(self, request: Request, caller: _Caller) -> list[Message]:
+    def _execute(self, request: Request, caller: Caller) -> list[Message]:
         """Return the replies, or none if the caller waits in a blocking command."""
         command = request.commands[0]
         position = _BLOCKING.get(command[0].upper())
-        if position is None or len(request.commands) > 1:
+        if position is None or len(request.commands) > 1 or request.queued:
             return request.execute()
         *_, result = request.execute([(b"MULTI",), command, (b"EXEC",)])  # here it cannot block
-        if result.value != [None] or (caller.blocked and float(command[position])):  # found, or timed out
+        caller.has_timeout = result.value == [None] and bool(float(command[position]))
+        if result.value != [None] or (caller.blocked and caller.has_timeout):  # found, or timed out
             caller.blocked = False
             return [Message(result.raw.removeprefix(b"*1\r\n"), result.value[0])]
         self._proxy.wait(lambda: False, _SLICE * caller.blocked)
         caller.blocked = True
         return []
 
-    def _note_write(self, writer: _Caller) -> None:
+    def _note_write(self, writer: Caller) -> None:
         keys = self._database.expiring_strings()
         self._run.expiring_keys.update(map(to_text, keys))
         locks = {key for key in keys if not self._baseline.is_left_behind(to_text(key))}
@@ -277,15 +313,35 @@ class Scheduler:
             for locks in [self._locks, *(each.locks for each in self._callers)]:
                 locks.clear()
 
-    def _crash(self, caller: _Caller, seconds: float) -> None:
-        """Answer a caller with errors, so that it cannot clean up. It may retry beyond `seconds`."""
-        end = time.monotonic() + seconds
+    def _crash(self, caller: Caller, seconds: float) -> None:
+        """Answer a caller with errors, so that it cannot clean up. After `seconds` of retries, stop it."""
         # Meanwhile, it is the only possible owner of new requests.
         others, self._callers = [each for each in self._callers if each is not caller], [caller]
-        while self._is_ready(caller) and (request := self._request_of(caller)):
-            request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
-            self._proxy.answer(request, [_CRASHED] * len(request.commands))
+        caller.has_crashed = True
+        self._roll_back(caller)
+        self._refuse_requests(caller, seconds)
+        if seconds and not caller.outcome:
+            caller.stop()
+            self._wait(lambda: caller.outcome or self._request_of(caller), _SLICE)
+            self._refuse_requests(caller, seconds)
+        self._callers = others
+
+    def _roll_back(self, caller: Caller) -> None:
+        """End the transactions on the connections that this caller was the last to use."""
+        users = {each.client: owner for each, owner in self._owners.items() if isinstance(each, SqlRequest)}
+        for session in [each for each, user in users.items() if user is caller]:
+            self._sql.roll_back(session)
+
+    def _refuse_requests(self, caller: Caller, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        while request := self._request_of(caller):
+            if not (self._is_ready(caller) or self._waits_for_row(caller)):
+                break
+            if isinstance(request, SqlRequest):
+                self._sql.disconnect(request)
+            else:
+                request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
+                self._proxy.answer(request, [_CRASHED] * len(request.commands))
             self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
             if time.monotonic() >= end:
                 break
-        self._callers = others

@@ -1,7 +1,7 @@
-"""Chooses the runs: first the serial ones, then all with one deviation, then all with two.
+"""Chooses the runs: first the serial ones, then all orders, then those with a fault.
 
-By default, a caller continues while it can. A deviation is a switch to another caller, or a fault. So the
-first run that fails is the simplest one.
+By default, a caller continues while it can. A deviation is a switch to another caller, or a fault. Runs with
+fewer deviations come first, so the first run that fails is the simplest one.
 """
 
 from __future__ import annotations
@@ -11,21 +11,40 @@ import dataclasses
 import itertools
 import time
 import warnings
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
+from redislock import Status
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Move
-from redislock.testing._race.report import describe
+from redislock.testing._race.report import describe, describe_ends
 from redislock.testing._race.scheduler import Baseline, signature
 from redislock.testing._race.verdict import SerialRuns, find_defect
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Callable, Collection, Iterator, Mapping
 
-    from redislock.testing._race.model import Plan, Run
+    from redislock.testing._race.model import Outcome, Plan, Run, Step
 
 __tracebackhide__ = True  # pytest shows the report without these frames
 
 _SIMPLEST_FIRST: Final = ("", CRASH, PAUSE, LOST_REPLY)
+_NOT_COMPARED: Final = (
+    "the binary values of {} differ between equal runs, so they were not compared. check= ends this warning"
+)
+_NEW_RESULTS: Final = (
+    'no serial order gives these results: {}. A refusal such as "busy" is harmless; any other result may be '
+    "wrong. check= ends this warning"
+)
+
+
+class _Variant(NamedTuple):
+    """A plan, and how it came about."""
+
+    plan: Plan
+    new_fault: str = ""
+    is_disturbed: bool = False
+    """Whether the plan has a fault, or switches away from a caller that could continue."""
+    is_final: bool = False
+    """Whether it switches before a command on keys that no other caller uses. Then nothing is added to it."""
 
 
 @dataclasses.dataclass
@@ -38,51 +57,78 @@ class Search:
     check: Callable[..., Any] | None
     faults: Collection[str]
     max_runs: int
+    scripts: Mapping[bytes, bytes]
     runs: int = 0
     _repetitions: dict[str, list[Run]] = dataclasses.field(default_factory=dict)
     _new_numbers: set[tuple[str, str]] = dataclasses.field(default_factory=set)
-    _serial: SerialRuns = dataclasses.field(init=False)
+    _hanging: dict[str, Run] = dataclasses.field(default_factory=dict)
+    """The serial orders in which a caller waits for one that has not begun."""
+    _users: dict[str, set[str]] = dataclasses.field(default_factory=dict)
+    """The callers that have used each key."""
+    _new_results: dict[str, str] = dataclasses.field(default_factory=dict)
+    """Returned values that no serial order gives, each with the order that repeats it."""
+    _serial: SerialRuns = dataclasses.field(default_factory=lambda: SerialRuns({}))
     _baseline: Baseline = dataclasses.field(default_factory=Baseline)
 
     def explore(self, first: Plan, depth: int) -> int:
         """Try a plan and its variants with up to `depth` deviations. Return the number of runs."""
         self._learn()
-        runs = [self._try(first)]
-        left_plan = runs[0].left_plan
-        allowed = {"", *(FAULTS[each] for each in self.faults)}
-        for _ in range(depth):
-            plans = [(kind, plan) for run in runs for kind, plan in _deviations(run) if kind in allowed]
-            runs = [self._try(plan) for fault in _SIMPLEST_FIRST for kind, plan in plans if kind == fault]
-            left_plan |= any(each.left_plan for each in runs)
-        if left_plan:
-            text = "race: a run could not follow its order, because the callers' commands vary"
-            warnings.warn(text, RuntimeWarning, stacklevel=4)
+        runs = {first: self._try(first)}
+        for allowed in ({""}, {"", *(FAULTS[each] for each in self.faults)}):
+            level = [_Variant(first)]
+            for _ in range(depth):
+                variants = (new for each in level for new in self._deviations(each, runs[each.plan]))
+                level = sorted(
+                    (each for each in variants if each.new_fault in allowed),
+                    key=lambda each: _SIMPLEST_FIRST.index(each.new_fault),
+                )
+                runs.update({each.plan: self._try(each.plan) for each in level if each.plan not in runs})
+        self._warn(left_plan=any(each.left_plan for each in runs.values()))
         return self.runs
+
+    def _warn(self, *, left_plan: bool) -> None:
+        texts = ["a run could not follow its order, because the callers' commands vary"] * left_plan
+        if not self.check and (keys := self._serial.masked_binary_keys()):
+            texts.append(_NOT_COMPARED.format(", ".join(sorted(keys))))
+        if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
+            texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
+        for each in texts:
+            warnings.warn(f"race: {each}", RuntimeWarning, stacklevel=5)
 
     def _learn(self) -> None:
         """Make the serial runs, and fail if they show that a search would be meaningless."""
         slowest = min(self._run_serially(), self._run_serially())  # the first round also connects
         counts: collections.Counter[object] = collections.Counter()
+        waiting_steps = [step for run in self._hanging.values() for step in run.steps]
         for name in self.names:
             runs = [each for each in reversed(self._serial.all) if name in each.outcomes]
-            if all(each.outcomes[name].raised for each in runs):
+            if runs and all(each.outcomes[name].raised for each in runs):
                 self._fail(f"{name} raises an exception in every serial order", runs[0])
             sent = [[each.commands for each in run.steps if each.move.caller == name] for run in runs]
+            # A caller that waits repeats its last request any number of times.
+            sent += [[each.commands] for each in waiting_steps if each.move.caller == name]
             if not any(map(any, sent)):
                 raise AssertionError(f"no command of {name} has passed the proxy: use race.url")
             for requests in sent:
                 counts |= collections.Counter(map(signature, requests))
-        if not self.check and self._serial.has_changing_binary_data():
-            raise AssertionError("binary data differs between equal runs and cannot be compared: pass check=")
-        self._baseline = Baseline(counts, Baseline.silence + 2 * slowest)
+        if not self.check and (what := self._serial.find_incomparable()):
+            raise AssertionError(f"binary data in {what} differ between equal runs: pass check=")
+        waiters = "".join(name for run in self._hanging.values() for name in run.hanging)
+        self._baseline = Baseline(counts, Baseline.silence + 2 * slowest, waiters=waiters)
 
     def _run_serially(self) -> float:
         """Run each subset of the callers in each order. Return the seconds of the slowest single caller."""
         slowest = 0.0
         for size in range(len(self.names) + 1):
             for order in _orders(self.names, size):
+                if order.startswith(tuple(self._hanging)):
+                    continue
                 start = time.monotonic()
-                self._repetitions.setdefault(order, []).append(self._run(order, (), Baseline()))
+                run = self._run(order, (), Baseline(waiters=self.names if self.check else ""))
+                if run.hanging:
+                    self._hanging[order] = run
+                    continue
+                self._repetitions.setdefault(order, []).append(run)
                 slowest = max(slowest, (time.monotonic() - start) * (size == 1))
         self._serial = SerialRuns(self._repetitions)
         return slowest
@@ -90,8 +136,15 @@ class Search:
     def _run(self, names: str, plan: Plan, baseline: Baseline) -> Run:
         self.runs += 1
         run = self.execute(names, plan, baseline)
-        if defect := find_defect(run):
-            self._fail(defect, run)
+        _ = [each.text for each in run.outcomes.values()]  # a repr can read data that the next run resets
+        is_serial = baseline.repeats is None
+        # After a fault, a caller that waits for another one may wait in vain.
+        if defect := find_defect(run, baseline.waiters if is_serial or run.fault else ""):
+            advice = ". If it waits for another caller, pass check=" * (is_serial and bool(run.hanging))
+            self._fail(defect + advice, run)
+        for step in run.steps:
+            for key in step.keys or ():
+                self._users.setdefault(key, set()).add(step.move.caller)
         return run
 
     def _try(self, plan: Plan) -> Run:
@@ -103,8 +156,12 @@ class Search:
         if self.check:
             self._apply_check(self.check, run)
         elif not self._is_serial(run):
-            serial = {each: self._repetitions[each][-1] for each in _orders(self.names, len(self.names))}
-            self._fail("no serial order gives these results and data", run, serial)
+            self._fail("no serial order gives these results and data", run, shows_orders=True)
+        elif not run.fault:
+            for name in sorted(self._serial.new_results(run)):
+                if not _is_refusal(run.outcomes[name]):
+                    self._new_results.setdefault(f"{name} returns {run.outcomes[name]}", run.order)
+        run.outcomes.clear()  # an exception can keep a connection of a pool in use
         return run
 
     def _is_serial(self, run: Run) -> bool:
@@ -123,36 +180,62 @@ class Search:
 
     def _apply_check(self, check: Callable[..., Any], run: Run) -> None:
         try:
-            answer = check(*(run.outcomes[name].value for name in self.names))
+            answer = check(
+                *(run.outcomes[name].value if name in run.outcomes else None for name in self.names)
+            )
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # pytest.fail raises an error that is no Exception
-            raise AssertionError(describe(f"check raised {error!r}", run, {}, self.faults)) from error
+            raise AssertionError(
+                self._describe(f"check raised {error!r}".partition("\\n")[0], run)
+            ) from error
         if answer is not None and not answer:
             self._fail(f"check returned {answer!r}", run)
 
-    def _fail(self, problem: str, run: Run, serial: dict[str, Run] | None = None) -> NoReturn:
+    def _fail(self, problem: str, run: Run, *, shows_orders: bool = False) -> NoReturn:
         cause = next((each.value for each in run.outcomes.values() if each.raised), None)
-        raise AssertionError(describe(problem, run, serial or {}, self.faults)) from cause
+        raise AssertionError(self._describe(problem, run, shows_orders=shows_orders)) from cause
+
+    def _describe(self, problem: str, run: Run, *, shows_orders: bool = False) -> str:
+        orders = {
+            order: runs[-1] for order, runs in self._serial.by_order.items() if len(order) == len(self.names)
+        }
+        ends = describe_ends(run, self._serial, orders, shows_orders=shows_orders)
+        return describe(problem, run, ends, self.faults, self.scripts)
+
+    def _deviations(self, variant: _Variant, run: Run) -> Iterator[_Variant]:
+        """Yield the plans that deviate once more than this run."""
+        steps = list(itertools.takewhile(lambda each: not (each.after_wait or variant.is_final), run.steps))
+        for index, step in itertools.islice(enumerate(steps), len(run.plan), None):
+            before = tuple(each.move for each in steps[:index])
+            interrupts = index > 0 and before[-1].caller == step.move.caller
+            is_shared = step.keys is None or any(len(self._users[each]) > 1 for each in step.keys)
+            is_private = interrupts and not is_shared
+            for other in [] if is_private and variant.is_disturbed else step.others:
+                yield _Variant((*before, Move(other)), "", variant.is_disturbed or interrupts, is_private)
+            for fault, moves in [] if run.fault else _faults(step, steps[:index]):
+                yield _Variant(before + moves, fault, is_disturbed=True)
 
 
 def _orders(names: str, size: int) -> Iterator[str]:
     return map("".join, itertools.permutations(names, size))
 
 
-def _deviations(run: Run) -> Iterator[tuple[str, Plan]]:
-    """Yield the plans that deviate once more than this run, each with its new fault, if any."""
-    steps = list(itertools.takewhile(lambda each: not each.after_wait, run.steps))
-    for index, step in itertools.islice(enumerate(steps), len(run.plan), None):
-        before, caller = tuple(each.move for each in steps[:index]), step.move.caller
-        yield from (("", (*before, Move(other))) for other in step.others)
-        if run.fault:
-            continue
-        can_fail = step.wrote and not step.shares_connection  # the fault must not hit another caller
-        # A crash before the first write leaves no trace. One before a read equals one before the next write.
-        if can_fail and any(each.wrote and each.move.caller == caller for each in steps[:index]):
-            yield CRASH, (*before, Move(caller, CRASH))
-        if step.holds_lock:
-            yield from ((PAUSE, (*before, Move(caller, PAUSE), Move(other))) for other in step.others)
-        if can_fail:
-            yield LOST_REPLY, (*before, Move(caller, LOST_REPLY))
+def _faults(step: Step, earlier: list[Step]) -> Iterator[tuple[str, Plan]]:
+    """Yield the faults that are possible at a step, each with the moves that replace it."""
+    caller = step.move.caller
+    can_fail = step.wrote and not step.shares_connection  # the fault must not hit another caller
+    # A crash before the first write leaves no trace. One before a read equals one before the next write.
+    if can_fail and any(each.wrote and each.move.caller == caller for each in earlier):
+        yield CRASH, (Move(caller, CRASH),)
+    if step.holds_lock:
+        yield from ((PAUSE, (Move(caller, PAUSE), Move(other))) for other in step.others)
+    if can_fail:
+        yield LOST_REPLY, (Move(caller, LOST_REPLY),)
+
+
+def _is_refusal(outcome: Outcome) -> bool:
+    """Return whether a caller has raised an exception, or has returned one of redislock's refusals."""
+    value = outcome.value
+    is_ours = type(value).__module__.partition(".")[0] == "redislock"
+    return outcome.raised or (is_ours and (value != Status.ok if isinstance(value, Status) else not value))

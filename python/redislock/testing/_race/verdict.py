@@ -1,7 +1,8 @@
 """Decides whether a run is correct: its results and data must be those of a serial order of the callers.
 
 Tokens and timestamps differ between runs. So texts are split into words, and a word is masked unless some
-serial order gives it in all its repetitions.
+serial order gives it in all its repetitions. The ids from sequences depend on the order, so each is replaced
+by a label that depends only on the data that contain it.
 """
 
 from __future__ import annotations
@@ -10,18 +11,22 @@ import collections
 import re
 from typing import TYPE_CHECKING, Final
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+from redislock._servers.resp import to_text
+from redislock.testing._race.model import BINARY, ID, SQL
 
-    from redislock.testing._race.model import Run
+if TYPE_CHECKING:
+    from collections.abc import Callable, Container, Mapping, Sequence
+
+    from redislock.testing._race.model import Entry, Run, Step
 
 _BUGS: Final = (AssertionError, TypeError)
+_ROUNDS: Final = 3  # a label also depends on rows that are this many references away
 _WORD: Final = re.compile(r"(?:[\w.+/-]|(?<=\d):(?=\d\d\b))+")  # 12:30:59 is one word
 
 
-def find_defect(run: Run) -> str:
-    """Return why a run is wrong whatever its results are, or an empty string."""
-    if run.hanging:
+def find_defect(run: Run, waiters: str = "") -> str:
+    """Return why a run is wrong whatever its results are, or an empty string. `waiters` need not end."""
+    if set(run.hanging) - set(waiters):
         return f"{' and '.join(run.hanging)} did not end within the timeout"
     for name, outcome in run.outcomes.items():
         error = outcome.value  # pytest.fail raises an error that is no Exception
@@ -34,23 +39,51 @@ class SerialRuns:
     """The runs in which the callers do not overlap: for each order of each subset, its repetitions."""
 
     def __init__(self, runs: Mapping[str, Sequence[Run]]) -> None:
-        self.by_order = runs
+        self.by_order = dict(runs)
         self.all = [run for repetitions in runs.values() for run in repetitions]
         self._stable = {word for each in runs.values() for word in set.intersection(*map(_words, each))}
+        self._labels: dict[int, dict[str, str]] = {}  # of the serial runs
         self._keys = {key for each in runs.values() for key in set.intersection(*map(self._keys_of, each))}
         self._writers = {step.move.caller for run in self.all for step in run.steps if step.wrote}
         self._results = {each for run in self.all for each in self._results_of(run).items()}
 
     def is_left_behind(self, key: str) -> bool:
         """Return whether a serial order ends with such a key in all its repetitions."""
-        return self._mask(key) in self._keys
+        return not self._keys.isdisjoint(map(self._mask, (key, ID.sub("*", key))))
 
-    def has_changing_binary_data(self) -> bool:
-        """Return whether the repetitions of an order differ in texts that cannot be split into words."""
-        return any(
-            len({tuple(text for text in _texts(run) if "\\x" in text) for run in repetitions}) > 1
-            for repetitions in self.by_order.values()
-        )
+    def find_incomparable(self) -> str:
+        """Return where masking changing binary data could hide a lost update, or an empty string."""
+        for runs in self.by_order.values():
+            if len({tuple(text for text in _texts(run) if "\\x" in text) for run in runs}) > 1:
+                return "a result or the name of a key"
+        overwritten = filter(self._is_overwritten, sorted(self.masked_binary_keys()))
+        return next((f"{key}, which a caller reads and overwrites," for key in overwritten), "")
+
+    def masked_binary_keys(self) -> set[str]:
+        """Return the keys and tables with a binary value that differs between equal runs."""
+        entries = (entry for run in self.all for entry in run.data)
+        return {self._mask(each.key) for each in entries if set(BINARY.findall(each.value)) - self._stable}
+
+    def _is_overwritten(self, key: str) -> bool:
+        """Return whether a caller has read a binary value from a key or table, and then written to it."""
+        table = key.rpartition(".")[2].strip('"')  # without its schema
+        for run in self.all:
+            steps = [each for each in run.steps if _names_in(each, self._mask) & {key, table}]
+            for index, step in enumerate(steps):
+                if "\\x" in to_text(step.replies) and any(
+                    _writes(each) and each.move.caller == step.move.caller for each in steps[index + 1 :]
+                ):
+                    return True
+        return False
+
+    def new_results(self, run: Run) -> set[str]:
+        """Return the callers whose results no serial run gives."""
+        return {name for name, _ in self._results_of(run).items() - self._results}
+
+    def masked_data(self, run: Run) -> list[tuple[str, Entry]]:
+        """Return each entry, with the text by which it is compared. Its labels follow a null character."""
+        labels = self._labels_of(run)
+        return [(self._comparable(str(each), labels), each) for each in run.data]
 
     def new_numbers(self, run: Run) -> set[tuple[str, str]]:
         """Return the callers and their masked results, if these contain digits and no serial run has them."""
@@ -60,6 +93,7 @@ class SerialRuns:
     def unmask_constants(self, run: Run, repetition: Run) -> None:
         """Stop masking words that both runs contain, but no serial run between them: no clock gives those."""
         self._stable |= (_words(run) & _words(repetition)).difference(*map(_words, self.all))
+        self._labels.clear()
 
     def explain(self, run: Run) -> bool:
         """Return whether a serial run has the same results and data.
@@ -82,25 +116,62 @@ class SerialRuns:
         )
 
     def _keys_of(self, run: Run) -> set[str]:
-        return {self._mask(entry.key) for entry in run.data}
+        return {self._mask(_hide_ids(entry.key, run.ids)) for entry in run.data}
 
     def _results_of(self, run: Run) -> dict[str, str]:
-        return {name: self._mask(str(outcome)) for name, outcome in run.outcomes.items()}
+        labels = self._labels_of(run)
+        return {name: self._comparable(str(outcome), labels) for name, outcome in run.outcomes.items()}
 
     def _data_of(self, run: Run, *, with_expiring: bool) -> collections.Counter[str]:
         """Return the masked data, without locks that are left over."""
         return collections.Counter(
-            self._mask(str(entry))
-            for entry in run.data
+            text
+            for text, entry in self.masked_data(run)
             if not entry.expires or (with_expiring and self.is_left_behind(entry.key))
         )
+
+    def _labels_of(self, run: Run) -> dict[str, str]:
+        """Return a label for each new id, as in the colour refinement of Weisfeiler and Leman."""
+        if id(run) in self._labels:
+            return self._labels[id(run)]
+        texts = [str(each) for each in run.data if not each.expires] if run.ids else []
+        labels = dict.fromkeys(run.ids, "")
+        for _ in range(_ROUNDS):
+            uses = {
+                new: sorted(self._comparable(each, labels | {new: "self"}) for each in texts if new in each)
+                for new in labels
+            }
+            labels = {new: f"{hash(tuple(each)):x}" for new, each in uses.items()}
+        if any(run is each for each in self.all):
+            self._labels[id(run)] = labels
+        return labels
+
+    def _comparable(self, text: str, labels: Mapping[str, str]) -> str:
+        named = [f"\0{labels[each]}" for each in ID.findall(text) if each in labels]
+        return self._mask(_hide_ids(text, labels)) + "".join(named)
 
     def _mask(self, text: str) -> str:
         return _WORD.sub(lambda word: word[0] if word[0] in self._stable else "*", text)
 
 
+def _names_in(step: Step, mask: Callable[[str], str]) -> set[str]:
+    """Return the keys of a step, or the words of its statements, which include the tables."""
+    texts = [to_text(word) for each in step.commands for word in each[1:]]
+    is_sql = bool(step.commands) and step.commands[0][0] == SQL
+    return set(re.findall(r"\w+", " ".join(texts)) if is_sql else map(mask, texts))
+
+
+def _writes(step: Step) -> bool:
+    """In a transaction, `wrote` is true only for COMMIT."""
+    return step.wrote or any(each[0] == SQL and b"UPDATE " in each[1].upper() for each in step.commands)
+
+
+def _hide_ids(text: str, ids: Container[str]) -> str:
+    return ID.sub(lambda found: "*" if found[0] in ids else found[0], text)
+
+
 def _texts(run: Run) -> list[str]:
-    return [str(each) for each in (*run.outcomes.values(), *run.data)]
+    return [_hide_ids(str(each), run.ids) for each in (*run.outcomes.values(), *run.data)]
 
 
 def _words(run: Run) -> set[str]:

@@ -1,0 +1,103 @@
+"""Runs the function of a caller in a thread of its own, and stops its retries after a crash."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import dataclasses
+import inspect
+import sys
+import sysconfig
+import threading
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock.testing._race.model import Outcome
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from types import FrameType
+
+_LIBRARIES: Final = (*(sysconfig.get_path(each) for each in ("stdlib", "purelib", "platlib")), "<frozen")
+_running = threading.local()  # `caller` is that of this thread
+
+
+class _Crash(BaseException):
+    """Ends a caller that has crashed. Like KeyboardInterrupt, it passes ``except Exception``."""
+
+
+@dataclasses.dataclass(eq=False)
+class Caller:
+    """One caller in one run."""
+
+    name: str
+    function: Callable[[], Any]
+    outcome: Outcome | None = None
+    """Its thread sets this."""
+    last_step: int = -1
+    blocked: bool = False
+    """Whether its request is a blocking command that has found nothing."""
+    has_timeout: bool = False
+    """Of this command."""
+    sent: collections.Counter[object] = dataclasses.field(default_factory=collections.Counter)
+    """The signatures of its requests since another caller has written."""
+    locks: set[bytes] = dataclasses.field(default_factory=set)
+    has_crashed: bool = False
+    """From now on, `time.sleep` ends it."""
+    task: asyncio.Task[Any] | None = None
+    thread: threading.Thread | None = None
+    _is_stopped: bool = False
+
+    @property
+    def started(self) -> bool:
+        """Whether it has had its first step."""
+        return self.last_step >= 0
+
+    def start(self, on_end: Callable[[], None], *, may_crash: bool) -> None:
+        """Start the thread. `stop` works only with `may_crash`, which makes the caller slower."""
+        self.thread = threading.Thread(None, self._run, "redislock-race", [on_end, may_crash], daemon=True)
+        self.thread.start()
+
+    def stop(self) -> None:
+        """End a caller that has crashed and still retries: cancel its task, or raise in its own code."""
+        self._is_stopped = True
+        if self.task is not None:
+            self.task.get_loop().call_soon_threadsafe(self.task.cancel)
+
+    def _run(self, on_end: Callable[[], None], may_crash: bool) -> None:
+        _running.caller = self
+        try:
+            try:
+                sys.setprofile(self._interrupt if may_crash else sys.getprofile())
+                outcome = Outcome(self.function())
+            finally:
+                self.has_crashed = self._is_stopped = False  # do not interrupt the next lines
+                if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
+                    sys.modules["django.db"].connections.close_all()  # each thread has its own
+        except BaseException as error:  # noqa: BLE001 - the verdict decides which errors are failures
+            outcome = Outcome(error, raised=True)
+        self.outcome = outcome
+        on_end()
+
+    def _interrupt(self, frame: FrameType, event: str, function: object) -> None:
+        """Raise where no library is in the middle of a change. Python calls this at each call."""
+        calling = frame if event == "c_call" else frame.f_back if event == "call" else None
+        if calling is None or not self.has_crashed or self.task is not None:
+            return
+        is_in_library = calling.f_code.co_filename.startswith(_LIBRARIES)
+        if function is time.sleep or (self._is_stopped and not is_in_library):
+            raise _Crash
+
+
+def call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout: float | None = None) -> Any:
+    """Call a function. If it returns an awaitable, wait until this has run in `loop`."""
+    if inspect.isawaitable(value := function(*args)):
+        caller = getattr(_running, "caller", None)
+        return asyncio.run_coroutine_threadsafe(_await(value, caller), loop).result(timeout)
+    return value
+
+
+async def _await(awaitable: Awaitable[Any], caller: Caller | None) -> Any:
+    if caller is not None:
+        caller.task = asyncio.current_task()
+    return await awaitable

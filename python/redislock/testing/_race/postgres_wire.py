@@ -1,0 +1,245 @@
+"""One connection between a client and PostgreSQL: reads its requests and replies, and describes them.
+
+https://www.postgresql.org/docs/current/protocol-message-formats.html
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import re
+import select
+import struct
+import threading
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Iterator, Sequence
+
+# Clients send these when they connect, or between their statements. They neither read nor change rows.
+_HARMLESS: Final = re.compile(
+    r"\s*($|(BEGIN|START|SET|RESET|SHOW|SAVEPOINT|RELEASE|DEALLOCATE)\b"
+    r"|SELECT\s+(1|set_config\([^()]*\)|current_\w+\([^()]*\)|version\(\))\s*$"
+    r"|(SELECT|WITH)\b(?!.*(advisory|\b(INSERT|UPDATE|DELETE)\b)).*\b(pg_catalog\.|pg_type\b|information_schema\.))",
+    re.IGNORECASE | re.DOTALL,
+)
+_END: Final = re.compile(r"\s*(COMMIT|END|ROLLBACK|ABORT)\b", re.IGNORECASE)
+_ENDS: Final = "QSHFX"  # a client waits after these messages: Query, Sync, Flush, FunctionCall, Terminate
+_FINAL_REPLIES: Final = "123TnCIs"  # the server's last reply to Parse, Bind, Close, Describe or Execute
+_LARGE_REQUEST: Final = 8000  # bytes; a socket of macOS takes no more before the server reads
+
+
+class Message(NamedTuple):
+    """`kind` is one letter. It is empty in the first message of a client."""
+
+    kind: str
+    body: bytes = b""
+
+    def texts(self, count: int) -> tuple[list[str], Fields]:
+        """Return the strings with which the body begins, and the rest."""
+        *texts, rest = self.body.split(b"\0", count)
+        return [each.decode(errors="replace") for each in texts], Fields(rest)
+
+
+class Fields:
+    """Reads the fields of a message in turn."""
+
+    def __init__(self, body: bytes) -> None:
+        self._body = body
+
+    def take(self, size: int) -> bytes:
+        """Return the next bytes."""
+        taken, self._body = self._body[:size], self._body[size:]
+        return taken
+
+    def numbers(self, size: int) -> list[int]:
+        """Return a list of numbers with this many bytes each."""
+        return [int.from_bytes(self.take(size)) for _ in range(int.from_bytes(self.take(2)))]
+
+    def values(self) -> Iterator[bytes | None]:
+        """Yield the parameters or columns in a list."""
+        for _ in range(int.from_bytes(self.take(2))):
+            size = int.from_bytes(self.take(4), signed=True)
+            yield None if size < 0 else self.take(size)
+
+    def columns(self) -> Iterator[tuple[int, int]]:
+        """Yield the type and the format of each column in a description."""
+        for _ in range(int.from_bytes(self.take(2))):
+            self.take(self._body.index(b"\0") + 1)  # the name
+            yield struct.unpack("!6xI6xH", self.take(18))
+
+
+class Channel:
+    """A socket that carries messages. Its methods raise OSError, also when the other side has closed it."""
+
+    def __init__(self, connected: socket.socket) -> None:
+        self.socket = connected
+        self.buffer = bytearray()
+
+    def read(self, *, has_kind: bool = True) -> Message:
+        """Wait for the next message, and return it."""
+        kind = self._take(has_kind).decode("latin-1")
+        return Message(kind, self._take(max(0, int.from_bytes(self._take(4)) - 4)))
+
+    def send(self, messages: Sequence[Message]) -> None:
+        """Send messages together."""
+        self.socket.sendall(
+            b"".join(kind.encode() + (len(body) + 4).to_bytes(4) + body for kind, body in messages)
+        )
+
+    def _take(self, size: int) -> bytes:
+        while len(self.buffer) < size:
+            if not (received := self.socket.recv(1 << 16)):
+                raise ConnectionError("the connection was closed")
+            self.buffer += received
+        taken = bytes(self.buffer[:size])
+        del self.buffer[:size]
+        return taken
+
+
+@dataclasses.dataclass
+class _Prepared:
+    text: str = ""
+    parameter_types: Sequence[int] = ()
+    column_types: Sequence[int] = ()
+
+
+class Session:
+    """A connection after its start. Only one thread may call its methods."""
+
+    def __init__(self, client: Channel, server: Channel, database: str, pid: int) -> None:
+        self.client, self.server, self.database, self.pid = client, server, database, pid
+        self.in_transaction = False
+        self._has_statements = False  # in this transaction, apart from harmless ones
+        self._ends = _ENDS
+        self._has_failed = False  # then the server ignores all messages until Sync
+        self._prepared: dict[str, _Prepared] = {}
+        self._described = _Prepared()  # the statement whose types the server sends next
+        self._portals: dict[str, str] = {}
+        self._columns: list[tuple[int, int]] = []
+
+    def read_request(self) -> list[Message]:
+        """Return the client's messages up to one after which it waits. Meanwhile, forward notifications."""
+        poll = select.poll()
+        for each in (self.client, self.server):
+            poll.register(each.socket, select.POLLIN)
+        while not self.client.buffer and (
+            self.server.buffer or self.client.socket.fileno() not in dict(poll.poll())
+        ):
+            self.client.send([self.server.read()])
+        request = [self.client.read()]
+        while request[-1].kind not in self._ends:
+            request.append(self.client.read())
+        return request
+
+    def read_statements(self, request: Sequence[Message]) -> list[str]:
+        """Return the statements that a request executes, with their parameters."""
+        statements = []
+        for message in request:
+            if message.kind == "P":  # Parse
+                (name, text), rest = message.texts(2)
+                self._prepared[name] = _Prepared(text, rest.numbers(4))
+            elif message.kind == "D":  # Describe
+                (name,), _ = message.texts(1)
+                statement = self._prepared.get(name[1:]) if name[:1] == "S" else None
+                self._described = statement or _Prepared()
+            elif message.kind == "B":
+                self._bind(message)
+            elif message.kind in "QE":  # Query, Execute
+                (text,), _ = message.texts(1)
+                statements.append(text if message.kind == "Q" else self._portals.get(text, ""))
+        # Outside of a transaction, Sync commits the statements that the client has sent with Flush.
+        commits = request[-1].kind == "S" and self._has_statements and not self.in_transaction
+        return statements or ["COMMIT"] * commits
+
+    def needs_turn(self, statements: Sequence[str]) -> bool:
+        """Return whether these statements can affect other callers, or be affected by them."""
+        parts = [part for each in statements for part in each.split(";") if not _HARMLESS.match(part)]
+        needs = any(self._has_statements or not _END.match(each) for each in parts)
+        self._has_statements |= needs
+        return needs
+
+    def exchange(self, request: Sequence[Message]) -> list[Message]:
+        """Send a request to the server, and return its replies."""
+        if sum(len(each.body) + 5 for each in request) > _LARGE_REQUEST:  # the replies could block the server
+            threading.Thread(target=self._send_quietly, args=[request], daemon=True).start()
+        else:
+            self.server.send(request)
+        # After Flush, the server does not say that it is ready. Then each message gets one final reply.
+        is_flush = request[-1].kind == "H"
+        missing = 0 if self._has_failed else sum(each.kind in "PBDEC" for each in request)
+        replies: list[Message] = []
+        while missing > 0 or not is_flush:
+            replies.append(reply := self.server.read())
+            missing -= reply.kind in _FINAL_REPLIES
+            self._has_failed = is_flush and reply.kind == "E"
+            if reply.kind in "ZG" or self._has_failed:
+                break
+        self._note_replies(request, replies)
+        return replies
+
+    def describe(self, replies: Sequence[Message]) -> str:
+        """Return the rows or the error in the last replies, or an empty string."""
+        for kind, body in replies:
+            if kind == "E":
+                fields = {each[:1]: each[1:] for each in body.decode(errors="replace").split("\0")}
+                return f"ERROR {fields['C']}: {fields['M']}"
+        rows = [_show(list(Fields(body).values()), self._columns) for kind, body in replies if kind == "D"]
+        has_none = any(kind == "C" and body.endswith(b" 0\0") for kind, body in replies)
+        return "; ".join(", ".join(each) for each in rows) or "no rows" * has_none
+
+    def _send_quietly(self, request: Sequence[Message]) -> None:
+        with contextlib.suppress(OSError):  # the reader gets an error, too
+            self.server.send(request)
+
+    def _bind(self, message: Message) -> None:
+        (portal, name), rest = message.texts(2)
+        prepared = self._prepared.get(name, _Prepared())
+        formats, values = rest.numbers(2), list(rest.values())
+        shown = dict(enumerate(_show(values, _pair(prepared.parameter_types, formats)), 1))
+        self._portals[portal] = re.sub(
+            r"\$(\d+)", lambda found: shown.get(int(found[1]), found[0]), prepared.text
+        )
+        self._columns = _pair(prepared.column_types, rest.numbers(2))
+
+    def _note_replies(self, request: Sequence[Message], replies: Sequence[Message]) -> None:
+        for kind, body in replies:
+            if kind == "t":  # ParameterDescription
+                self._described.parameter_types = Fields(body).numbers(4)
+            elif kind == "T":  # RowDescription
+                self._columns = list(Fields(body).columns())
+                self._described.column_types = [each for each, _ in self._columns]
+            elif kind == "G" and request[-1].kind == "Q":  # CopyInResponse
+                self._ends = "cf"  # the client now sends rows until CopyDone or CopyFail
+            elif kind == "Z":  # ReadyForQuery
+                self.in_transaction, self._ends, self._described = body != b"I", _ENDS, _Prepared()
+                self._has_statements &= self.in_transaction
+
+
+def _pair(types: Sequence[int], formats: Sequence[int]) -> list[tuple[int, int]]:
+    """Return each type with its format. One format applies to all values, and none means text."""
+    return list(zip(types, formats if len(formats) > 1 else [any(formats)] * len(types), strict=False))
+
+
+def _show(values: Sequence[bytes | None], types: Sequence[tuple[int, int]]) -> list[str]:
+    """Return values as they would stand in a statement."""
+    return [
+        _literal(value, *each) for value, each in zip(values, [*types, *[(0, 0)] * len(values)], strict=False)
+    ]
+
+
+def _literal(value: bytes | None, oid: int, is_binary: int) -> str:
+    if value is None:
+        return "NULL"
+    text = _decode(value, oid) if is_binary else value.decode(errors="replace")
+    return text if re.fullmatch(r"-?[\d.]+", text) else f"'{text}'"
+
+
+def _decode(value: bytes, oid: int) -> str:
+    from psycopg import adapt, pq
+
+    with contextlib.suppress(Exception):  # the text is only for people
+        if not isinstance(loaded := adapt.Transformer().get_loader(oid, pq.Format.BINARY).load(value), bytes):
+            return str(loaded)
+    return f"\\x{value.hex()}" if value else ""

@@ -1,0 +1,127 @@
+"""docs/how-to/races-in-sql.md, and `race` with the drivers that the extra `test` does not contain."""
+
+import contextlib
+import re
+import time
+
+import pytest
+
+asyncpg = pytest.importorskip("asyncpg")
+psycopg2 = pytest.importorskip("psycopg2")
+pytest.importorskip("pytest_django")
+
+LONG = 60  # the timeout of runs that must end
+TABLE = "CREATE TABLE accounts (id int PRIMARY KEY, balance int); INSERT INTO accounts VALUES (1, 100)"
+LOST_UPDATE = r"(?s)no serial order.*B  UPDATE accounts SET balance = 50 WHERE id = 1\n"
+
+SETTINGS = """
+INSTALLED_APPS.append("shop")
+DATABASES["default"] = {"ENGINE": "django.db.backends.postgresql", "NAME": "shop"}
+"""
+MIGRATION = """
+from django.db import migrations
+
+class Migration(migrations.Migration):
+    dependencies = [("shop", "0001_initial")]
+    operations = [migrations.RunSQL("INSERT INTO shop_account (balance) VALUES (100)")]
+"""
+MORE_TESTS = """
+import time
+
+import pytest
+from django.db import transaction
+from django.db.models import F
+
+from shop.models import Account
+
+pytestmark = pytest.mark.django_db(transaction=True, serialized_rollback=True)
+
+def save(amount):
+    account = Account.objects.get()  # the migration has created it
+    account.balance -= amount
+    account.save()
+
+@pytest.mark.parametrize("withdraw", [save, transaction.atomic(save)])
+def test_lost_update(race, withdraw):
+    start = time.monotonic()
+    with pytest.raises(AssertionError, match=r"this run: .*shop_account = .id: 1, balance: 70"):
+        race(lambda: withdraw(30), lambda: withdraw(50))
+    assert time.monotonic() - start < 10
+    assert Account.objects.get().balance == 100
+
+def test_single_update(race):
+    def withdraw(amount):
+        return Account.objects.update(balance=F("balance") - amount)
+
+    race(lambda: withdraw(30), lambda: withdraw(50))
+"""
+
+
+@pytest.fixture
+def run(project, start_in_project):
+    """Run a shell script in the folder with the files of the page. Return its output."""
+
+    def run(script):
+        (project / "output.txt").write_text("")
+        start_in_project("sh", "-ec", script, PYTEST_ADDOPTS="", CI="").wait(100)
+        return (project / "output.txt").read_text()
+
+    return run
+
+
+def test_report_is_what_race_prints(page, run):
+    output = run("pytest --noconftest -p no:django test_accounts.py")
+    assert page("races-in-sql.md")["text"][0] in re.sub(r"(?m)^E( {7}(AssertionError: )?| *$)", "", output)
+
+
+def test_django_with_migrations(page, project, run):
+    run("django-admin startproject mysite .")
+    with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write(SETTINGS)
+    (project / "shop" / "__init__.py").touch()
+    assert " 1 passed" in run(page("races-in-sql.md")["sh"][0])
+
+    (project / "shop" / "migrations" / "0002_rows.py").write_text(MIGRATION)
+    (project / "test_more.py").write_text(MORE_TESTS)
+    assert " 3 passed" in run("pytest --ds=mysite.settings test_more.py")
+
+    tests = project / "shop" / "test_races.py"
+    tests.write_text(tests.read_text().replace(".select_for_update()", ""))
+    assert "no serial order" in run("pytest --ds=mysite.settings shop")
+
+
+@pytest.mark.parametrize("lock", ["", "FOR UPDATE"])
+def test_asyncpg(race, lock):
+    async def connect():
+        pool = await asyncpg.create_pool(race.postgres_url, min_size=2)
+        await pool.execute(TABLE)
+        return pool
+
+    async def withdraw(amount):
+        async with pool.acquire() as db, db.transaction():
+            balance = await db.fetchval(f"SELECT balance FROM accounts WHERE id = $1 {lock}", 1)
+            await db.execute("UPDATE accounts SET balance = $1 WHERE id = 1", balance - amount)
+
+    pool, start = race.run(connect), time.monotonic()
+    with contextlib.nullcontext() if lock else pytest.raises(AssertionError, match=LOST_UPDATE):
+        race(lambda: withdraw(30), lambda: withdraw(50))
+    assert lock or time.monotonic() - start < 10
+    race.run(pool.close)
+
+
+@pytest.mark.parametrize("lock", ["", "FOR UPDATE"])
+def test_psycopg2(race, lock):
+    @contextlib.contextmanager
+    def transaction():
+        with contextlib.closing(psycopg2.connect(race.postgres_url)) as db, db, db.cursor() as cursor:
+            yield cursor
+
+    def withdraw(amount):
+        with transaction() as cursor:
+            cursor.execute(f"SELECT balance FROM accounts WHERE id = 1 {lock}")
+            cursor.execute("UPDATE accounts SET balance = %s WHERE id = 1", [cursor.fetchone()[0] - amount])
+
+    with transaction() as cursor:
+        cursor.execute(TABLE)
+    with contextlib.nullcontext() if lock else pytest.raises(AssertionError, match=LOST_UPDATE):
+        race(lambda: withdraw(30), lambda: withdraw(50), timeout=LONG)

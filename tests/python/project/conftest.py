@@ -1,0 +1,14 @@
+"""Fixtures for the tests of pages and examples."""
+
+import pytest
+from recipes import Recipes
+
+
+@pytest.fixture
+def recipes(own_server, own_raw, monkeypatch):
+    """Runs recipes, whose clients use an empty server."""
+    monkeypatch.setenv("REDISLOCK_URL", own_server.url)
+    recipes = Recipes(own_raw, monkeypatch)
+    yield recipes
+    for client in recipes.clients:
+        client.close()

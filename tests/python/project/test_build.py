@@ -1,0 +1,46 @@
+"""A build that cannot succeed says what to do. Nothing is compiled or downloaded here.
+
+The step `contributing` of .ci/run builds in a folder with special characters.
+"""
+
+import shutil
+import sys
+from pathlib import Path
+
+import programs
+import pytest
+
+TOP = Path(__file__).parents[3]
+
+pytestmark = pytest.mark.skipif(not shutil.which("cmake"), reason="cmake is not installed")
+
+
+def error_of_cmake(*arguments, **options):
+    return " ".join(programs.run(["cmake", *arguments], code=1, **options).stderr.split())
+
+
+def test_windows_is_refused_before_a_compiler_is_needed(tmp_path):
+    assert "WSL" in error_of_cmake("-S", TOP, "-B", tmp_path, "-DCMAKE_SYSTEM_NAME=Windows", CC="missing")
+
+
+@pytest.mark.parametrize("name", ['a"b', "a;b"])
+def test_folder_that_cmake_does_not_support_is_refused(tmp_path, name):
+    assert "another folder" in error_of_cmake("-S", TOP, "-B", tmp_path / name)
+
+
+def test_scripts_are_found_in_a_folder_with_special_characters(tmp_path):
+    folder, header = tmp_path / "Ann's projects [old]", tmp_path / "scripts.hpp"
+    folder.mkdir()
+    (folder / "one.lua").write_text("return 1\n")
+    options = ["-DLAYER=locks", f"-DFOLDER={folder}", f"-DHEADER={header}"]
+    programs.run(["cmake", *options, "-P", TOP / "cmake" / "embed_lua.cmake"])
+    assert "return 1" in header.read_text()
+
+
+@pytest.mark.ci
+def test_failed_download_says_how_to_use_a_mirror(tmp_path):
+    shutil.copytree(TOP / "cmake", tmp_path / "cmake")  # without the sources that an sdist contains
+    for name in ("CMakeLists.txt", "pyproject.toml"):
+        shutil.copy(TOP / name, tmp_path)
+    options = ["-S", tmp_path, "-B", tmp_path / "build", f"-DPython_EXECUTABLE={sys.executable}"]
+    assert "PIP_INDEX_URL" in error_of_cmake(*options, PIP_NO_INDEX=1, PIP_FIND_LINKS=tmp_path)

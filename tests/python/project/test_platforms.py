@@ -1,0 +1,32 @@
+"""The extras can be installed on free-threaded Python, and the tests do not assume Linux."""
+
+import re
+import runpy
+import sysconfig
+import tomllib
+from pathlib import Path
+
+import pytest
+
+TOP = Path(__file__).parents[3]
+ONLY_ON_LINUX = re.compile(r"/proc/|os\.waitid|ru_maxrss|os\.sched_|os\.pidfd_|select\.epoll|RUSAGE_THREAD")
+CHECKS_THE_PLATFORM = re.compile(r"sys\.platform|needs_shims")
+
+
+@pytest.mark.parametrize("free_threaded", [False, True])
+def test_binary_psycopg_is_required_only_with_a_gil(free_threaded, monkeypatch):
+    settings = tomllib.loads((TOP / "pyproject.toml").read_text(encoding="utf-8"))
+    provider = settings["tool"]["dynamic-metadata"][0]["provider"]
+    hooks = runpy.run_path(str(TOP / provider["path"] / f"{provider['module']}.py"))
+    monkeypatch.setitem(sysconfig.get_config_vars(), "Py_GIL_DISABLED", int(free_threaded))
+    added = hooks["dynamic_metadata"]({}, settings["project"])["optional-dependencies"]
+    requirements = str([settings["project"]["optional-dependencies"], added])
+    assert ("psycopg[binary]" in requirements) is not free_threaded
+
+
+def test_files_that_need_linux_check_the_platform():
+    texts = {each: each.read_text(encoding="utf-8") for each in (TOP / "tests").rglob("*.py")}
+    del texts[Path(__file__)]
+    need_linux = [path for path, text in texts.items() if ONLY_ON_LINUX.search(text)]
+    assert need_linux
+    assert [each for each in need_linux if not CHECKS_THE_PLATFORM.search(texts[each])] == []

@@ -1,0 +1,275 @@
+"""`race` with what real libraries do: finalizers, pickles, long data, transactions and consumers."""
+
+import contextlib
+import gc
+import pickle
+import time
+import warnings
+
+import pytest
+import redis
+
+import redislock
+from redislock._servers.proxy import Proxy
+
+pytestmark = pytest.mark.ci
+
+LONG = 60  # the timeout of runs that must end
+
+
+@pytest.fixture
+def r(race):
+    with redis.Redis.from_url(race.url) as client:
+        yield client
+
+
+def add(r, amount=1):
+    """Lose an update, unless the callers exclude each other."""
+    r.set("sold", int(r.get("sold") or 0) + amount)
+
+
+def report_of(race, *callers, **options):
+    with pytest.raises(AssertionError) as failure:
+        race(*callers, timeout=LONG, **options)
+    return str(failure.value)
+
+
+@pytest.fixture
+def eager_collector():
+    thresholds = gc.get_threshold()
+    gc.set_threshold(1, 1, 1)
+    yield
+    gc.set_threshold(*thresholds)
+
+
+@pytest.mark.usefixtures("eager_collector")
+def test_finalizer_of_an_abandoned_pipeline_does_not_block_the_search(race, r):
+    def buy():
+        r.incr("visits")
+        pipe = r.pipeline()
+        pipe.cycle = pipe  # only the garbage collector can delete it; then it sends UNWATCH
+        pipe.watch("stock")
+        r.incr("visits")
+
+    race(buy, buy, check=lambda *_: True, timeout=LONG)
+    assert gc.isenabled()
+
+
+def test_finalizer_of_a_result_does_not_disturb_the_search(race, r, monkeypatch):
+    notify = Proxy.notify  # a caller's thread calls this last; it still holds the result if it ends late
+    monkeypatch.setattr(Proxy, "notify", lambda self: (notify(self), time.sleep(0.005)))
+
+    class Receipt:
+        def __del__(self):
+            r.get("sold")
+
+        def __repr__(self):
+            return "receipt"
+
+    def buy():
+        r.incr("sold")
+        return Receipt()
+
+    assert race(buy, buy, timeout=LONG) == race(*[lambda: r.incr("sold") and None] * 2, timeout=LONG)
+    gc.collect()
+
+
+def test_report_of_long_data_shows_only_what_differs(race, r):
+    def fill():
+        r.mset({f"page:{number}": "text" * 10 for number in range(50)})
+
+    report = report_of(race, lambda: add(r), lambda: add(r, 2), setup=fill)
+    assert "this run: A None, B None; sold = 1\n  A then B: A None, B None; sold = 3\n" in report
+    assert "page:" not in report
+
+
+def test_report_of_a_long_value_shows_where_it_differs(race, r):
+    def append(word):
+        r.set("log", r.get("log") + word)
+
+    report = report_of(
+        race, lambda: append(b" ann"), lambda: append(b" bob"), setup=lambda: r.set("log", "x " * 500)
+    )
+    assert "x ann\n" in report
+    assert "x ann bob\n" in report
+
+
+def test_transaction_is_one_step_with_the_reply_to_exec(race, r):
+    def buy():
+        sold = int(r.get("sold") or 0)
+        with r.client() as one:  # sends each command by itself
+            one.execute_command("MULTI")
+            for number in range(12):
+                one.execute_command("SET", f"k{number}", 1)
+            one.execute_command("SET", "sold", sold + 1)
+            one.execute_command("EXEC")
+
+    report = report_of(race, buy, buy)
+    assert 'order="AABBBA"' in report
+    assert "QUEUED" not in report
+    assert "-> [OK, OK" in report
+
+
+def test_failed_empty_transaction_is_shown(race, r):
+    def validate():
+        with r.pipeline() as pipe:
+            pipe.watch("sold")
+            pipe.multi()
+            pipe.execute()
+
+    report = report_of(race, validate, lambda: r.incr("sold"), check=lambda a, _: not a, faults=())
+    assert "A  MULTI | EXEC -> nil" in report
+
+
+def test_script_shows_its_first_line(race, r):
+    read = r.register_script("-- reads the sales\nreturn redis.call('GET', KEYS[1])")
+
+    def buy():
+        r.set("sold", int(read(["sold"]) or 0) + 1)
+
+    assert 'A  EVALSHA "-- reads the sales ..." 1 sold -> nil' in report_of(race, buy, buy)
+
+
+def test_all_orders_are_searched_before_any_fault(race, r):
+    """One crash loses a job. It takes two switches until the observer sees a wrong count."""
+
+    def move():
+        r.incr("a")
+        r.incr("b")
+
+    def observe():
+        return r.get("b"), r.get("a"), r.get("b")
+
+    def check(moved, seen):
+        return seen != (None, b"1", b"1") and r.get("a") == r.get("b")
+
+    assert "crashed" not in report_of(race, move, observe, check=check)
+    assert "crashed" in report_of(race, move, observe, check=check, depth=1)
+
+
+def test_lost_update_beside_a_changing_pickle_is_found(race, r):
+    def buy():
+        r.hset("job", mapping={"state": "done", "payload": pickle.dumps(time.time_ns())})
+        add(r)
+
+    assert "sold = 1" in report_of(race, buy, buy)
+
+
+def test_key_of_a_changing_pickle_is_still_compared(race, r):
+    def claim(name):
+        if not r.exists("job:ann", "job:bob"):
+            r.set(f"job:{name}", pickle.dumps(time.time_ns()))
+
+    assert "no serial order" in report_of(race, lambda: claim("ann"), lambda: claim("bob"))
+
+
+def test_pickle_that_a_caller_reads_and_overwrites_needs_a_check(race, r):
+    def save(count=0):
+        r.set("cart", pickle.dumps((count, time.time_ns())))
+
+    def add_item():
+        save(pickle.loads(r.get("cart"))[0] + 1)
+
+    report = report_of(race, add_item, add_item, setup=save)
+    assert (
+        report
+        == "binary data in cart, which a caller reads and overwrites, differ between equal runs: pass check="
+    )
+
+
+def test_consumer_that_waits_for_a_producer_needs_a_check(race, r):
+    callers = [lambda: r.blpop(["jobs"], 0), lambda: r.rpush("jobs", "mail")]
+    with pytest.raises(AssertionError, match="If it waits for another caller, pass check="):
+        race(*callers, timeout=0.5)
+    race(*callers, check=lambda job, _: job == (b"jobs", b"mail"), faults=(), timeout=LONG)
+    race(*callers, check=lambda *_: r.llen("jobs") <= 1, timeout=LONG)
+
+
+def test_consumer_that_loses_its_job_is_found(race, r):
+    def consume():
+        r.rpush("done", r.blpop(["jobs"], 0)[1])
+
+    def check(_, pushed):
+        return pushed != 1 or r.llen("jobs") + r.llen("done") == 1
+
+    report = report_of(race, consume, lambda: r.rpush("jobs", "mail"), check=check, faults=["crash"])
+    assert "A crashed" in report
+
+
+def test_result_that_no_serial_order_gives_warns_once(race, r):
+    def move():
+        r.decrby("a", 1)
+        r.incrby("b", 1)
+
+    def is_balanced():
+        r.set("heartbeat", 1)
+        return "yes" if sum(int(each or 0) for each in r.mget("a", "b")) == 0 else "no"
+
+    with pytest.warns(RuntimeWarning) as caught:
+        race(move, is_balanced, faults=(), timeout=LONG)
+    [text] = [str(each.message) for each in caught]
+    assert "B returns 'no' (order=" in text
+    assert '"busy" is harmless' in text
+    assert "check= ends this warning" in text
+
+
+@pytest.mark.parametrize("refusal", [TimeoutError("busy"), redislock.Status.lock_busy])
+def test_exceptions_and_refusals_of_redislock_do_not_warn(race, r, refusal):
+    def buy():
+        if not r.set("lock", 1, nx=True, ex=600):
+            if isinstance(refusal, Exception):
+                raise refusal
+            return refusal
+        add(r)
+        r.delete("lock")
+        return "ok"
+
+    with warnings.catch_warnings(action="error"):
+        race(buy, buy, faults=(), timeout=LONG)
+
+
+def test_callers_with_keys_of_their_own_need_few_runs(race, r):
+    def work(name):
+        for number in range(18):
+            if number == 9:
+                r.incr("total")
+            else:
+                r.get(f"{name}:{number}")
+
+    assert race(lambda: work("a"), lambda: work("b"), timeout=LONG) <= 120
+
+
+def test_single_switch_is_tried_before_a_command_on_an_own_key(race, r):
+    shared = {"sold": 0}
+
+    def buy(name):
+        sold = shared["sold"] if r.set(f"{name}:first", 1) else None
+        r.set(f"{name}:second", 1)
+        shared["sold"] = sold + 1
+
+    options = {"setup": lambda: shared.update(sold=0), "check": lambda *_: shared["sold"] == 2}
+    assert "check returned False" in report_of(race, lambda: buy("a"), lambda: buy("b"), faults=(), **options)
+
+
+def test_result_whose_repr_sends_a_command(race, r):
+    class Order:
+        def __repr__(self):
+            return f"order {r.get('sold')}"
+
+    def buy():
+        add(r)
+        return Order()
+
+    assert "this run: A order b'1', B order b'1'" in report_of(race, buy, buy)
+
+
+def test_consumer_that_polls_does_not_outlive_its_run(race, r):
+    def consume():
+        while True:
+            with contextlib.suppress(redis.RedisError):
+                if job := r.blpop(["jobs"], 0):
+                    return job[1]
+
+    race(
+        consume, lambda: r.rpush("jobs", "mail"), check=lambda job, _: job == b"mail", faults=(), timeout=LONG
+    )
