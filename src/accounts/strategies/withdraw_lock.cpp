@@ -23,15 +23,17 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
     for (std::uint32_t attempts = 1;; ++attempts) {
         // Step 1: acquire the lock. It expires after its lease, in case this process crashes.
         // `send_with_reads` appends these commands to the same round trip:
-        // - GET lock: is it ours? If SET is sent again after a lost connection, it fails on our own lock.
-        // - EXISTS stored result of the idempotency key, EXISTS reservations, GET balance: for the decision.
+        // - GET lock: does it contain our token? This also works if the reply to an earlier SET was lost.
+        // - EXISTS: does the idempotency key have a stored result, and does the account have reservations?
+        // - GET balance.
         // - LLEN history and TIME: must the history be trimmed, and which time does its new entry get?
         auto acquire = ctx.make_request(engine::resend::idempotent, "SET", lock.key, lock.token, "NX", "PX",
                                         settings.lock_lease / millisecond);
         const auto attempt = co_await lock.send_with_reads(std::move(acquire), plan);
         if (!attempt) co_return attempt.error();
 
-        // A repeated request needs no lock: the ledger returns the stored result of its idempotency key.
+        // A repeated request does not wait for the lock: the ledger returns its stored result.
+        // If we hold the lock, `ask_ledger` releases it.
         if (attempt->is_repetition) co_return with_attempts(co_await lock.ask_ledger(plan), attempts);
         if (lock.is_acquired())
             co_return with_attempts(co_await decide_and_write(lock, plan, attempt->replies), attempts);
@@ -60,7 +62,8 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     // release the lock. A short script does all of this or nothing, in one atomic step. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
     // - the balance is as we have read it, and no reservation or stored result has appeared.
-    // Among callers of `lock`, the second check never fails. But deposits and other strategies take no lock.
+    // If all callers use `lock`, the lock alone prevents lost updates, and the second check never fails.
+    // That check is for deposits and other strategies, which take no lock.
     const auto commit = co_await lock.commit(plan, *decision);
     if (!commit) co_return commit.error();
     if (const bool is_applied = *commit; is_applied) co_return decision->result;
@@ -75,11 +78,11 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
 outcome withdraw_lock(engine::context& ctx, const settings& settings, const change& change) {
     for (;;) {  // at the latest, the timeout of the call ends this loop
         auto ended = co_await withdraw_under_lock(ctx, settings, change);
-        // After a lost connection (`in_doubt`), a commit that is sent again can report `lock_lost`, although
-        // the first one has succeeded. Only a commit with an idempotency key is sent again, so it is safe to
-        // start anew: this returns the stored result, or withdraws now.
-        const bool is_lost = ended && ended->status == status::lock_lost;
-        if (!is_lost || !ctx.in_doubt || change.idempotency_key.empty()) co_return ended;
+        // If the connection breaks during the commit (`in_doubt`), the lock can expire while the client
+        // reconnects. With an idempotency key, it is safe to start again: the key allows only one withdrawal.
+        const bool is_lock_lost = ended && ended->status == status::lock_lost;
+        const bool starts_again = is_lock_lost && ctx.in_doubt && !change.idempotency_key.empty();
+        if (!starts_again) co_return ended;
     }
 }
 

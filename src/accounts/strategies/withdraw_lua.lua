@@ -21,27 +21,32 @@ local function subtract(balance_key, negative_amount)
   return type(redis.pcall('INCRBY', balance_key, negative_amount)) == 'number'
 end
 
--- The history is a list of the account's latest changes. Returns its length (in Lua, 0 is true).
+-- The history is a list of the account's latest changes. Returns its new length, or false.
 local function record_in_history(history_key, entry)
-  if not entry then return 0 end
+  if not entry then return 0 end  -- a success: in Lua, 0 counts as true
   local length = redis.pcall('LPUSH', history_key, entry)
   return type(length) == 'number' and length
 end
 
 -- Trims only if the history is a tenth too long, which saves most calls of LTRIM.
 local function trim_history(history_key, length, max_entries)
-  return length <= 1.1 * max_entries or not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err
+  if length <= 1.1 * max_entries then return true end
+  return not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err
 end
 
 -- If the request is repeated with the same idempotency key, the ledger returns this result, and withdraws nothing.
 local function record_result(result_key, result, ttl)
-  return not result or not redis.pcall('SET', result_key, result, 'PX', ttl).err
+  if not result then return true end
+  return not redis.pcall('SET', result_key, result, 'PX', ttl).err
 end
 
--- The request. `negative_amount` is '-3' to withdraw 3. KEYS are: 1 the balance, 2 the history, 3 the account's reservations,
--- 4 only with an idempotency key: its result. Further keys mark an account that is copied to a database: a case for the ledger.
+-- The request. KEYS are the balance, the history, and then keys that usually do not exist:
+-- - the account's reservations,
+-- - the stored result, if the request has an idempotency key,
+-- - markers that exist if accounts are copied to a SQL database.
+-- In ARGV, `negative_amount` is '-3' to withdraw 3, and `label` is the word 'lua', which appears in the history.
 local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is used only if `has_id`
-local strategy, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
+local label, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
 local needs_ledger = #ARGV > 8  -- further arguments ask for features of the ledger, such as a stream of all changes
 local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
 local is_subtracted, history_length  -- how far the writes have come
@@ -56,7 +61,7 @@ if old_balance and not is_sufficient(old_balance, negative_amount, lowest_balanc
   if not has_id then return 'status=insufficient balances=' .. string.format('%.0f', old_balance) end
 elseif old_balance then
   local new_balance = string.format('%.0f', old_balance + negative_amount)
-  local entry = has_history and make_entry(negative_amount, new_balance, strategy, memo_text, idempotency_key)
+  local entry = has_history and make_entry(negative_amount, new_balance, label, memo_text, idempotency_key)
   local result = has_id and make_result(account_name, negative_amount, new_balance, memo_text)
 
   -- Step 3: subtract. Step 4: record. Each write runs only if the one before it has succeeded.
@@ -69,13 +74,12 @@ elseif old_balance then
 end
 
 -- The script gets here in an unusual case, for a refusal that must be stored, and after a refused write.
--- These files come last, because Lua spends time on each definition that it reaches.
+-- These files come last, so that the usual case spends no time on defining their functions.
 -- include ledger/undo
 -- include ledger/change
 
--- If a write was refused, undo the earlier ones, because Redis does not roll a script back. An ACL that has allowed INCRBY
--- also allows its undo. An entry can remain in the history only if an ACL forbids all ways to remove it.
--- The ledger then tries the same writes, and returns the error of the refused one.
+-- If a write was refused, undo the earlier ones, because Redis does not roll a script back. This file has no code for error
+-- replies: the ledger meets the same refusal, changes nothing, and reports it.
 if history_length and has_history then undo_write('LPUSH', history_key) end
 if is_subtracted then undo_write('INCRBY', balance_key, negative_amount) end
 return change_in_ledger()

@@ -13,10 +13,10 @@
 namespace redislock::accounts {
 namespace {
 
-// Steps 1 to 3. Returns no receipt if the ledger must decide.
+// Steps 1 to 3. Returns a receipt, which has the status and the balance, or none if the ledger must decide.
 attempt_outcome try_once(engine::context& ctx, watch_connection& connection, const withdrawal& plan) {
-    // Step 1: watch the account. `unusual_keys` are its reservations, and the stored result of the
-    // idempotency key. If two callers send the same request, the first one's result aborts the other's EXEC.
+    // Step 1: watch each key that we read, so that none changes before we write. `unusual_keys` usually do
+    // not exist: the account's reservations, and the stored result of the idempotency key.
     auto reading = connection.make_read();  // begins with UNWATCH if the last attempt has sent no EXEC
     reading->batch.commands.add("WATCH", plan.keys().balance, plan.history_key(), plan.unusual_keys());
     // EXISTS unusual keys and GET balance, for the decision. LLEN history and TIME, for the history's entry.
@@ -31,6 +31,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     if (decision->next == next_step::ask_ledger) co_return std::optional<receipt>{};
 
     // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key).
+    // The transaction is never sent twice. `resend_policy` only says whether `run` below may start again.
     auto transaction = ctx.make_request(plan.resend_policy(), "MULTI");
     if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
         plan.add_ledger_call(ctx, transaction->batch);
@@ -39,7 +40,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     }
     transaction->batch.commands.add("EXEC");
     // If an ACL forbids one of the commands, Redis runs none. If one fails while it runs, Redis keeps the
-    // others, so `commit` returns the error that the outcome is unknown.
+    // others, so `commit` returns the error `outcome_unknown`.
     const auto exec = co_await connection.commit(std::move(transaction));
     if (!exec) co_return exec.error();
     if (exec->is_conflict) co_return std::optional(receipt{status::conflict, {}});  // EXEC has replied nil
@@ -54,7 +55,7 @@ outcome withdraw_watch(engine::context& ctx, const settings& settings, const cha
     watch_connection connection(ctx, change.keys.balance);  // no other caller uses it meanwhile
     for (std::uint32_t attempts = 1;; ++attempts) {
         // After a lost connection, `run` starts again at WATCH. But if EXEC was sent without an idempotency
-        // key, it returns the error that the outcome is unknown.
+        // key, it returns the error `outcome_unknown`.
         const auto tried = co_await connection.run([&] { return try_once(ctx, connection, plan); });
         if (!tried) co_return tried.error();
         const std::optional<receipt>& result = *tried;
