@@ -43,9 +43,9 @@ end
 -- The request. KEYS are the balance, the history, and then keys that usually do not exist:
 -- - the account's reservations,
 -- - the stored result, if the request has an idempotency key,
--- - markers that exist if accounts are copied to a SQL database.
+-- - keys that show that recovery is on: then each change must also be logged, which only the ledger does.
 -- In ARGV, `negative_amount` is '-3' to withdraw 3, and `label` is the word 'lua', which appears in the history.
-local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is used only if `has_id`
+local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is unused without an idempotency key
 local label, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
 local needs_ledger = #ARGV > 8  -- further arguments ask for features of the ledger, such as a stream of all changes
 local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
@@ -73,13 +73,13 @@ elseif old_balance then
   end
 end
 
--- The script gets here in an unusual case, for a refusal that must be stored, and after a refused write.
+-- The script gets here in an unusual case, if `insufficient` must be stored, or if Redis has refused a write.
 -- These files come last, so that the usual case spends no time on defining their functions.
 -- include ledger/undo
 -- include ledger/change
 
 -- If a write was refused, undo the earlier ones, because Redis does not roll a script back. This file has no code for error
--- replies: the ledger meets the same refusal, changes nothing, and reports it.
+-- replies: the ledger fails at the same write, changes nothing, and reports the error.
 if history_length and has_history then undo_write('LPUSH', history_key) end
 if is_subtracted then undo_write('INCRBY', balance_key, negative_amount) end
 return change_in_ledger()

@@ -31,7 +31,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     if (decision->next == next_step::ask_ledger) co_return std::optional<receipt>{};
 
     // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key).
-    // The transaction is never sent twice. `resend_policy` only says whether `run` below may start again.
+    // `resend_policy` says what a lost reply leads to: a new attempt, or an error. See `run` below.
     auto transaction = ctx.make_request(plan.resend_policy(), "MULTI");
     if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
         plan.add_ledger_call(ctx, transaction->batch);
@@ -58,13 +58,13 @@ outcome withdraw_watch(engine::context& ctx, const settings& settings, const cha
         // key, it returns the error `outcome_unknown`.
         const auto tried = co_await connection.run([&] { return try_once(ctx, connection, plan); });
         if (!tried) co_return tried.error();
-        const std::optional<receipt>& result = *tried;
-        if (!result.has_value()) {  // the ledger decides and writes in one atomic step, so it needs no WATCH
+        const std::optional<receipt>& decided = *tried;
+        if (!decided.has_value()) {  // the ledger decides and writes in one atomic step, so it needs no WATCH
             connection.release();
             co_return with_attempts(co_await plan.ask_ledger(ctx), attempts);
         }
-        const bool tries_again = result->status == status::conflict && attempts <= settings.max_retries;
-        if (!tries_again) co_return with_attempts(*result, attempts);
+        const bool tries_again = decided->status == status::conflict && attempts <= settings.max_retries;
+        if (!tries_again) co_return with_attempts(*decided, attempts);
 
         // Step 4: after a conflict, start again after a random pause, which grows with each attempt.
         const nanos pause =
