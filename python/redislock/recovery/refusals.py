@@ -80,9 +80,9 @@ def check_owner(stream: Stream, tables: Tables, states: Mapping[str, State], *, 
 
 def check(stream: Stream, tables: Tables, state: State | None, view: View) -> None:
     """Raise `RefusedError` if the relay must neither copy nor restore."""
-    # If Redis is old, `--trust redis` would undo changes that only the database has.
-    may_be_old = state is not None and state.complete and not follows(state, view)
     if view.guard.mode == "manual":
+        # If Redis is old, `--trust redis` would undo changes that only the database has.
+        may_be_old = state is not None and state.complete and not follows(state, view)
         otherwise = f"; but {_AFTER_A_LOSS}" if may_be_old else ""
         if not view.has_guard("manual") and not (state and state.complete):
             otherwise = f"; but Redis was restarted since, so check its data, and run `{TRUST_REDIS}`"
@@ -106,7 +106,8 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
     if state.address != stream.address and not follows(state, view):
         _check_move(tables, state, view)
     if has_gap(view):
-        advice = _CHOOSE if may_be_old else f"run `{TRUST_REDIS}`"
+        # The mark of a complete copy stores this advice, so it must still be right after a loss.
+        advice = _CHOOSE if state.complete else f"run `{TRUST_REDIS}`"
         raise MissingChangesError(
             f"entries of {stream.key} were deleted before a relay had copied them; {advice}"
         )

@@ -73,17 +73,19 @@ def disable(relay: Relay) -> str:
     Raises:
         RefusedError: recovery is off on Redis, but a copy of it may not be marked.
     """
+    was_open = relay.stream.read("", 0).has_guard("open")
     try:
         return retry(_mark_and_switch_off, relay, attempts=3)  # few, because clients wait meanwhile
     except ConflictError:
         raise
     except redislock.Error as error:  # if Redis has failed, the next line raises that error
         retry(lambda: relay.stream.call("switch_off", relay.stream.read("", 0)))
+        warning = "" if was_open else "Check the balances on Redis: they may be old or half restored. "
         raise RefusedError(
             f"recovery is off for {relay.stream.key} on Redis, but its copy is not marked as stale. Stop all "
             "relays, and start none until this command has succeeded with their database, because they could "
-            f"restore old balances. If the copy is lost for good, `{refusals.ENABLE}` makes a new one. The "
-            f"cause: {error}"
+            f"restore old balances. If the copy is lost for good, `{refusals.ENABLE}` makes a new one. "
+            f"{warning}The cause: {error}"
         ) from None
 
 

@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from command_line import FAULT
 from relay_steps import (
     HASH,
     STREAM,
@@ -18,6 +19,7 @@ from relay_steps import (
     finish,
     interrupt,
     refusal,
+    step_until,
     switch_on,
 )
 from waiting import in_background, wait_until
@@ -270,3 +272,19 @@ def test_wrong_stream_needs_confirmation_after_a_loss(make_relay, raw, right, wr
 def test_balance_key_that_matches_foreign_keys_is_refused(balance_key):
     with pytest.raises(redislock.ConfigurationError, match="balance_key"):
         redislock.Client("redis://127.0.0.1:1", recovery=True, balance_key=balance_key)
+
+
+@pytest.mark.parametrize("event", ["nothing", "empty", "snapshot", "half restored"])
+def test_disable_without_the_database_warns_if_redis_was_not_restored(
+    cli, relay, raw, own_server, copied_ann, event
+):
+    """The command deletes the hash, so afterwards nothing shows that the balances are old."""
+    raw.save()
+    if event == "snapshot":
+        crash(own_server)
+    elif event != "nothing":
+        raw.flushall()
+    if event == "half restored":
+        step_until(relay, lambda: raw.hget(HASH, "restoring"))
+    output = cli("recovery", "disable", "--database", "postgresql://shop@127.0.0.1:1/shop", code=FAULT)
+    assert ("may be old or half restored" in output) == (event != "nothing")

@@ -12,6 +12,7 @@ from relay_steps import (
     before_next,
     before_script,
     crash,
+    decline,
     during_first_copy,
     execute,
     finish,
@@ -19,9 +20,11 @@ from relay_steps import (
     on_postgres,
     refusal,
 )
+from sql_query import query
 
 import redislock
 from redislock._servers.redis import TemporaryServer
+from redislock.recovery.errors import RefusedError
 from redislock.recovery.reconcile import trust_database, trust_redis
 
 
@@ -69,6 +72,25 @@ def test_refusal_outlives_the_evidence(bank, relay, make_relay, raw, own_server,
     assert not json.loads(cli("health", "--json"))["relay"]["restorable"]
 
 
+@pytest.mark.parametrize("evidence", ["lagging standby", "gap", "junk"])
+def test_advice_in_the_mark_is_still_right_after_a_loss(
+    bank, relay, make_relay, raw, own_server, old_database, evidence
+):
+    """An old snapshot has all keys, so `--trust redis` would replace a newer copy without `--force`."""
+    raw.save()
+    assert bank.withdraw("ann", 60)
+    finish(relay)
+    if evidence == "lagging standby":
+        relay = make_relay(database=old_database)
+    elif evidence == "gap":
+        raw.delete(STREAM)
+    else:
+        raw.xadd(STREAM, {"writes": "junk"})
+    assert "is stale" in refusal(relay)
+    crash(own_server)
+    assert "--trust database" in refusal(relay)
+
+
 def test_copy_is_not_marked_if_another_relay_is_ahead(bank, relay, make_relay, monkeypatch, copied_ann):
     slow = make_relay()
     assert bank.withdraw("ann", 60)
@@ -96,6 +118,25 @@ def test_slow_relay_does_not_begin_a_restore_after_the_mark(relay, make_relay, r
     )
     assert "is stale" in refusal(relay)
     assert raw.keys("*:balance") == []
+
+
+def test_slow_relay_does_not_remove_the_mark_when_it_copies(relay, make_relay, monkeypatch, ann_has_100):
+    other = make_relay()
+    before_next(monkeypatch, relay.tables, "copy", lambda: other.tables.update(other.read_state(), stale="x"))
+    assert "is stale" in refusal(relay)
+
+
+def test_trusting_the_database_does_not_mark_the_copy(relay, raw, monkeypatch, copied_ann):
+    before_next(monkeypatch, relay, "step", lambda: raw.hset(HASH, "copied", "unknown:1-1"))
+    with pytest.raises(RefusedError, match="lacks changes"):
+        trust_database(relay, print)
+    assert not relay.tables.state().stale
+
+
+@pytest.mark.parametrize("trust", [trust_redis, trust_database])
+def test_question_counts_the_keys_of_both_sides(bank, relay, raw, copied_ann, trust):
+    raw.mset({bank.keys(name)["balance"]: 5 for name in ("bob", "eve")})
+    assert "Redis has 3 keys, the copy has 1, and 2 differ." in decline(trust, relay)
 
 
 def test_first_copy_is_not_marked(relay, make_relay, raw, monkeypatch, copied_ann):
@@ -166,6 +207,27 @@ def test_moving_back_does_not_undo_the_changes_of_production(
     assert (bank.balance("ann"), relay.tables.count_late()) == (40, 0)
 
 
+def test_late_transfers_can_be_handled_as_documented(
+    bank, relay, make_relay, spare, cli, database, copied_ann
+):
+    bank.init("bob", 0)
+    finish(relay)
+    finish(make_relay(spare.url, moved=True))
+    assert bank.transfer("ann", "bob", 10, idempotency_key="repeated")
+    assert bank.transfer("ann", "bob", 20, idempotency_key="lost: ü,%")
+    cli("reconcile", "--trust", "database", "--moved", "--yes", "--database", database)
+    assert bank.transfer("ann", "bob", 10, idempotency_key="repeated")  # by the caller
+    finish(relay)
+    missing = """
+        SELECT request, amount FROM redislock_late_changes WHERE account = 'bob'
+        AND (request, action, account) NOT IN (SELECT request, action, account FROM redislock_account_changes)
+    """
+    [(request, amount)] = query(database, missing)
+    assert bank.transfer("ann", "bob", amount, idempotency_key=request)  # by the operator
+    assert bank.transfer("ann", "bob", 20, idempotency_key="lost: ü,%")  # by the caller, even later
+    assert (bank.balance("ann"), bank.balance("bob"), relay.tables.count_late()) == (70, 30, 4)
+
+
 def test_entries_that_continue_the_copy_are_copied_after_a_change_of_address(
     bank, relay, make_relay, raw, database, copied_ann
 ):
@@ -195,13 +257,18 @@ def test_restore_can_be_practised_as_documented(bank, relay, spare, old_database
     finish(relay)
 
 
+def through(proxy, database):
+    """Return the URL of a PostgreSQL database behind a proxy."""
+    name, address = database.partition("?")[0].rpartition("/")[2], proxy.url.removeprefix("redis://")
+    return f"postgresql://postgres@{address}/{name}"
+
+
 @on_postgres
 def test_silent_database_is_reported_and_connected_again(
     bank, make_relay, postgres, database, raw, ann_has_100
 ):
     with Proxy(str(postgres.data / ".s.PGSQL.5432")) as proxy:
-        name, address = database.partition("?")[0].rpartition("/")[2], proxy.url.removeprefix("redis://")
-        relay = make_relay(database=f"postgresql://postgres@{address}/{name}", timeout=2)
+        relay = make_relay(database=through(proxy, database), timeout=2)
         finish(relay)
         proxy.hold("request", "reply", new_connections=False)
         assert bank.withdraw("ann", 60)
@@ -209,6 +276,17 @@ def test_silent_database_is_reported_and_connected_again(
             relay.step()
         finish(relay)
     assert raw.xlen(STREAM) == 0
+
+
+@on_postgres
+def test_database_that_is_also_silent_for_new_connections_is_reported(relay, make_relay, postgres, database):
+    with Proxy(str(postgres.data / ".s.PGSQL.5432")) as proxy:
+        relay = make_relay(database=through(proxy, database), timeout=2)
+        finish(relay)
+        proxy.hold("request", "reply")
+        for reason in ("no answer", "timeout"):
+            with pytest.raises(redislock.ConnectionError, match=f"is not available: .*{reason}"):
+                relay.step()
 
 
 @on_postgres
