@@ -250,14 +250,12 @@ def reconcile(
         from redislock.recovery.reconcile import trust_database, trust_redis
 
         if trust == "redis":
-            output = Output(
-                {"trusted": trust}, f"recovery is on, and {relay.tables.url} contains all accounts"
-            )
+            text = f"recovery is on, and {relay.tables.url} contains all accounts"
             if not trust_redis(relay, confirm, force=force):
                 text = (
                     f"recovery is on; so far, there are no accounts with the prefix {relay.stream.prefix!r}"
                 )
-                output = Output({"trusted": trust}, text)
+            output = Output({"trusted": trust}, text)
         elif trust == "database":
             trust_database(relay, confirm, force=force)
             output = Output({"trusted": trust}, f"restored all accounts from {relay.tables.url}")

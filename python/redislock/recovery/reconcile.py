@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 import urllib.parse
 from typing import TYPE_CHECKING, Final
 
@@ -146,7 +145,7 @@ def _reset(relay: Relay, confirmed: State | None, view: View) -> str:
     if _may_lack_changes(old, now) and not _may_lack_changes(confirmed, view):
         raise ConflictError  # the question did not say so
     if old and confirmed and old.complete and not confirmed.complete:  # a relay has just completed the copy
-        stream.close(view, "closed", secrets.token_hex(16))  # it will open the guard again
+        stream.close(view, "closed")  # it will open the guard again
         raise ConflictError
     start = next_epoch(max(now.copied, position))
     new = State(stream.key, stream.prefix, stream.address, stream.layout, now.guard.token, start, "", "")
@@ -224,4 +223,4 @@ def _take_over(relay: Relay, confirmed: State | None, view: View) -> View:
     if state and confirmed and (state.complete, state.stale) != (confirmed.complete, confirmed.stale):
         raise ConflictError
     stream.check_master(view)
-    return view._replace(guard=stream.close(view, "manual", secrets.token_hex(16)), cursor="")
+    return stream.close(view, "manual")

@@ -76,9 +76,7 @@ class Relay:
         self.warning = ""
         """What the operator must know although the relay works, or empty."""
         self._epoch: int | None = None
-        self._recoveries: collections.deque[float] = collections.deque(
-            maxlen=_MAX_RECOVERIES + 1
-        )  # their times
+        self._recoveries = collections.deque[float](maxlen=_MAX_RECOVERIES + 1)  # their times
         self._restored = 0
         self._name = secrets.token_hex(8)
         self._report_at = 0.0
@@ -192,7 +190,7 @@ class Relay:
         is_restoring = token == state.token and not state.digest  # its epoch has begun, and has no entries
         if not view.has_guard("closed") or (not is_restoring and token in self.tables.epoch_ends(state)):
             self.tables.check(state)
-            self.stream.close(view, "closed", secrets.token_hex(16))  # 1
+            self.stream.close(view, "closed")  # 1
         elif is_restoring:
             self._restore(state, view)
         elif not (refusals.follows(state, view) and self.copy(state, view)):  # 2

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import secrets
 import urllib.parse
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -139,11 +140,11 @@ class Stream:
         last, token = to_id(state.position), state.token if state.complete else _INCOMPLETE + state.token
         self.call("trim", view, id=last, digest=state.digest, copied=f"{token}:{last}")
 
-    def close(self, view: View, mode: str, token: str) -> Guard:
-        """Let all clients wait. Return the new guard."""
-        guard = Guard(mode, token, view.server)
+    def close(self, view: View, mode: str) -> View:
+        """Let all clients wait, under a guard with a new token. Return the view that later calls expect."""
+        guard = Guard(mode, secrets.token_hex(16), view.server)
         self.call("close", view, guard=":".join(guard))
-        return guard
+        return view._replace(guard=guard, cursor="")
 
     def restore(self, view: View, images: Mapping[str, Image], cursor: str) -> None:
         """Write keys, and store how far the restore has come."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -92,7 +91,7 @@ def disable(relay: Relay) -> str:
 def _mark_and_switch_off(relay: Relay) -> str:
     state, view = read(relay)
     if view.has_hash and state is not None:  # clients wait, and other commands stop
-        view = view._replace(guard=relay.stream.close(view, "manual", secrets.token_hex(16)), cursor="")
+        view = relay.stream.close(view, "manual")
         while copy_entries(relay, view):
             pass
         state, view = read(relay, view)

@@ -78,15 +78,7 @@ class Tables:
     @contextlib.contextmanager
     def _change(self, old: State, new: State) -> Iterator[sa.Connection]:
         """Begin a transaction with the update of the state. Its row lock makes other relays wait."""
-        columns = relay_state.c
-        update = relay_state.update().where(
-            columns.stream == old.stream,
-            columns.token == old.token,
-            columns.position == old.position,
-            columns.address == old.address,
-            columns.complete == old.complete,
-            columns.stale == old.stale,
-        )
+        update = relay_state.update().filter_by(**old._asdict())
         with self.database.transaction() as db:
             if db.execute(update, new._asdict()).rowcount != 1:
                 raise ConflictError
