@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import dataclasses
 import inspect
 import sys
 import sysconfig
 import threading
 import time
+import traceback
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock.testing._race.model import Outcome
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
 _LIBRARIES: Final = (*(sysconfig.get_path(each) for each in ("stdlib", "purelib", "platlib")), "<frozen")
+_RESUMABLE: Final = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _running = threading.local()  # `caller` is that of this thread
 
 
@@ -76,6 +79,7 @@ class Caller:
                     sys.modules["django.db"].connections.close_all()  # each thread has its own
         except BaseException as error:  # noqa: BLE001 - the verdict decides which errors are failures
             outcome = Outcome(error, raised=True)
+            _delete_variables(error)
         self.outcome = outcome
         on_end()
 
@@ -87,6 +91,16 @@ class Caller:
         is_in_library = calling.f_code.co_filename.startswith(_LIBRARIES)
         if function is time.sleep or (self._is_stopped and not is_in_library):
             raise _Crash
+
+
+def _delete_variables(error: BaseException | None) -> None:
+    """Free what the tracebacks refer to, such as a connection with locks. A real handler does that, too."""
+    while error is not None:
+        for frame, _ in traceback.walk_tb(error.__traceback__):
+            if not frame.f_code.co_flags & _RESUMABLE:  # `clear` would end a task that is still alive
+                with contextlib.suppress(RuntimeError):  # the function is still running
+                    frame.clear()
+        error = error.__context__
 
 
 def call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout: float | None = None) -> Any:

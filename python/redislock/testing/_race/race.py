@@ -128,7 +128,7 @@ class Race:
         names = "".join(functions)
         first = () if order is None else parse_order(order, names)
         search = Search(names, execute, _bind(self._loop, check), faults, max_runs, self._proxy.scripts)
-        with _without_collections(), Statements(self._postgres, self._proxy) as sql:
+        with Statements(self._postgres, self._proxy) as sql, _without_collections():
             return search.explore(first, depth if order is None else 0)
 
     async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
@@ -157,6 +157,7 @@ def _without_collections() -> Iterator[None]:
     try:
         yield
     finally:
+        gc.collect(0)  # an object of the last run can hold a lock on rows
         if was_enabled:
             gc.enable()
 
