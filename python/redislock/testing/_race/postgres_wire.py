@@ -17,11 +17,13 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Iterator, Sequence
 
+_SETTING: Final = r"(pg_catalog\.)?(set_config|current_(setting|schemas?|database)|version)\([^()]*\)"
+_CATALOG: Final = r"(pg_catalog\.pg_|pg_type\b|information_schema\.)"
 # Clients send these when they connect, or between their statements. They neither read nor change rows.
 _HARMLESS: Final = re.compile(
     r"\s*($|(BEGIN|START|SET|RESET|SHOW|SAVEPOINT|RELEASE|DEALLOCATE)\b"
-    r"|SELECT\s+(1|set_config\([^()]*\)|current_\w+\([^()]*\)|version\(\))\s*$"
-    r"|(SELECT|WITH)\b(?!.*(advisory|\b(INSERT|UPDATE|DELETE)\b)).*\b(pg_catalog\.|pg_type\b|information_schema\.))",
+    rf"|SELECT(\s+(1|{_SETTING})(\s+AS\s+\w+)?,?)+\s*$"
+    rf"|(SELECT|WITH)\b(?!.*(advisory|\b(INSERT|UPDATE|DELETE)\b)).*\bFROM\s+{_CATALOG})",
     re.IGNORECASE | re.DOTALL,
 )
 _END: Final = re.compile(r"\s*(COMMIT|END|ROLLBACK|ABORT)\b", re.IGNORECASE)
@@ -160,8 +162,9 @@ class Session:
         self._has_statements |= needs
         return needs
 
-    def exchange(self, request: Sequence[Message]) -> list[Message]:
-        """Send a request to the server, and return its replies."""
+    def exchange(self, request: Sequence[Message], timeout: float | None = None) -> list[Message]:
+        """Send a request to the server, and return its replies. `timeout` is in seconds, for each reply."""
+        self.server.socket.settimeout(timeout)
         if sum(len(each.body) + 5 for each in request) > _LARGE_REQUEST:  # the replies could block the server
             threading.Thread(target=self._send_quietly, args=[request], daemon=True).start()
         else:

@@ -11,6 +11,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock.testing._race.model import SQL
+from redislock.testing._race.postgres_wire import Message
 from redislock.testing._race.tables import Tables
 
 if TYPE_CHECKING:
@@ -22,10 +23,13 @@ if TYPE_CHECKING:
     from redislock._servers.resp import Command
     from redislock.testing._race.model import Run
     from redislock.testing._race.postgres import RacePostgres
-    from redislock.testing._race.postgres_wire import Message, Session
+    from redislock.testing._race.postgres_wire import Session
 
 _UNSUPPORTED: Final = re.compile(r"(?:\s|/\*.*?\*/|--.*\n)*(COPY|LISTEN)\b", re.IGNORECASE)
 _POLL: Final = 0.002  # seconds; more than the server's deadlock_timeout
+_CLOSING_TIMEOUT: Final = 3.0  # seconds; the server rolls back only after a client's `close` has returned
+_SETUP_TIMEOUT: Final = 30.0  # seconds for each statement of `setup` and `check`
+_TIMED_OUT: Final = Message("E", b"SFATAL\0C57014\0Mrace: timeout; an open transaction may hold a lock\0\0")
 _CONFIRMATIONS: Final = 3  # a deadlock ends a moment after the last of its statements has begun to wait
 _IS_BLOCKED: Final = "SELECT pg_blocking_pids(%(pid)s) || pg_safe_snapshot_blocking_pids(%(pid)s) != '{}'"
 _TERMINATE: Final = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid = %s"
@@ -87,9 +91,12 @@ class Statements:
     def begin_run(self) -> None:
         """Call this after `setup`. Raises AssertionError if the callers could not see its rows."""
         self._first_transaction = 0
-        if self._used() and self._ask("SELECT count(backend_xid) FROM pg_stat_activity"):
-            advice = "commit it, or with pytest-django, use django_db(transaction=True)"
-            raise AssertionError(f"a transaction has written before the callers start: {advice}")
+        deadline = time.monotonic() + _CLOSING_TIMEOUT
+        while self._used() and self._ask("SELECT count(backend_xid) FROM pg_stat_activity"):
+            if time.monotonic() > deadline:
+                advice = "commit it, or with pytest-django, use django_db(transaction=True)"
+                raise AssertionError(f"a transaction has written before the callers start: {advice}")
+            time.sleep(_POLL)
         for each in self._used():
             each.move_sequences()
 
@@ -157,7 +164,13 @@ class Statements:
         if not (needs_turn and self._proxy.hold(request)):
             if needs_turn and self.refuses:
                 raise ConnectionError
-            session.client.send(session.exchange(messages))
+            timeout = None if self._proxy.holding else _SETUP_TIMEOUT  # a run has its own limit
+            try:
+                session.client.send(session.exchange(messages, timeout))
+            except TimeoutError:
+                self._end_session(session)
+                session.client.send([_TIMED_OUT])
+                raise
             return
         request.started.wait()
         try:
