@@ -109,6 +109,21 @@ def test_asyncpg(race, lock):
     race.run(pool.close)
 
 
+def test_asyncpg_looks_up_types_without_a_turn(race):
+    """Only a new connection does this. So the steps of a pool would differ between runs."""
+
+    async def send(statement):
+        db = await asyncpg.connect(race.postgres_url)
+        await db.fetch(statement)
+        await db.close()
+
+    def count_runs(statement):
+        return race(lambda: send(statement), lambda: send(statement), timeout=LONG)
+
+    race.run(lambda: send("CREATE TYPE state AS ENUM ('new')"))
+    assert count_runs("SELECT '{new}'::state[]") == count_runs("SELECT 'new'")
+
+
 @pytest.mark.parametrize("lock", ["", "FOR UPDATE"])
 def test_psycopg2(race, lock):
     @contextlib.contextmanager

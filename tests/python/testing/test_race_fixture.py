@@ -210,10 +210,10 @@ def test_invalid_arguments_are_named(race):
 
 
 @pytest.mark.ci
-def test_class_needs_neither_pytest_nor_redis_py():
+def test_class_needs_neither_pytest_nor_redis_py_nor_psycopg():
     program = """
         import sys
-        sys.modules.update(redis=None, pytest=None)
+        sys.modules.update(redis=None, pytest=None, psycopg=None, sqlalchemy=None)
         import redislock, redislock.testing
 
         with redislock.testing.Race() as race, redislock.Client(race.url) as client:

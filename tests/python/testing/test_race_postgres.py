@@ -220,7 +220,8 @@ def test_safe_strategy_of_redislock_passes_with_all_faults(race, strategy):
 
 
 @pytest.mark.ci
-def test_lost_update_through_the_orm_of_sqlalchemy(race):
+@pytest.mark.parametrize("is_timed", [False, pytest.param(True, marks=pytest.mark.timing)])
+def test_lost_update_through_the_orm_of_sqlalchemy(race, is_timed):
     class Base(orm.DeclarativeBase):
         pass
 
@@ -239,7 +240,10 @@ def test_lost_update_through_the_orm_of_sqlalchemy(race):
 
     engine = sa.create_engine(race.postgres_url)
     Base.metadata.create_all(engine)
-    assert "B  UPDATE accounts SET balance=50" in report_of(race, withdraw, setup=fill)
+    start, options = time.monotonic(), {} if is_timed else {"timeout": LONG}
+    with pytest.raises(AssertionError, match="B  UPDATE accounts SET balance=50"):
+        race(lambda: withdraw(30), lambda: withdraw(50), setup=fill, **options)
+    assert not is_timed or time.monotonic() - start < 10
     search(race, lambda amount: withdraw(amount, with_for_update=True), setup=fill)
     engine.dispose()
 
