@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -121,6 +122,37 @@ def test_retries_of_a_crashed_coroutine_change_nothing_and_are_not_awaited(race,
 
     start = time.monotonic()
     race(pay, pay, order="AAA!", check=lambda *_: run("SELECT balance FROM accounts") == 97, timeout=LONG)
+    assert time.monotonic() - start < 30
+
+
+@pytest.mark.parametrize("pause", [None, 0.01, 30])
+@pytest.mark.parametrize("worker", ["to_thread", "pool"])
+def test_retries_in_a_worker_thread_end_with_their_caller(race, run, worker, pause):
+    running = []
+
+    def charge_twice():
+        running.append(None)
+        try:
+            while True:
+                with contextlib.suppress(psycopg.Error):
+                    run("SELECT charge()")
+                    run("SELECT charge()")
+                    return
+                if pause:
+                    time.sleep(pause)
+        finally:
+            del running[0]
+
+    def check(*_):
+        assert not running
+        assert run("SELECT balance FROM accounts") == 97
+
+    def pay():
+        return pool.submit(charge_twice).result() if worker == "pool" else asyncio.to_thread(charge_twice)
+
+    start = time.monotonic()
+    with ThreadPoolExecutor(2) as pool:
+        race(pay, pay, order="AAA!", check=check, timeout=LONG)
     assert time.monotonic() - start < 30
 
 

@@ -6,13 +6,17 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
+import functools
 import inspect
 import sys
 import sysconfig
 import threading
 import time
 import traceback
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final
+from unittest import mock
 
 from redislock.testing._race.model import Outcome
 
@@ -22,7 +26,7 @@ if TYPE_CHECKING:
 
 _LIBRARIES: Final = (*(sysconfig.get_path(each) for each in ("stdlib", "purelib", "platlib")), "<frozen")
 _RESUMABLE: Final = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
-_running = threading.local()  # `caller` is that of this thread
+_running: ContextVar[Caller | None] = ContextVar("caller", default=None)  # of this thread or task
 
 
 class _Crash(BaseException):
@@ -49,6 +53,10 @@ class Caller:
     """From now on, `time.sleep` ends it."""
     task: asyncio.Task[Any] | None = None
     thread: threading.Thread | None = None
+    may_crash: bool = False
+    """`stop` works only with this, which makes the caller slower."""
+    jobs: list[Future[Any]] = dataclasses.field(default_factory=list)
+    """What it has submitted to thread pools."""
     _is_stopped: bool = False
 
     @property
@@ -56,9 +64,9 @@ class Caller:
         """Whether it has had its first step."""
         return self.last_step >= 0
 
-    def start(self, on_end: Callable[[], None], *, may_crash: bool) -> None:
-        """Start the thread. `stop` works only with `may_crash`, which makes the caller slower."""
-        self.thread = threading.Thread(None, self._run, "redislock-race", [on_end, may_crash], daemon=True)
+    def start(self, on_end: Callable[[], None]) -> None:
+        """Start the thread."""
+        self.thread = threading.Thread(None, self._run, "redislock-race", [on_end], daemon=True)
         self.thread.start()
 
     def stop(self) -> None:
@@ -67,14 +75,26 @@ class Caller:
         if self.task is not None:
             self.task.get_loop().call_soon_threadsafe(self.task.cancel)
 
-    def _run(self, on_end: Callable[[], None], may_crash: bool) -> None:
-        _running.caller = self
+    def call_until_crash(self, function: Callable[[], Any]) -> Any:
+        """Call a function in this thread. A crash of this caller ends it."""
+        token = _running.set(self)
+        try:
+            sys.setprofile(self._interrupt)
+            return function()
+        finally:
+            sys.setprofile(None)
+            _running.reset(token)
+
+    def _run(self, on_end: Callable[[], None]) -> None:
+        _running.set(self)
         try:
             try:
-                sys.setprofile(self._interrupt if may_crash else sys.getprofile())
-                outcome = Outcome(self.function())
+                outcome = Outcome(self.call_until_crash(self.function) if self.may_crash else self.function())
             finally:
-                self.has_crashed = self._is_stopped = False  # do not interrupt the next lines
+                if self.has_crashed:
+                    wait(self.jobs)  # the scheduler refuses their requests until there is an outcome
+                self.jobs.clear()  # their results can hold connections
+                self.may_crash = False  # a task that it has started, such as that of a pool, can outlive it
                 if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
                     sys.modules["django.db"].connections.close_all()  # each thread has its own
         except BaseException as error:  # noqa: BLE001 - the verdict decides which errors are failures
@@ -86,11 +106,26 @@ class Caller:
     def _interrupt(self, frame: FrameType, event: str, function: object) -> None:
         """Raise where no library is in the middle of a change. Python calls this at each call."""
         calling = frame if event == "c_call" else frame.f_back if event == "call" else None
-        if calling is None or not self.has_crashed or self.task is not None:
+        if calling is None or not self.has_crashed:
             return
-        is_in_library = calling.f_code.co_filename.startswith(_LIBRARIES)
+        is_in_library = calling.f_code.co_filename.startswith((*_LIBRARIES, __file__))
         if function is time.sleep or (self._is_stopped and not is_in_library):
             raise _Crash
+
+
+def follow_thread_pools() -> contextlib.AbstractContextManager[object]:
+    """Let a crash also end what its caller runs in thread pools, for example with `asyncio.to_thread`."""
+    original = ThreadPoolExecutor.submit
+
+    def submit(pool: ThreadPoolExecutor, function: Any, /, *args: object, **options: object) -> Future[Any]:
+        caller = _running.get()
+        if caller is None or not caller.may_crash:
+            return original(pool, function, *args, **options)
+        job = original(pool, caller.call_until_crash, functools.partial(function, *args, **options))
+        caller.jobs.append(job)
+        return job
+
+    return mock.patch.object(ThreadPoolExecutor, "submit", submit)
 
 
 def _delete_variables(error: BaseException | None) -> None:
@@ -106,12 +141,11 @@ def _delete_variables(error: BaseException | None) -> None:
 def call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout: float | None = None) -> Any:
     """Call a function. If it returns an awaitable, wait until this has run in `loop`."""
     if inspect.isawaitable(value := function(*args)):
-        caller = getattr(_running, "caller", None)
-        return asyncio.run_coroutine_threadsafe(_await(value, caller), loop).result(timeout)
+        return asyncio.run_coroutine_threadsafe(_await(value), loop).result(timeout)
     return value
 
 
-async def _await(awaitable: Awaitable[Any], caller: Caller | None) -> Any:
-    if caller is not None:
+async def _await(awaitable: Awaitable[Any]) -> Any:
+    if caller := _running.get():
         caller.task = asyncio.current_task()
     return await awaitable

@@ -225,10 +225,9 @@ class Scheduler:
             self._expire_locks()
         else:
             if is_new:
-                may_crash = (
-                    Move(caller.name, CRASH) in self._run.plan or caller.name in self._baseline.waiters
-                )
-                caller.start(self._proxy.notify, may_crash=may_crash)
+                is_planned = Move(caller.name, CRASH) in self._run.plan
+                caller.may_crash = is_planned or caller.name in self._baseline.waiters
+                caller.start(self._proxy.notify)
             elif isinstance(request := self._request_of(caller), SqlRequest):
                 self._run_statements(request, caller, step)
             else:
