@@ -5,6 +5,7 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
 - With one figure, each benchmark is a row, and each client of the first benchmark is a column. A row can
   have another figure: `server_cpu:server`.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
+  `asyncio/redislock` selects one client of a benchmark.
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured.
 
 README also has a sentence with the rates of PostgreSQL and Redis, which `DATABASES` finds.
@@ -155,8 +156,13 @@ def table(figures: list[str], names: list[str]) -> str:
             figure = own or figures[0]
             lines.append([ROWS[benchmark].title, *(cells(benchmark, each, figure)[0] for each in columns)])
     else:
-        head = [ROWS[names[0]].title, *titles]
-        lines = [[each, *cells(name, each, *figures)] for name in names for each in results[name]["clients"]]
+        head = [ROWS[names[0].partition("/")[0]].title, *titles]
+        lines = []
+        for name in names:
+            benchmark, _, only = name.partition("/")
+            clients = [only] if only else [each.name for each in ROWS[benchmark].clients]
+            measured = [each for each in clients if each in results[benchmark]["clients"]]
+            lines += ([each, *cells(benchmark, each, *figures)] for each in measured)
     rule = ["---", *["---:"] * (len(head) - 1)]
     return "\n".join(f"| {' | '.join(line)} |" for line in (head, rule, *lines))
 

@@ -70,8 +70,7 @@ def _clients(kind: str, *names: str, **settings: Any) -> tuple[Client, ...]:
     return tuple(each for each in known if not names or each.name in names)
 
 
-def _locust(title: str, user: str) -> Row:
-    clients = {"redislock": user, "redis-py": "redis-py"}
+def _locust(title: str, clients: dict[str, str]) -> Row:
     return Row(
         title, tuple(Client(name, "locust_run", "locust", {"client": each}) for name, each in clients.items())
     )
@@ -215,25 +214,19 @@ ROWS: Final = {
         _clients("asyncio", "redislock", options={"idempotency_key": True}),
     ),
     "http": Row(
-        "64 asyncio tasks",
-        (
-            *_clients("asyncio", "redislock"),
-            Client("over HTTP", "http_client", "http", needs=("fastapi", "uvicorn")),
-        ),
+        "64 asyncio tasks, over HTTP",
+        (Client("over HTTP", "http_client", "http", needs=("fastapi", "uvicorn")),),
     ),
     "otel": Row(
-        "64 asyncio tasks",
-        (
-            *_clients("asyncio", "redislock"),
-            *(
-                Client(name, "redislock_client", "asyncio", {"spans": spans}, ("opentelemetry",))
-                for name, spans in (("with metrics", False), ("with metrics and spans", True))
-            ),
+        "64 asyncio tasks, with OpenTelemetry",
+        tuple(
+            Client(name, "redislock_client", "asyncio", {"spans": spans}, ("opentelemetry",))
+            for name, spans in (("with metrics", False), ("with metrics and spans", True))
         ),
     ),
     "gevent": Row("64 greenlets", _clients("gevent", "redislock", "redis-py")),
-    "locust": _locust("64 Locust users", "redislock"),
-    "swarm": _locust("64 Locust users, `RedisLockSwarmUser`", "redislock swarm"),
+    "locust": _locust("64 Locust users", {"redislock": "redislock", "redis-py": "redis-py"}),
+    "swarm": _locust("64 Locust users, `RedisLockSwarmUser`", {"redislock": "redislock swarm"}),
     "server": Row(
         "a withdrawal",
         (

@@ -99,6 +99,19 @@ def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
         report.render(page.format("rate", "old"))
 
 
+def test_no_client_is_measured_twice_with_the_same_task(bench):
+    """Two pages would show different figures for the same thing."""
+    rows = bench("rows").ROWS.values()
+    tasks = [(client, row.users, row.accounts) for row in rows for client in row.clients]
+    assert [each for each in tasks if tasks.count(each) > 1] == []
+
+
+def test_table_can_show_one_client_of_a_benchmark(bench):
+    rows = bench("report").table(["rate", "cpu"], ["asyncio/redislock", "http"]).splitlines()[2:]
+    assert [each.split(" | ")[0] for each in rows] == ["| redislock", "| over HTTP"]
+    assert rows[0] in bench("report").table(["rate", "cpu"], ["asyncio"])
+
+
 def test_wrong_balance_is_detected(bench):
     job, work = bench("job"), bench("work")
     with TemporaryServer(port=0) as server:
