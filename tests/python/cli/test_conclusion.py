@@ -94,6 +94,7 @@ def test_each_server_has_its_own_recommendation():
 def test_speeds_on_memory_are_not_compared():
     cells = [cell(name, rate, url="memory://") for name, rate in (LUA, ("lock", 90), ("increx", 50))]
     assert advise(*cells) == "Use lua. If you need no history of changes, use increx. No money was lost."
+    assert sum("not show which strategy is faster" in text for text, _ in notes(cells)) == 1
 
 
 @pytest.mark.parametrize(

@@ -104,6 +104,8 @@ def _notes_on(cell: Cell) -> Iterator[tuple[str, str | None]]:
         yield "writes no history and has no idempotency keys", None
     if report.strategy == "lua_no_history":
         yield "lua with the option history_limit=0", None
+    if report.url.startswith("memory:"):
+        yield "memory:// has no network, so its rates do not show which strategy is faster on Redis", None
     for note in report.notes:
         yield note, None
 
