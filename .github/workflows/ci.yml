@@ -36,7 +36,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04]
-        python: ["3.11", "3.12", "3.13", "3.14", "3.14t"] # t: free-threaded
+        python: ["3.11", "3.12", "3.13", "3.14", "3.14t", "3.15"] # t: free-threaded
         include:
           - { os: macos-15, python: "3.13" }
     steps:

@@ -24,6 +24,15 @@ def test_binary_psycopg_is_required_only_with_a_gil(free_threaded, monkeypatch):
     assert ("psycopg[binary]" in requirements) is not free_threaded
 
 
+def test_github_tests_each_python_version_that_the_package_names():
+    named = re.findall(r"Python :: (3\.\d+)", (TOP / "pyproject.toml").read_text(encoding="utf-8"))
+    workflow = TOP / ".github" / "workflows" / "ci.yml"
+    if not workflow.exists():
+        pytest.skip("an sdist has no workflows")
+    (matrix,) = re.findall(r"python: \[.*\]", workflow.read_text(encoding="utf-8"))
+    assert re.findall(r'"(3\.\d+)"', matrix) == named
+
+
 def test_files_that_need_linux_check_the_platform():
     texts = {each: each.read_text(encoding="utf-8") for each in (TOP / "tests").rglob("*.py")}
     del texts[Path(__file__)]
