@@ -43,8 +43,8 @@ HERE = Path(__file__).parent
 
 def write_commands() -> None:
     """Write the page about all commands, which is not committed."""
-    command = f"{sys.executable} -m typer redislock._commands utils docs --name {project} --title Commands"
-    page = subprocess.run(command.split(), check=True, capture_output=True, text=True).stdout
+    arguments = f"-m typer redislock._commands utils docs --name {project} --title Commands".split()
+    page = subprocess.run([sys.executable, *arguments], check=True, capture_output=True, text=True).stdout
     page = re.sub(
         r"^Examples:\n((?:  .+\n)+)", r"**Examples**:\n\n```console\n\1```\n", page, flags=re.MULTILINE
     )
