@@ -1,5 +1,7 @@
 """Greenlets withdraw from one account with WATCH, and retry after conflicts.
 
+    pip install gevent
+
 This works with and without monkey patching. Connects to REDISLOCK_URL, else to localhost:6379, where
 `redislock serve` starts a server.
 """
