@@ -159,8 +159,11 @@ def open_url(
 
 
 def check_process_of(connection: sa.Connection) -> None:
-    """Raise an error if a client has opened or used this connection in another process."""
-    if connection.info.setdefault(_PROCESS, os.getpid()) != os.getpid():
+    """Raise an error if this connection is known to belong to another process."""
+    _engines_of_application.add(connection.engine)  # for later forks: it need not be the client's engine
+    pooled: Any = connection.connection
+    pool = pooled._pool  # noqa: SLF001 - after `dispose`, no public attribute has the old pool
+    if pool in _pools_of_parent or connection.info.setdefault(_PROCESS, os.getpid()) != os.getpid():
         raise ConfigurationError(
             "connection was opened before this process was forked, so two processes would share it; open a "
             "new one in the child, and if the engine is your own, first call engine.dispose(close=False)"

@@ -168,6 +168,37 @@ def test_a_child_cannot_use_a_connection_of_its_parent(url, engine, user):
         run_in_child(withdraw)
 
 
+@on_both
+def test_dispose_does_not_make_a_session_of_the_parent_usable(engine, user):
+    def dispose_and_withdraw():
+        engine.dispose(close=False)
+        with pytest.raises(ConfigurationError, match="opened before this process was forked"):
+            client.withdraw(user, 1, connection=session)
+
+    client = sql.connect(engine, **LIMITS)
+    assert client.balance(user) == 100
+    with Session(engine) as session:
+        session.execute(sa.select(1))
+        run_in_child(dispose_and_withdraw)
+
+
+@on_both
+def test_a_child_must_dispose_of_an_engine_that_a_call_knows_only_by_its_connection(url, engine, user):
+    def dispose_and_withdraw():
+        sessions = [Session(engine), Session(engine)]
+        for each in sessions:
+            with pytest.raises(ConfigurationError, match=r"engine.dispose\(close=False\)"):
+                client.withdraw(user, 1, connection=each)
+        engine.dispose(close=False)
+        with engine.begin() as connection:
+            assert client.withdraw(user, 1, connection=connection)
+
+    with sql.connect(url, **LIMITS) as client:
+        with engine.connect() as used, engine.connect():
+            assert client.balance(user, connection=used) == 100
+        run_in_child(dispose_and_withdraw)
+
+
 # --- event loops
 
 
