@@ -126,6 +126,17 @@ def test_redis_is_down_and_returns_empty(app, own_server, caplog):
     assert (ask(app, "c"), usage(app)) == ("insufficient", (2 * COST, 2 * COST))
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP])
+def test_first_request_after_a_failure_of_redis_is_unavailable(app, own_server, failure):
+    assert ask(app, "a") == "ok"
+    os.kill(own_server.pid, failure)
+    try:
+        assert ask(app, "b") == "unavailable"
+    finally:
+        own_server.kill()
+
+
 # --- stock ----------------------------------------------------------------------------------------
 
 
