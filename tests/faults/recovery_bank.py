@@ -36,6 +36,8 @@ class Bank:
         self._sample = client.stock(f"{tag}sample")
         self._calls = client.quota(f"{tag}calls", 50, "day")
         self._loaded = client.quota(f"{tag}calls", 50, timedelta(seconds=2), create=False)
+        self._prepaid = client.quota(f"{tag}calls", 50, None, create=False)
+        self._debtor = f"{tag}debtor"
         self._changes: dict[str, dict[Any, int]] = {}
         """What a request adds to each budget, by idempotency key."""
         self._deliveries: dict[str, int] = {}
@@ -58,6 +60,7 @@ class Bank:
         """Make one random call. `key` is a new id."""
         weights = {self._change: 6, self._reserve: 4, self._settle: 5, self._refund: 4, self._repeat: 2}
         weights |= {self._deliver: 1, self._use_guest: 4, self._use_sample: 3, self._use_quota: 2}
+        weights |= {self._use_debtor: 1, self._refund_quota: 1}
         [kind] = choose.choices(list(weights), list(weights.values()))
         with contextlib.suppress(
             redislock.OutcomeUnknownError, redislock.NotReplicatedError, redislock.ConnectionError
@@ -191,6 +194,8 @@ class Bank:
         stock.set(9, if_missing=True, acks=acks)
         hold = choose.choice((SHORT / 30, 600))
         reserve = functools.partial(client.reserve, {stock: 2, limit: 2}, key, hold=hold, acks=acks)
+        if choose.random() < 0.3:
+            reserve = functools.partial(stock.reserve, 2, key, user=NAMES[1], hold=hold, acks=acks)
         reservation = reserve()
         calls = [
             lambda: reservation.__exit__(None, None, None) if choose.random() < 0.5 else None,
@@ -210,6 +215,26 @@ class Bank:
         if quota is self._loaded:
             quota.load(choose.choice((0, 7)), at=datetime.now(UTC))
         choose.choice([quota.peek, quota.reset, quota.acquire])()
+
+    def _refund_quota(self, choose: random.Random, key: str, acks: Any) -> None:
+        """Refund more than a quota has used since its reset, while a reservation is open."""
+        client, quota = self._client, choose.choice((self._calls, self._loaded, self._prepaid))
+        client.move({quota: -5}, idempotency_key=f"{key} earlier", acks=acks)
+        quota.reset()
+        client.reserve(quota, 3, key, hold=choose.choice((SHORT, 600)), acks=acks)
+        client.refund(quota, f"{key} earlier", acks=acks)
+        if choose.random() < 0.7:
+            choose.choice((client.confirm, client.cancel))(quota, key, acks=acks)
+
+    def _use_debtor(self, choose: random.Random, key: str, acks: Any) -> None:
+        """Charge more than an account has, and refund its deposit. Only here, floors refuse anything."""
+        client, debtor = self._client, self._debtor
+        client.init(debtor, 0, acks=acks)
+        client.deposit(debtor, 5, idempotency_key=f"{key} deposit", acks=acks)
+        client.reserve(debtor, 5, key, hold=600, acks=acks)
+        client.confirm(debtor, key, 9, floor=choose.choice((None, -2, -20)), acks=acks)
+        client.reserve(debtor, 5, key, hold=600, acks=acks)
+        client.refund(debtor, f"{key} deposit", floor=choose.choice((None, -20)), acks=acks)
 
     def check(self) -> None:
         """Compare the balances with the stored results. No other thread may call meanwhile."""

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from changes import HOLD, wait_for_six_digits
+from waiting import wait_until
 
 # Each function prepares a new name with `direct`. It returns the call of `client`, and its check.
 
@@ -65,11 +66,59 @@ def cancel_after_block(client, direct, name):
     return functools.partial(client.cancel, stock, "r"), check
 
 
+def cancel_after_hold(client, direct, name):
+    stock = direct.stock(name)
+    stock.set(5)
+    assert stock.reserve(2, "r", hold=0.001, user="ann")
+    wait_until(lambda: direct.outcome(stock, "r").state == "expired")
+
+    def check(result):
+        assert (result.state, direct.outcome(stock, "r").state, stock.level()) == ("expired", "cancelled", 5)
+
+    return functools.partial(client.cancel, stock, "r"), check
+
+
+def refund_into_debt(client, direct, name):
+    direct.init(name, 0)
+    assert direct.deposit(name, 30, idempotency_key="d")
+    assert direct.withdraw(name, 20)
+
+    def check(result):
+        second = direct.refund(name, "d", idempotency_key="second", floor=-99)
+        assert (result.status, second.status, direct.balance(name)) == ("ok", "insufficient", -20)
+
+    return functools.partial(client.refund, name, "d", idempotency_key="first", floor=-99), check
+
+
+def refund_after_reset(client, direct, name):
+    quota = direct.quota(name, 10, None, create=False)
+    quota.reset()
+    assert direct.move({quota: -2}, idempotency_key="m")
+    quota.reset()
+    assert direct.reserve(quota, 5, "r", hold=HOLD)
+
+    def check(result):
+        assert (result.status, quota.peek().used) == ("ok", 3)
+        assert direct.cancel(quota, "r").balance == 10
+
+    return functools.partial(client.refund, quota, "m"), check
+
+
+CASES = [
+    load,
+    confirm_with_floor,
+    refund_deposit,
+    reserve_after_set,
+    cancel_after_block,
+    cancel_after_hold,
+    refund_into_debt,
+    refund_after_reset,
+]
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("direction", ["request", "reply"])
-@pytest.mark.parametrize(
-    "case", [load, confirm_with_floor, refund_deposit, reserve_after_set, cancel_after_block]
-)
+@pytest.mark.parametrize("case", CASES)
 def test_call_has_its_effect_once_after_any_cut(case, direction, proxy, connect, server, user):
     client, direct = connect(proxy.url), connect(server.url)
     names = (f"{user}-{number:05}" for number in itertools.count())

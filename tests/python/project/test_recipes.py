@@ -129,6 +129,13 @@ def test_repetition_of_a_killed_request_gets_the_whole_hold(recipes, client, up_
     assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
 
 
+def test_repetition_can_be_killed_after_each_of_its_calls(recipes, client, up_to):
+    up_to()
+    for call in range(1, recipes.calls_of(up_to) + 1):
+        recipes.kill_after(call, up_to)
+        assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
+
+
 def test_simultaneous_repetitions_share_one_reservation(client, up_to):
     with ThreadPoolExecutor(8) as threads:
         assert set(threads.map(up_to, ["req"] * 16)) == {(60, "reserved")}
