@@ -122,7 +122,7 @@ class Call(Generic[T]):
                 )
             check_process_of(given)
             if self.task is not None:
-                for event in _ENDS:
+                for event in (*_ENDS, "before_cursor_execute"):
                     sa.event.listen(given, event, _wait_for_call)
             # A lock timeout must not become a status: the caller could commit half of a payment.
             return self._run(Savepoint(given, self._limits()))
@@ -265,8 +265,10 @@ async def wait_until_unused(used: object, seconds: float = math.inf) -> None:
 def _wait_for_call(connection: sa.Connection, *_: object) -> None:
     """Delay a commit or rollback of another task, so that it applies to the whole call.
 
-    This happens after an error in `asyncio.gather`, which leaves its other tasks running. A check before each
-    statement is not enough: the driver may already have queued it behind the rollback.
+    This happens after an error in `asyncio.gather`, which leaves its other tasks running. A check before
+    each statement is not enough: the driver may already have queued it behind the rollback.
+
+    Delay the statements of other tasks, too, because the call's rollback to its savepoint would undo them.
     """
     call = calls_in_progress.get(connection)
     if call is not None and call.task is not asyncio.current_task():

@@ -70,6 +70,25 @@ def test_a_second_task_on_a_connection_raises_after_the_first_has_ended(url, use
     asyncio.run(run())
 
 
+@on_both
+@pytest.mark.parametrize("order", [list, reversed], ids=["call first", "statements first"])
+def test_a_refusal_does_not_undo_the_statements_of_another_task(url, user, order):
+    async def insert(connection):
+        for _ in range(10):
+            await connection.execute(sa.text("INSERT INTO notes VALUES (1)"))
+
+    async def run():
+        async with async_sql.connect(url, **LIMITS) as client, client.engine.begin() as connection:
+            await connection.execute(sa.text("CREATE TEMPORARY TABLE notes (number INTEGER)"))
+            for expected in (10, 20, 30):
+                refusal = client.withdraw(user, 1000, connection=connection)
+                await asyncio.gather(*order([refusal, insert(connection)]))
+                assert await connection.scalar(sa.text("SELECT count(*) FROM notes")) == expected
+            assert len(connection.sync_connection.dispatch.before_cursor_execute) == 1, "one for all calls"
+
+    asyncio.run(run())
+
+
 @on_sqlite
 def test_a_connection_is_in_use_for_all_clients_and_sessions(engine, user):
     client, other, refused = sql.connect(engine), sql.connect(engine), []
