@@ -33,7 +33,7 @@ class Shop:
 
     @contextlib.contextmanager
     def transaction(self, level="READ COMMITTED"):
-        with psycopg.connect(self.url) as db:
+        with contextlib.closing(psycopg.connect(self.url)) as db, db:  # a failed COMMIT would leave it open
             db.execute(f"SET TRANSACTION ISOLATION LEVEL {level}")
             yield db
 
