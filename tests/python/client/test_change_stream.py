@@ -1,4 +1,4 @@
-"""The option `backlog` of clients with `change_stream=True`."""
+"""Clients with `change_stream=True`: the first entry, and the option `backlog`."""
 
 import pytest
 from client_adapters import on_server
@@ -32,3 +32,15 @@ def test_changes_are_refused_while_the_stream_is_full(connect, raw, user, name):
     assert client.refund("ann", "open")
     raw.delete(f"{user}:changes")
     assert CALLS[name](client, "ann", "key").status == "ok"
+
+
+@on_server
+@pytest.mark.parametrize("name", [name for name in CALLS if name != "reserve"])
+def test_first_change_creates_the_stream(connect, raw, user, name):
+    """All keys are as in the usual case, so only the option keeps a script from its short path."""
+    client = connect(prefix=user, change_stream=True)
+    client.init("ann", 100)
+    client.make("stock", "ann").set(1)
+    raw.delete(f"{user}:changes")
+    assert CALLS[name](client, "ann", "key")
+    assert raw.xlen(f"{user}:changes") == 1
