@@ -58,7 +58,9 @@ def compare(relay: Relay) -> Comparison:
     """Compare, and copy the waiting entries. If a relay would refuse, write to neither side."""
     state, view = commands.retry(commands.read_complete, relay, any_owner=True)
     if not refusals.is_in_use(state, view) and not commands.retry(_find_refusal, relay, view):
-        raise RefusedError("Redis must be restored first; run `redislock relay` with the same options")
+        raise RefusedError(
+            "Redis must be restored first; run `redislock relay --database URL` with the same other options"
+        )
     found = compare_without_copying(relay, state, view)
     try:
         for _ in range(0 if found.refusal else commands.ATTEMPTS):  # keys that always change are left out
