@@ -85,10 +85,10 @@ NONSENSE: list[Value] = [*NUMBERS, *WORDS, *TEXTS, *map(Encoded, SPECIAL), *LIST
 class Upstream(threading.local):
     """The connection to the real server. `FakeServer` has one thread for each connection of a client."""
 
-    def __init__(self, address: tuple[str, int], opened: list[socket.socket]) -> None:
+    def __init__(self, address: tuple[str, int], opened: list[socket.socket | BinaryIO]) -> None:
         self.socket = socket.create_connection(address)
-        opened.append(self.socket)
         self.replies = self.socket.makefile("rb")
+        opened += [self.socket, self.replies]  # the socket stays open until its file is closed, too
         self.previous = b""
 
     def run(self, command: list[bytes]) -> Value:
@@ -102,7 +102,7 @@ class FuzzedReplies:
 
     def __init__(self, url: str, seed: int, damaged: float) -> None:
         parsed = urllib.parse.urlsplit(url)
-        self._opened: list[socket.socket] = []
+        self._opened: list[socket.socket | BinaryIO] = []
         self._upstream = Upstream((parsed.hostname, parsed.port), self._opened)
         self._random = random.Random(seed)
         self._damaged = damaged
