@@ -59,8 +59,13 @@ def test_statements_about_strategies_match_the_results(measured):
     # "naive is fast", and loses money
     assert measured("naive", "naive", "rate") > measured("users-64", "lua", "rate")
     assert 0.5 < measured("naive", "naive", "lost") < 1
-    # lua "is the fastest and simplest"
-    for row in ("users-64", "accounts", "accounts-rtt-0.5", "accounts-rtt-2"):
+    # With many accounts, "the runs of lock and lua overlap"
+    rates = importlib.import_module("bench.report").load()["accounts"]["clients"]
+    lua, lock = rates["lua"]["rate"], rates["lock"]["rate"]
+    assert max(min(lua), min(lock)) < min(max(lua), max(lock))
+    assert measured("accounts", "lua", "rate") > measured("accounts", "watch", "rate")
+    # lua is "the fastest with a busy account or a distant server"
+    for row in ("users-64", "accounts-rtt-0.5", "accounts-rtt-2"):
         assert all(measured(row, "lua", "rate") > measured(row, name, "rate") for name in others)
     # Storing the result for an idempotency key "takes time"
     assert measured("server-key", "redislock", "server_cpu") > measured("server", "redislock", "server_cpu")
