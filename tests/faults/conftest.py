@@ -15,7 +15,17 @@ from proxy import Proxy
 from waiting import wait_until
 
 import redislock
-from redislock._servers.redis import ServerProgram, find_server
+from redislock._servers.redis import ServerProgram, find_server, send_command
+
+
+@pytest.fixture(autouse=True)
+def flush_scripts(request):
+    """Let each test begin without the scripts that earlier tests have sent to the shared server.
+
+    An unknown script needs a second round trip, so a fault would hit other bytes in each order of the tests.
+    """
+    if "server" in request.fixturenames:
+        assert send_command(request.getfixturevalue("server").socket, "SCRIPT FLUSH", timeout=30) == "OK"
 
 
 @pytest.fixture

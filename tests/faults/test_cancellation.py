@@ -139,7 +139,8 @@ async def test_cancel_while_queueing_for_a_connection(proxy, raw, user):
 
 async def test_lock_is_released_after_wait_for_times_out_or_coroutine_is_closed(proxy, raw, user):
     async with redislock.asyncio.Client(proxy.url, **OPTIONS) as client:
-        await client.init(user, 100)
+        await client.init(user, 101)
+        await client.withdraw_lua(user, 1)  # so that the server knows the scripts
         await client.withdraw_lock(user, 1)
         proxy.hold("reply")
         for strategy in WITHDRAWALS:

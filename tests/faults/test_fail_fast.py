@@ -150,10 +150,12 @@ def test_client_reconnects_if_its_loop_runs_only_during_calls(gap, proxy, user):
 
 
 def test_call_that_has_sent_a_request_waits(client, proxy, user):
+    client.withdraw("nobody", 1)  # so that the server knows the script
     proxy.refuse()
     proxy.cut("reply", 0)
     come_back_later(proxy)
-    assert client.withdraw(user, 1, idempotency_key="key").balance == 99
+    result = client.withdraw(user, 1, idempotency_key="key")
+    assert (result.balance, result.replayed) == (99, True)
 
 
 def test_calls_that_finish_something_wait(client, down, user):

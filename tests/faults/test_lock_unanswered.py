@@ -128,6 +128,8 @@ def test_inner_with_block_releases_its_own_permit(proxy, connect, raw, name):
 async def test_unanswered_release_in_asyncio(proxy, raw, name):
     async with redislock.asyncio.Client(proxy.url) as client:
         lock = client.lock(name, reentrant=True)
+        async with lock:  # so that the server knows the scripts
+            pass
         held = await lock.acquire()
         proxy.hold("reply")
         with short_release_timeout(), pytest.raises(redislock.Error):

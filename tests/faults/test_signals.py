@@ -16,6 +16,7 @@ INTERRUPTED = """
     client, user, amount = redislock.Client(sys.argv[1], timeout=20), sys.argv[2], 1
     for strategy in ("lua", "watch", "lock"):
         client.withdraw(user, 1, strategy=strategy)
+    client.deposit(user, 1)  # now the server knows all scripts
     withdraw = lambda strategy: client.withdraw(user, 1, strategy=strategy, wait=20)
     calls = {
         "balance": lambda: client.balance(user),

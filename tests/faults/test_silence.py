@@ -150,6 +150,7 @@ def test_late_reply_is_not_assigned_to_another_call(operation, proxy, user, prox
 async def test_late_replies_of_cancelled_calls_are_discarded(proxy, user):
     async with redislock.asyncio.Client(proxy.url) as client:
         await client.init(user, 10**6)
+        await client.withdraw_lua("nobody", 1)  # so that the server knows the script
         for number in range(20):
             await client.init(f"{user}-{number}", number)
         proxy.hold("reply")
@@ -174,7 +175,8 @@ async def test_late_replies_of_cancelled_calls_are_discarded(proxy, user):
 
 def test_short_timeout_does_not_affect_other_callers(proxy, connect, raw, user):
     client = connect(proxy.url, timeout=0.3)
-    client.init(user, 100)
+    client.init(user, 99)
+    client.deposit(user, 1)  # so that the server knows both scripts
     client.withdraw_lua(user, 1)
     connections = proxy.accepted
     proxy.hold("reply", new_connections=False)
@@ -183,7 +185,7 @@ def test_short_timeout_does_not_affect_other_callers(proxy, connect, raw, user):
         in_background(lambda: client.deposit(user, 1, timeout=10)),
         in_background(lambda: client.balance("nobody", timeout=10)),
     ]
-    wait_until(lambda: raw.llen(client.keys(user)["history"]) == 3)  # both changes use the old connection
+    wait_until(lambda: raw.llen(client.keys(user)["history"]) == 4)  # both changes use the old connection
     with pytest.raises(OutcomeUnknownError):
         client.withdraw_lua(user, 1, timeout=0.15)
     assert client.withdraw_lua(user, 1, timeout=0.15).status == "ok"  # on a new connection
@@ -197,7 +199,7 @@ def test_short_timeout_does_not_affect_other_callers(proxy, connect, raw, user):
     assert proxy.accepted > connections
     # The withdrawal that timed out was applied, as the history shows.
     balance = client.balance(user)
-    assert balance == 100 + sum(each.amount for each in client.history(user))
+    assert balance == 99 + sum(each.amount for each in client.history(user))
     assert balance == 100 - 1 - 1 + 1 - 1 - 1
 
 
