@@ -10,7 +10,7 @@ from redislock.recovery.entries import ZERO, images_of
 from redislock.recovery.errors import BusyError, ConflictError, RefusedError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from redislock.recovery.relay import Relay
     from redislock.recovery.schema import State
@@ -54,11 +54,24 @@ def read_complete(
     return state, view
 
 
+def read_batches(relay: Relay, first: View) -> Iterator[View]:
+    """Yield a view, and then views with the other entries that were waiting. This copies nothing."""
+    view = first
+    yield view
+    while view.entries and (after := view.entries[-1].position) < first.last:
+        view = relay.stream.read("", relay.batch, first, after)
+        yield view._replace(copied=max(view.copied, after))  # as a relay will see it
+
+
 def find_refusal(relay: Relay, state: State | None, view: View) -> str:
     """Return why a relay would not restore this Redis, or an empty string. This writes nothing."""
     try:
         relay.check(state, view)
         images_of(view.entries)
+        if state and refusals.follows(state, view):
+            for each in read_batches(relay, view):
+                refusals.check_gap(relay.stream, state, each)
+                images_of(each.entries)
     except RefusedError as error:
         return str(error)
     return str(refusals.stale_copy(relay.tables, state.stale)) if state and state.stale else ""

@@ -69,7 +69,7 @@ def compare(relay: Relay) -> Comparison:
                 break
             again = _compare_keys(relay, view, found.changing)
             found.differences, found.changing = found.differences + again.differences, again.changing
-    except RefusedError as error:  # a later batch of entries has a gap, or cannot be read
+    except RefusedError as error:  # meanwhile, an entry was deleted or damaged
         found.refusal = str(error)
     return found
 
@@ -127,14 +127,10 @@ def _find_changed(relay: Relay, since: State, expected: View, keys: Iterable[str
 def _read_waiting(relay: Relay, expected: View) -> Iterator[View]:
     """Yield views with the entries that exist now, as far as they continue the copy."""
     state, view = commands.retry(commands.read, relay, expected, any_owner=True)
-    last, follows = view.last, state is not None and refusals.follows(state, view)
-    while follows and view.entries and not refusals.has_gap(view):
-        yield view
-        after = view.entries[-1].position
-        if after >= last:
-            return
-        view = relay.stream.read("", relay.batch, expected, after)
-        view = view._replace(copied=max(view.copied, after))
+    if state is not None and refusals.follows(state, view):
+        yield from itertools.takewhile(
+            lambda each: not refusals.has_gap(each), commands.read_batches(relay, view)
+        )
 
 
 def _alive(image: Image | None, at: float) -> Image | None:

@@ -105,6 +105,11 @@ def check(stream: Stream, tables: Tables, state: State | None, view: View) -> No
         _check_restore(stream, tables, state, view)
     if state.address != stream.address and not follows(state, view):
         _check_move(tables, state, view)
+    check_gap(stream, state, view)
+
+
+def check_gap(stream: Stream, state: State, view: View) -> None:
+    """Refuse if entries are missing that no relay has copied."""
     if has_gap(view):
         # The mark of a complete copy stores this advice, so it must still be right after a loss.
         advice = _CHOOSE if state.complete else f"run `{TRUST_REDIS}`"

@@ -155,7 +155,7 @@ class Relay:
         if state is None:
             return self.append(view)
         if state.address != self.stream.address:
-            self.tables.update(state, address=self.stream.address)
+            self._move(state, view)
             return True
         self.may_move = False  # otherwise, two relays could move the accounts back and forth
         if state.stale:
@@ -164,6 +164,15 @@ class Relay:
             return self.copy(state, view)
         self._recover(state, view)
         return True
+
+    def _move(self, state: State, view: View) -> None:
+        """Do the next step of giving the copy to this server."""
+        if view.has_guard("open") and not refusals.follows(state, view):
+            # The restore would undo what clients change after the check. So stop them, and check again.
+            self.tables.check(state)
+            self.stream.close(view, "closed")
+        else:
+            self.tables.update(state, address=self.stream.address)
 
     def append(self, view: View) -> bool:
         """Copy the changes of one batch, but no keys. Return False if the stream is empty."""

@@ -105,4 +105,7 @@ def _mark_and_switch_off(relay: Relay) -> str:
     relay.stream.call("switch_off", view)
     if refusals.follows(state, view):
         return ""
-    return "if Redis has lost data, only the copy has it now; `redislock reconcile` shows the differences"
+    return (
+        "if Redis has lost data, only the copy has it now; `redislock reconcile` shows the differences. If "
+        "the relays use another database, run this command with that one, too, before you start them"
+    )

@@ -1,5 +1,6 @@
 """A relay has the wrong database or the wrong server. It restores no old balances, and says why."""
 
+import contextlib
 import json
 import time
 
@@ -24,6 +25,7 @@ from sql_query import query
 
 import redislock
 from redislock._servers.redis import TemporaryServer
+from redislock.recovery import switching
 from redislock.recovery.errors import RefusedError
 from redislock.recovery.reconcile import trust_database, trust_redis
 
@@ -205,6 +207,49 @@ def test_moving_back_does_not_undo_the_changes_of_production(
     cli("reconcile", "--trust", "redis", "--moved", "--yes", "--database", database)
     finish(relay)
     assert (bank.balance("ann"), relay.tables.count_late()) == (40, 0)
+
+
+@pytest.mark.parametrize(("moment", "timeout"), [("check", 30), ("update", 1)])
+def test_withdrawal_during_a_move_is_not_undone(
+    bank, make_relay, own_server, spare, monkeypatch, copied_ann, moment, timeout
+):
+    finish(make_relay(spare.url, moved=True))
+    back, paid = make_relay(moved=True), []
+
+    def withdraw():
+        with (
+            redislock.Client(own_server.url, recovery=True, timeout=timeout) as client,
+            contextlib.suppress(TimeoutError),  # if the relay lets clients wait
+        ):
+            paid.append(client.withdraw("ann", 60))
+
+    before_next(monkeypatch, back if moment == "check" else back.tables, moment, withdraw)
+    if moment == "check":
+        assert "--moved would undo" in refusal(back)
+        trust_redis(back, print)
+    finish(back)
+    assert (bank.balance("ann"), back.tables.count_late()) == (40 if paid else 100, 0)
+
+
+@pytest.mark.parametrize(("damage", "message"), [("gap", "were deleted"), ("junk", "cannot be read")])
+def test_deployment_checks_all_waiting_entries(bank, make_relay, raw, copied_ann, damage, message):
+    for _ in range(6):
+        assert bank.withdraw("ann", 1)
+    assert not switching.enable(make_relay(batch=2))
+    if damage == "gap":
+        raw.xdel(STREAM, raw.xrange(STREAM)[-1][0])
+    else:
+        raw.xadd(STREAM, {"writes": "junk"})
+    with pytest.raises(RefusedError, match=message):
+        switching.enable(make_relay(batch=2))
+
+
+def test_repeated_disable_warns_that_it_cannot_check_the_database(bank, relay, make_relay, old_database):
+    assert bank.withdraw("ann", 60)
+    finish(relay)
+    with pytest.raises(RefusedError, match="lacks changes"):
+        switching.disable(make_relay(database=old_database))
+    assert "another database" in switching.disable(make_relay(database=old_database))
 
 
 def test_late_transfers_can_be_handled_as_documented(
