@@ -74,6 +74,7 @@ def test_report_is_what_race_prints(page, run):
     assert page("races-in-sql.md")["text"][0] in re.sub(r"(?m)^E( {7}(AssertionError: )?| *$)", "", output)
 
 
+@pytest.mark.timing
 def test_django_with_migrations(page, project, run):
     run("django-admin startproject mysite .")
     with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
@@ -90,6 +91,7 @@ def test_django_with_migrations(page, project, run):
     assert "no serial order" in run("pytest --ds=mysite.settings shop")
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("lock", ["", "FOR UPDATE"])
 def test_asyncpg(race, lock):
     async def connect():

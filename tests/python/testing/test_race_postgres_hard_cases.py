@@ -170,3 +170,33 @@ def test_scripts_statements_and_commands_without_keys_count_as_shared(race, run)
         assert count_runs(lambda key: r.eval("return 1", 1, key)) == shared
         assert count_runs(r.keys) == shared
         assert count_runs(lambda key: run(f"SELECT '{key}'")) == shared
+
+
+@pytest.mark.parametrize("cause", ["thread", "bare except"])
+def test_search_ends_if_a_crashed_caller_cannot_be_stopped(race, run, cause):
+    """Its retries would change the data of `check` and of later runs."""
+    has_ended, threads, checked = [], [], []
+
+    def charge_twice():
+        threads.append(threading.current_thread())
+        while not has_ended:
+            try:
+                return run() + run()
+            except:  # noqa: E722
+                pass
+        return None
+
+    def pay():
+        worker = threading.Thread(target=charge_twice, daemon=True)
+        worker.start()
+        worker.join()
+
+    caller = pay if cause == "thread" else charge_twice
+    try:
+        with pytest.raises(AssertionError, match="A is still running after its crash"):
+            race(caller, run, order="AAA!", check=lambda *_: checked.append(1), timeout=5)
+    finally:
+        has_ended.append(True)
+        for each in threads:
+            each.join(LONG)
+    assert not checked

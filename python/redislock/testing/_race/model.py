@@ -122,6 +122,8 @@ class Run:
     timeline: list[Step | Event] = dataclasses.field(default_factory=list)
     outcomes: dict[str, Outcome] = dataclasses.field(default_factory=dict)
     hanging: list[str] = dataclasses.field(default_factory=list)
+    unstopped: list[str] = dataclasses.field(default_factory=list)
+    """The callers that were still running at the timeout, although they had crashed."""
     data: list[Entry] = dataclasses.field(default_factory=list)
     expiring_keys: set[str] = dataclasses.field(default_factory=set)
     """The keys of all strings that have had an expiry during the run."""

@@ -122,6 +122,8 @@ class Scheduler:
             self._sql.refuses = True
             self._stop_holding(self._proxy.disconnect, self._sql.disconnect)  # a blocking command could hang
             self._wait(lambda: all(each.outcome for each in unfinished), self._deadline - time.monotonic())
+            crashed = [each for each in unfinished if each.name not in self._run.hanging]
+            self._run.unstopped = [each.name for each in crashed if not each.outcome]
             self._database.swap()
             self._sql.refuses = False
         self._stop_holding(self._proxy.forward, self._sql.answer)

@@ -28,6 +28,11 @@ def find_defect(run: Run, waiters: str = "") -> str:
     """Return why a run is wrong whatever its results are, or an empty string. `waiters` need not end."""
     if set(run.hanging) - set(waiters):
         return f"{' and '.join(run.hanging)} did not end within the timeout"
+    if run.unstopped:
+        return (
+            f"{run.unstopped[0]} is still running after its crash, and could change the data of later runs. "
+            'Limit its retries, or leave "crash" out of faults='
+        )
     for name, outcome in run.outcomes.items():
         error = outcome.value  # pytest.fail raises an error that is no Exception
         if outcome.raised and (isinstance(error, _BUGS) or not isinstance(error, Exception)):
