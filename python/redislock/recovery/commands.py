@@ -55,23 +55,23 @@ def read_complete(
 
 
 def read_batches(relay: Relay, first: View) -> Iterator[View]:
-    """Yield a view, and then views with the other entries that were waiting. This copies nothing."""
+    """Yield `first`, and then the remaining batches up to `first.last`. This copies nothing."""
     view = first
     yield view
     while view.entries and (after := view.entries[-1].position) < first.last:
         view = relay.stream.read("", relay.batch, first, after)
-        yield view._replace(copied=max(view.copied, after))  # as a relay will see it
+        yield view._replace(copied=max(view.copied, after))  # as if the earlier batches were copied
 
 
 def find_refusal(relay: Relay, state: State | None, view: View) -> str:
     """Return why a relay would not restore this Redis, or an empty string. This writes nothing."""
     try:
         relay.check(state, view)
-        images_of(view.entries)
-        if state and refusals.follows(state, view):
-            for each in read_batches(relay, view):
+        # During a restore, the cursor changes with each batch, so a second read would fail.
+        for each in [view] if view.cursor else read_batches(relay, view):
+            if state is not None:
                 refusals.check_gap(relay.stream, state, each)
-                images_of(each.entries)
+            images_of(each.entries)
     except RefusedError as error:
         return str(error)
     return str(refusals.stale_copy(relay.tables, state.stale)) if state and state.stale else ""

@@ -122,9 +122,10 @@ def _check_move(tables: Tables, state: State, view: View) -> None:
     """Refuse a server that has been in use while the copy belonged to another one."""
     has_newer_entries = view.last > tables.epoch_ends(state).get(view.token, ZERO)
     if has_newer_entries or (view.entries and tables.find_late(state, view.entries)):
+        waiting = "" if view.has_guard("open") else "Calls wait until you trust one side. "
         raise RefusedError(
             f"this Redis has changes that --moved would undo, because the copy was used at {state.address}. "
-            f"If this one is right, run `{TRUST_REDIS} --moved`; otherwise `{TRUST_DATABASE} --moved`"
+            f"{waiting}If this one is right, run `{TRUST_REDIS} --moved`; if not, `{TRUST_DATABASE} --moved`"
         )
 
 

@@ -167,9 +167,11 @@ class Relay:
 
     def _move(self, state: State, view: View) -> None:
         """Do the next step of giving the copy to this server."""
-        if view.has_guard("open") and not refusals.follows(state, view):
-            # The restore would undo what clients change after the check. So stop them, and check again.
-            self.tables.check(state)
+        # A slow relay can still open a guard whose epoch has begun.
+        may_open = view.has_guard("closed") and view.guard.token in self.tables.epoch_ends(state)
+        if (view.has_guard("open") or may_open) and not refusals.follows(state, view):
+            # The restore would undo new changes. So stop the clients; the next step looks for changes again.
+            self.tables.update(state)  # fails if the database is read-only
             self.stream.close(view, "closed")
         else:
             self.tables.update(state, address=self.stream.address)

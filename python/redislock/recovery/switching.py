@@ -107,5 +107,5 @@ def _mark_and_switch_off(relay: Relay) -> str:
         return ""
     return (
         "if Redis has lost data, only the copy has it now; `redislock reconcile` shows the differences. If "
-        "the relays use another database, run this command with that one, too, before you start them"
+        "the relays use another database, stop them, and run this command with their database"
     )

@@ -12,10 +12,12 @@ from relay_steps import (
     contents,
     crash,
     decline,
+    execute,
     finish,
     go_back,
     interrupt,
     refusal,
+    step_until,
     switch_on,
 )
 
@@ -160,3 +162,29 @@ def test_copy_that_became_complete_meanwhile_is_not_deleted_after_a_loss(
         assert switch_on(second) == ""
     trust_database(relay, print)
     assert bank.balance("ann") == 40
+
+
+def test_frozen_relay_cannot_open_a_server_during_a_move(relay, make_relay, raw, monkeypatch, copied_ann):
+    """Clients could then change balances, which the restore after the move would undo."""
+    open_server, delayed = relay.stream.open, []
+    monkeypatch.setattr(relay.stream, "open", lambda *arguments: delayed.append(arguments))
+    raw.flushall()
+    step_until(relay, lambda: delayed)
+    with TemporaryServer() as spare:
+        finish(make_relay(spare.url, moved=True))
+    back = make_relay(moved=True)
+    step_until(back, lambda: back.tables.state().address == back.stream.address)
+    with pytest.raises(ConflictError):
+        open_server(*delayed[0])
+
+
+def test_move_does_not_stop_clients_if_the_database_refuses_writes(bank, make_relay, database, copied_ann):
+    with TemporaryServer() as spare:
+        finish(make_relay(spare.url, moved=True))
+    execute(
+        database,
+        "CREATE TRIGGER refuse BEFORE UPDATE ON redislock_relay_state BEGIN SELECT no_such_function(); END",
+    )
+    with pytest.raises(redislock.Error, match="no_such_function"):
+        finish(make_relay(moved=True))
+    assert bank.withdraw("ann", 60, timeout=5)

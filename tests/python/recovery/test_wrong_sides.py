@@ -209,7 +209,7 @@ def test_moving_back_does_not_undo_the_changes_of_production(
     assert (bank.balance("ann"), relay.tables.count_late()) == (40, 0)
 
 
-@pytest.mark.parametrize(("moment", "timeout"), [("check", 30), ("update", 1)])
+@pytest.mark.parametrize(("moment", "timeout"), [("check", 30), ("_recover", 1)])
 def test_withdrawal_during_a_move_is_not_undone(
     bank, make_relay, own_server, spare, monkeypatch, copied_ann, moment, timeout
 ):
@@ -223,18 +223,21 @@ def test_withdrawal_during_a_move_is_not_undone(
         ):
             paid.append(client.withdraw("ann", 60))
 
-    before_next(monkeypatch, back if moment == "check" else back.tables, moment, withdraw)
+    before_next(monkeypatch, back, moment, withdraw)
     if moment == "check":
-        assert "--moved would undo" in refusal(back)
+        assert "Calls wait until you trust" in refusal(back)
         trust_redis(back, print)
     finish(back)
     assert (bank.balance("ann"), back.tables.count_late()) == (40 if paid else 100, 0)
 
 
 @pytest.mark.parametrize(("damage", "message"), [("gap", "were deleted"), ("junk", "cannot be read")])
-def test_deployment_checks_all_waiting_entries(bank, make_relay, raw, copied_ann, damage, message):
+@pytest.mark.parametrize("is_old", [False, True])
+def test_enable_checks_all_waiting_entries(bank, relay, make_relay, raw, copied_ann, damage, message, is_old):
     for _ in range(6):
         assert bank.withdraw("ann", 1)
+    if is_old:
+        relay.tables.begin_epoch(relay.tables.state(), "newer")
     assert not switching.enable(make_relay(batch=2))
     if damage == "gap":
         raw.xdel(STREAM, raw.xrange(STREAM)[-1][0])

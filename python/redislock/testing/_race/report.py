@@ -53,7 +53,7 @@ def describe(
     ]
     lines[_MAX_LINES:] = ["  ..."] * (len(lines) > _MAX_LINES)
     parts = [problem, "\n".join(lines), ends]
-    if fault := run.fault:
+    if (fault := run.fault) and not run.unstopped:
         number = next(number for number, (_, group) in enumerate(groups, 1) if fault in group)
         parts.append(_explain(run, fault, number, faults))
     return "\n\n".join(filter(None, [*parts, f'Repeat it with order="{run.order}"']))

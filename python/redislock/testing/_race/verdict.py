@@ -31,7 +31,7 @@ def find_defect(run: Run, waiters: str = "") -> str:
     if run.unstopped:
         return (
             f"{run.unstopped[0]} is still running after its crash, and could change the data of later runs. "
-            'Limit its retries, or leave "crash" out of faults='
+            'Limit its retries and waits, raise timeout=, or leave "crash" out of faults='
         )
     for name, outcome in run.outcomes.items():
         error = outcome.value  # pytest.fail raises an error that is no Exception
