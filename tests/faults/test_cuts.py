@@ -107,6 +107,7 @@ def test_any_cut_of_a_new_connection(operation, direction, proxy, connect, raw, 
         with redislock.Client(proxy.url) as fresh:
             change(fresh, operation, user)
 
+    change_with_new_client()  # so that the server knows the scripts
     length = proxy.count_bytes(change_with_new_client)[direction]
     balance = first.keys(user)["balance"]
     for position in proxy.cut_positions(direction, length):
