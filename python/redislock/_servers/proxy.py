@@ -79,6 +79,8 @@ class Proxy:
         """Why the last connection to the server could not be opened."""
         self.scripts: dict[bytes, bytes] = {}
         """The scripts that clients have sent, by their SHA-1."""
+        self.ignored: set[bytes] = set()
+        """A command that has one of these arguments is replaced with PING."""
         self._address, self._timeout = address, timeout
         self._sockets: set[socket.socket] = set()
         self._closed = False
@@ -174,7 +176,9 @@ class Proxy:
         queued: list[Command] = []
         try:
             while True:
-                request = Request(_read_commands(client), client, server, queued)
+                sent = _read_commands(client)
+                commands = [each if self.ignored.isdisjoint(each) else (b"PING",) for each in sent]
+                request = Request(commands, client, server, queued)
                 self._note_scripts(request.commands)
                 names = {name.upper() for name, *_ in request.commands}
                 if request.commands[-2:] == _EMPTY_TRANSACTION and names > {b"MULTI", b"EXEC"}:

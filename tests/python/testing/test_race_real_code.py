@@ -273,3 +273,36 @@ def test_consumer_that_polls_does_not_outlive_its_run(race, r):
     race(
         consume, lambda: r.rpush("jobs", "mail"), check=lambda job, _: job == b"mail", faults=(), timeout=LONG
     )
+
+
+def test_lock_thread_does_not_release_for_a_crashed_caller(race, r):
+    """If its request arrived during the next run, it would also count as one of another caller."""
+
+    def buy():
+        with client.lock("lock", lease=LONG):
+            r.incr("sold")
+
+    def is_still_locked(*_):
+        time.sleep(0.5)  # the lock thread repeats the release at once
+        return bool(r.exists("lock"))
+
+    with redislock.Client() as client:
+        race(lambda: r.incr("visits"), buy, order="AABBB!", check=is_still_locked, timeout=LONG)
+
+
+@pytest.mark.parametrize("order", ["ABBA", "ABBA!"])
+def test_server_may_close_the_connection_of_a_held_request(race, r, order):
+    """For example, redislock sends CLIENT KILL for a connection that it has lost."""
+    ids = []
+
+    def buy():
+        with redis.Redis.from_url(race.url) as own, contextlib.suppress(redis.ConnectionError):
+            ids.append(own.client_id())
+            own.incr("sold")
+
+    def kill():
+        while ids:
+            r.client_kill_filter(_id=ids.pop())
+        r.incr("kills")
+
+    race(buy, kill, order=order, check=lambda *_: not r.exists("sold"), timeout=LONG)

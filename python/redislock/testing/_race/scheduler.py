@@ -7,7 +7,9 @@ belongs to the caller that has moved last, whichever connection or process it co
 from __future__ import annotations
 
 import collections
+import contextlib
 import dataclasses
+import re
 import time
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,7 +19,7 @@ from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move,
 from redislock.testing._race.statements import SqlRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from redislock._servers.proxy import Proxy, Request
     from redislock._servers.resp import Command
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 _BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
 _BLOCKING.update({b"BLMPOP": 1, b"BZMPOP": 1})
 _CRASHED: Final = Message(b"-ERR race: this caller has crashed\r\n", None)
+_LOCK_TOKEN: Final = re.compile(rb"[^:]+:\d+:[0-9a-f]{16}:[^/]*/[0-9a-f]{32}")  # see src/locks/identity.cpp
 _SLICE: Final = 0.05  # seconds
 
 
@@ -133,7 +136,19 @@ class Scheduler:
     ) -> None:
         self._proxy.holding = False
         while held := self._proxy.held:
-            (on_postgres if isinstance(held[0], SqlRequest) else on_redis)(held[0])
+            if isinstance(held[0], SqlRequest):
+                on_postgres(held[0])
+            else:
+                with self._disconnect_if_closed(held[0]):
+                    on_redis(held[0])
+
+    @contextlib.contextmanager
+    def _disconnect_if_closed(self, request: Request) -> Iterator[None]:
+        """Close the client's connection if the server has closed its side, for example after CLIENT KILL."""
+        try:
+            yield
+        except ConnectionError:
+            self._proxy.disconnect(request)
 
     # --- Who can continue ---
 
@@ -259,7 +274,9 @@ class Scheduler:
     def _round_trip(self, caller: Caller, step: Step) -> None:
         while (request := self._request_of(caller)) and not isinstance(request, SqlRequest):
             changes = self._database.count_changes()
-            replies = self._execute(request, caller)
+            replies: list[Message] = []
+            with self._disconnect_if_closed(request):
+                replies = self._execute(request, caller)
             step.commands = [*request.queued, *request.commands]
             step.replies = [each.value for each in replies]
             step.keys = self._database.keys_of(step.commands)
@@ -341,8 +358,18 @@ class Scheduler:
             if isinstance(request, SqlRequest):
                 self._sql.disconnect(request)
             else:
-                request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
+                with self._disconnect_if_closed(request):
+                    request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
+                self._ignore_lock_tokens(request)
                 self._proxy.answer(request, [_CRASHED] * len(request.commands))
             self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
             if time.monotonic() >= end:
                 break
+
+    def _ignore_lock_tokens(self, refused: Request) -> None:
+        """Keep redislock's lock thread from repeating the release of a caller that has crashed.
+
+        The repetition would free the lock. If it arrived in the next run, it would count for another caller.
+        """
+        for command in refused.commands:
+            self._proxy.ignored.update(filter(_LOCK_TOKEN.match, command))
