@@ -224,12 +224,11 @@ def test_no_renewal_is_sent_after_the_release(own_server, locker, name):
 def test_loss_is_noticed_before_the_lease_ends_on_the_server(proxy, server, locker, raw, name):
     client = locker(proxy.url)
     lease = 1.0
-    client.run(client.locks.extend(client.acquire(name + "3"), lease, False, 30))  # loads the script
     held = client.acquire(name, lease=lease, renew=True)
     other = client.acquire(name + "2", lease=lease, watched=True)
     waiting = in_background(lambda: client.run(client.locks.wait_lost(held, 30.0)))
-    before = proxy.received["reply"]
-    proxy.wait_for_bytes("reply", before + 4)  # it has been renewed
+    first_end = time.monotonic() + held.remaining
+    wait_until(lambda: time.monotonic() + held.remaining > first_end + lease / 10)  # it has been renewed
     proxy.drop()
     polls = 0
     while not held.lost:
