@@ -3,6 +3,7 @@
 import asyncio
 import pickle
 import threading
+import time
 
 import pytest
 import redis
@@ -80,12 +81,23 @@ def test_accounts_are_deleted(bank, monkeypatch):
         assert raw.keys("*check-*:balance") == []
 
 
-def test_callers_compete_for_the_last_money_of_each_account(own_bank):
-    report = testing.check_strategy(own_bank.withdraw, bank=own_bank, users=4, duration=0.3)
-    assert report.refused >= report.users
-    assert report.accounts > 1
+@pytest.mark.parametrize("delay", [0, 0.05])
+def test_callers_compete_for_the_last_money_of_each_account(own_bank, monkeypatch, delay):
+    def pay(user, amount):
+        withdrawn = own_bank.withdraw(user, amount)
+        if withdrawn and own_bank.balance(user) < amount:
+            time.sleep(delay)
+        return withdrawn
+
+    # A second passes with each account. A clock that counts calls could end the check at the first account:
+    # until the last withdrawal has returned, the other callers are refused any number of times.
+    monkeypatch.setattr("redislock.testing._check.time.monotonic", lambda: len(own_bank.balances))
+    report = testing.check_strategy(pay, bank=own_bank, users=4, duration=3)
+    assert report.accounts == 3
+    assert report.refused >= 2 * report.users
     assert report.consistency.passed
-    assert 2 in own_bank.balances.values(), "an account is used until less than one withdrawal is left"
+    _trial, first, second, _last = own_bank.balances.values()
+    assert first == second == 2, "an account is used until less than one withdrawal is left"
 
 
 def test_withdrawal_that_returns_false_is_found(own_bank):
