@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import time
 
@@ -146,6 +147,53 @@ def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
         assert "2 moved\n" in relay.stdout  # until then, it would end with the last error
         relay.terminate()
         finish_program(relay)
+
+
+@pytest.fixture
+def primary_and_standby():
+    """Two PostgreSQL servers with streaming replication, and a URL of the one that accepts writes."""
+    with TemporaryPostgres(config={"synchronous_commit": "on"}) as primary, TemporaryPostgres() as standby:
+        standby.kill()
+        for each in standby.data.iterdir():
+            (shutil.rmtree if each.is_dir() else os.unlink)(each)
+        options = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
+        assert standby._run("pg_basebackup", "-d", primary.url, "-D", str(standby.data), *options) == 0
+        (standby.data / ".s.PGSQL.5432.lock").unlink()  # that of the primary's socket
+        standby.start()
+        yield primary, standby, f"{primary.url},{standby.data}&port=5432,5432&target_session_attrs=read-write"
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("lags", [False, True])
+def test_standby_is_restored_only_if_it_has_all_changes(
+    primary_and_standby, make_relay, own_server, raw, lags
+):
+    primary, standby, url = primary_and_standby
+    relay = make_relay(database=url, switch_on=True)
+
+    def wait_for_standby():
+        [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
+        wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
+
+    with redislock.Client(own_server.url, recovery=True, timeout=30) as bank:
+        bank.init("ann", 100)
+        finish(relay)
+        wait_for_standby()
+        standby.kill()
+        assert bank.withdraw("ann", 60)
+        finish(relay)
+        if lags:
+            primary.kill()
+            standby.start()
+        else:
+            standby.start()
+            wait_for_standby()
+            primary.kill()
+        execute(standby.url, "SELECT pg_promote()")
+        wait_until(lambda: relay.drain(0) or "is stale" in relay.error)
+        crash(own_server)
+        assert relay.drain(30)
+        assert raw.get(bank.keys("ann")["balance"]) == (None if lags else "40")
 
 
 @on_both_databases
