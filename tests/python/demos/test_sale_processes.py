@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import math
 import re
 import signal
 
@@ -12,7 +13,7 @@ from waiting import in_background, wait_until
 
 import redislock
 from redislock.demos.flash_sale.backends import open_backend
-from redislock.demos.flash_sale.model import Sale
+from redislock.demos.flash_sale.model import GROUP_PAUSE, Sale
 from redislock.demos.flash_sale.participant import Participant
 from redislock.demos.flash_sale.run import ignore, join
 
@@ -221,3 +222,9 @@ def test_entity_keeps_the_latest_ten_sales(sale, user):
         assert len(client.entity(f"{client.prefix}:flash-sale:{user}").get().value) == 10
         with pytest.raises(redislock.Error, match="start all processes again"):
             first.read()
+
+
+def test_sale_begins_a_whole_pause_before_its_first_orders(sale):
+    with joined(dataclasses.replace(sale, processes=1), "A") as participant:
+        begins_at = participant.begin()["begins_at"]
+    assert abs(math.remainder(begins_at, GROUP_PAUSE)) < 1e-6

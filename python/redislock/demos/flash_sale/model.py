@@ -14,10 +14,11 @@ from redislock.demos._backends import InvalidOptionError, check_strategy, is_sql
 if TYPE_CHECKING:
     from redislock import Result
 
-__all__ = ["DELIVERIES", "Delivery", "OrderResult", "Sale"]
+__all__ = ["DELIVERIES", "GROUP_PAUSE", "Delivery", "OrderResult", "Sale"]
 
 Delivery: TypeAlias = Literal["outbox", "inside-lock", "none"]
 DELIVERIES: Final[tuple[str, ...]] = get_args(Delivery)
+GROUP_PAUSE: Final = 0.1  # seconds from one group of orders to the next in a small sale
 
 _SMALL: Final = 200  # up to this number of orders, a sale is small
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import redislock
 from redislock import Error
+from redislock.demos.flash_sale.model import GROUP_PAUSE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,7 +27,7 @@ __all__ = ["Participant", "SaleState"]
 _KEPT_SALES: Final = 10  # a process may still read the results of its sale when the next has begun
 _POLL_INTERVAL: Final = 0.05  # seconds between two requests of a process that waits
 _RETRIES: Final = 1000  # all processes write at the same time
-_START_DELAY: Final = 0.3  # seconds in which all processes notice that the sale begins
+_START_DELAY: Final = 0.4  # seconds in which all processes notice that the sale begins
 
 
 class SaleState(TypedDict):
@@ -82,7 +83,9 @@ class Participant:
         def set_stock(state: SaleState) -> None:
             if state["stock"] is None:
                 state["stock"] = self._backend.level() or 0
-                state["begins_at"] = time.time() + _START_DELAY
+                # Orders are sent at multiples of GROUP_PAUSE. If the sale began just before one, a process
+                # that is slightly late would miss the first group, and might sell nothing.
+                state["begins_at"] = (time.time() + _START_DELAY) // GROUP_PAUSE * GROUP_PAUSE
 
         self._wait_for_processes()
         state = self._update(set_stock)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 import redislock
 from redislock import Error, OutcomeUnknownError
 from redislock.demos.flash_sale.backends import open_backend
-from redislock.demos.flash_sale.model import OrderResult, Sale
+from redislock.demos.flash_sale.model import GROUP_PAUSE, OrderResult, Sale
 from redislock.load.callers import Call, Callers
 from redislock.load.processes import connect_to_parent
 
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 __all__ = ["SaleProcess", "main"]
 
 _INTERVAL: Final = 0.05  # seconds between two reports of progress
-_GROUP_PAUSE: Final = 0.1  # seconds from one group of orders to the next in a small sale
 _CRASH_DELAY: Final = 1.5  # seconds by which the other processes start later than the one that crashes
 _RETRY_PAUSE: Final = 0.01  # seconds before an undecided order is sent again
 _STOP_TIMEOUT: Final = 1.0  # seconds to wait for orders in flight after `stop`
@@ -82,7 +81,7 @@ class SaleProcess(Callers):
         sale = self._sale
         for number in self._numbers[caller :: self.count]:
             if sale.group:  # all processes send their groups at the same time, so that they compete
-                self.stopped.wait(_GROUP_PAUSE - time.time() % _GROUP_PAUSE)
+                self.stopped.wait(GROUP_PAUSE - time.time() % GROUP_PAUSE)
             call = Call(functools.partial(self._order, f"{self._prefix}-{number}", sale.customer(number)))
             yield call
             if call.error is None:
