@@ -21,6 +21,8 @@ from redislock._servers.redis import HOST, send_command
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    import pytest
+
     from redislock._servers.cluster import TemporaryCluster
 
 
@@ -153,7 +155,7 @@ async def check_late_replies(
     name: str,
     servers: Sequence[Any],
     fail_over: Callable[[], object],
-    knows: Callable[[Sequence[Proxy]], Any],
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Check that a client does not trust replies of a master that it knows to be replaced.
 
@@ -165,11 +167,11 @@ async def check_late_replies(
         name: the account.
         servers: the master of the account, and its replicas.
         fail_over: replaces the master.
-        knows: returns a value that changes when the client learns of it. The argument are proxies in front of
-            the replicas.
+        caplog: shows when the client has learned of it.
     """
+    caplog.set_level("INFO", "redislock")
     with contextlib.ExitStack() as stack:
-        old, *new = proxies = [stack.enter_context(Proxy(each.port)) for each in servers]
+        old, *_ = proxies = [stack.enter_context(Proxy(each.port)) for each in servers]
         addresses = {
             f"{HOST}:{server.port}": proxy.url.removeprefix("redis://")
             for server, proxy in zip(servers, proxies, strict=True)
@@ -177,19 +179,20 @@ async def check_late_replies(
         async with redislock.asyncio.Client(url, address_map=addresses, timeout=15) as client:
             await client.init(name, 100)
             await client.withdraw_lua(name, 1)
+            caplog.clear()
             old.hold("reply", new_connections=False)
             received = old.received["reply"]
             once = asyncio.create_task(client.withdraw_lua(name, 10))
             keyed = asyncio.create_task(client.withdraw_lua(name, 20, idempotency_key="key"))
             await asyncio.to_thread(old.wait_for_bytes, "reply", received)
             await asyncio.to_thread(fail_over)
-            before = knows(new)
             # These calls use connections of their own, so the old master can refuse them.
             others = []
-            while knows(new) == before:
+            while not others or f"replaces the master {old.url}" not in caplog.text:
+                assert len(others) < 500, "the client has not noticed the failover"
                 others.append(asyncio.create_task(client.withdraw_watch(name, 1, idempotency_key="other")))
                 await asyncio.sleep(0.01)
-            await asyncio.sleep(0.03)  # the client reads the answer
+            await asyncio.sleep(0.03)  # the client still accepts replies for 2 ms
             old.release()
             replies = await asyncio.gather(once, keyed, *others, return_exceptions=True)
             assert isinstance(replies[0], redislock.OutcomeUnknownError), replies[0]

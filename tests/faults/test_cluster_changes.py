@@ -47,7 +47,7 @@ def cluster(running):
     """A cluster with three masters and a replica of each. Tests may stop its nodes.
 
     If a master and its replica change their roles three times within a few seconds, Redis 7 does not answer
-    for 5 s. So only two tests do that on purpose, and with different masters.
+    for 5 s. So only one test changes them on purpose.
     """
     return running.start()
 
@@ -230,21 +230,15 @@ def test_slot_without_master(cluster, client):
         assert call.result(5).status == "ok"
 
 
-def test_late_replies(cluster, client):
-    [name] = names_of(client, 2, 1)
-    master, replica, others = find_pair(cluster, slot_of(client, name))
-    asyncio.run(
-        check_late_replies(
-            f"redis+cluster://127.0.0.1:{others[0].port}",
-            name,
-            [master, replica],
-            lambda: fail_over(replica),
-            lambda _: topology_requests(cluster.nodes),
-        )
-    )
+def test_late_replies(caplog):
+    # A new cluster, because this test can be repeated, and Redis 7 undoes the third failover in a row.
+    with TemporaryCluster(replicas=1) as cluster:
+        master, replica, others = find_pair(cluster, 0)
+        url = f"redis+cluster://127.0.0.1:{others[0].port}"
+        asyncio.run(check_late_replies(url, TAG, [master, replica], lambda: fail_over(replica), caplog))
 
 
-def test_many_clients(cluster, client):
+def test_many_clients(cluster, client, user):
     count = 200
     names = [f"many{number}" for number in range(count)]
     master, replica, _ = find_pair(cluster, 0)
@@ -256,7 +250,7 @@ def test_many_clients(cluster, client):
         async with redislock.asyncio.Client(cluster.url, timeout=20) as caller:
             while not stop.is_set():
                 name = names[(first + number) % count]
-                result = await caller.withdraw_lua(name, 1, idempotency_key=f"{first}-{number}")
+                result = await caller.withdraw_lua(name, 1, idempotency_key=f"{user}-{first}-{number}")
                 assert result.status == "ok"
                 number += 1
                 await asyncio.sleep(0.1)

@@ -200,7 +200,8 @@ def test_no_renewal_is_sent_after_the_release(own_server, locker, name):
     client = locker(own_server.url)
     with redis.Redis.from_url(own_server.url) as raw, raw.monitor() as monitor:
         for number in range(30):
-            held = client.acquire(name, lease=0.03, renew=True)
+            # If the reply takes longer than this short lease, the lock is not acquired.
+            held = wait_until(lambda: client.acquire(name, lease=0.03, renew=True))
             time.sleep(0.001 * number)
             client.release(held)
             raw.echo("released")

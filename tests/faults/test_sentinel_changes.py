@@ -135,13 +135,13 @@ def test_planned_failover_with_short_lived_clients(deployment):
     assert 0 <= lost <= in_one_second(ends) / 2  # with the old master, it would be a whole second
 
 
-def test_late_replies(deployment):
+def test_late_replies(caplog, deployment):
     asyncio.run(
         check_late_replies(
             deployment.url,
             "user",
             [deployment.master, *deployment.replicas],
             lambda: send_command(deployment.sentinels[0].socket, "SENTINEL FAILOVER redislock"),
-            lambda replicas: [each.accepted for each in replicas],
+            caplog,
         )
     )

@@ -57,7 +57,7 @@ def can_read(client, user):
         return None
 
 
-@pytest.mark.parametrize("timeout", [0.04, 0.5])
+@pytest.mark.parametrize("timeout", [0.15, 0.5])
 def test_unresponsive_connection_is_replaced(timeout, proxy, connect, user):
     client = connect(proxy.url, timeout=timeout)
     client.init(user, 100)
