@@ -58,7 +58,7 @@ def interrupt_call(program, name, wait_until_blocked, *, thread_count=0):
     print(f"{name} {thread_count}", file=program.stdin, flush=True)
     assert program.stdout.readline() == "begin\n"
     wait_until_blocked()
-    time.sleep(0.02)
+    time.sleep(0.06)  # the request may have been that of another thread
     begin = time.monotonic()
     os.kill(program.pid, signal.SIGINT)
     return float(program.stdout.readline()) - begin
