@@ -13,6 +13,7 @@ import pytest
 import redis
 from command_line import OK, invoke
 from lock_scripts import side_key
+from server_version import rule_against
 from waiting import in_background, wait_until
 
 import redislock
@@ -23,7 +24,7 @@ WAIT = 30  # seconds; no call needs that long
 
 def forbid(command):
     """Return the settings of a server whose ACL forbids a command."""
-    return {"user": f"default on nopass ~* &* +@all -{command}"}
+    return {"user": f"default on nopass ~* &* +@all {rule_against(command)}"}
 
 
 def remove(*commands):

@@ -10,6 +10,7 @@ import pytest
 import redis
 from all_keys import read_all
 from changes import CHANGES, change
+from server_version import is_older_than
 
 import redislock
 
@@ -137,7 +138,7 @@ def test_refused_write_of_a_withdrawal_undoes_the_others(start_server, connect, 
         before = contents(raw)
         # The history is full, so it must be trimmed. The selector allows only the SET of the lock.
         for rules in ("-lpush", "-ltrim", "-ltrim -del -pexpireat", f"-set (+set ~{keys['lock']})"):
-            if "(" in rules and raw.info()["redis_version"] < "7":
+            if "(" in rules and is_older_than(7):
                 continue
             raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split(" ", 1 if "(" in rules else -1))
             chosen = unlimited if rules.startswith("-set") else client  # trimming cannot be undone

@@ -22,6 +22,7 @@ from changes import (
 )
 from client_adapters import ADAPTERS
 from fake_server import FakeServer, after_handshake
+from server_version import require_redis
 from waiting import at_most, in_background, wait_until
 
 import redislock.asyncio
@@ -275,6 +276,8 @@ def check_working(client, user):
     ids=["out of memory", "too few replicas"],
 )
 def test_setting_with_which_the_server_refuses_writes(setting, error, account):
+    if error == "NOREPLICAS":
+        require_redis(7, reason="the scripts of Redis 6.2.6 ignore this setting")
     _, client, raw, user = account
     raw.config_set(setting, 1)
     check_refused(client, raw, user, error)

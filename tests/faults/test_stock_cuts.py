@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pytest
 import redis
 from changes import HOLD, wait_for_six_digits
+from server_version import rule_against
 from waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
@@ -219,7 +220,7 @@ def make_clients(module_server, admin, make_proxy, connect):
 
 @each_operation
 def test_request_arrives_after_its_repetition(operation, make_clients, admin, user):
-    proxy, client, direct = make_clients("-client|kill")  # otherwise it would not arrive
+    proxy, client, direct = make_clients(rule_against("client|kill"))  # otherwise it would not arrive
     count_bytes(proxy, client, direct, user, operation)
     name = prepare(client, direct, user, operation)
     expected = read_counts(direct, user).plus(operation.effect)
@@ -231,7 +232,7 @@ def test_request_arrives_after_its_repetition(operation, make_clients, admin, us
 @pytest.mark.parametrize("may_kill", [True, False], ids=["killed", "not killed"])
 @pytest.mark.parametrize("kind", ["order lua", "order limit", "reserve"])
 def test_repeated_order_is_refused_only_if_the_first_cannot_arrive(kind, may_kill, make_clients, admin, user):
-    proxy, client, direct = make_clients("+client|kill" if may_kill else "-client|kill")
+    proxy, client, direct = make_clients("+client|kill" if may_kill else rule_against("client|kill"))
     operation, stock = OPERATIONS[kind], direct.stock(user)
     count_bytes(proxy, client, direct, user, operation)
     stock.set(0)
@@ -248,7 +249,7 @@ def test_repeated_order_is_refused_only_if_the_first_cannot_arrive(kind, may_kil
 
 
 def test_repeated_reversal_is_refused_only_if_the_first_cannot_arrive(make_clients, admin, user):
-    proxy, client, direct = make_clients("-client|kill")
+    proxy, client, direct = make_clients(rule_against("client|kill"))
     direct.init(user, 0)
     for name in ("loads the script", "late"):
         direct.deposit(user, 5, idempotency_key=name)

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 import redis
 import redis.asyncio
+from server_version import require_redis
 
 import redislock
 import redislock.asyncio
@@ -16,6 +17,7 @@ UNREACHABLE = "node.invalid"
 @pytest.fixture(scope="module")
 def hidden_cluster():
     """A cluster whose nodes name each other by a host name that does not exist, as behind NAT."""
+    require_redis(7, reason="host names in a cluster")
     config = {"cluster-announce-hostname": UNREACHABLE, "cluster-preferred-endpoint-type": "hostname"}
     with TemporaryCluster(config=config) as running:
         yield running

@@ -11,6 +11,7 @@ import redis
 import redis.asyncio
 from client_adapters import ADAPTERS
 from programs import run_in_child
+from server_version import require_redis
 from waiting import at_most, in_background, wait_until
 
 import redislock
@@ -292,6 +293,7 @@ def test_clients_with_the_same_function_share_the_lock_service(own_server, rotat
 
 
 def test_locks_are_renewed_after_a_change(own_server, rotation, name):
+    require_redis(7, reason="the test calls PEXPIRETIME")
     with (
         redislock.Client(own_server.url, credentials=rotation) as client,
         client.lock(name, lease=3) as held,

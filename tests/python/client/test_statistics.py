@@ -5,6 +5,7 @@ import time
 
 import pytest
 import redis
+from server_version import require_redis
 from waiting import in_background, wait_until
 
 import redislock
@@ -93,10 +94,9 @@ def test_connections(own_server):
 
 @pytest.mark.ci  # runs with a newer server
 def test_library_is_named_in_the_list_of_connections(server):
+    require_redis(7, 2, reason="CLIENT SETINFO")
     with Client(server.url) as client, redis.Redis(port=server.port) as other:
         client.balance("alice")
-        if tuple(map(int, other.info()["redis_version"].split(".")[:2])) < (7, 2):
-            pytest.skip("CLIENT SETINFO needs Redis 7.2")
         names = {(each["lib-name"], each["lib-ver"]) for each in other.client_list()}
     assert ("redislock", redislock.__version__) in names
 

@@ -4,6 +4,7 @@ import time
 
 import pytest
 from client_adapters import call, on_server
+from server_version import require_redis
 from waiting import in_background
 
 import redislock
@@ -331,6 +332,7 @@ def test_invalid_key_is_reported_and_left_unchanged(client, user, raw, text):
 
 @on_server
 def test_state_expires(client, user, raw):
+    require_redis(7, reason="the test calls PEXPIRETIME")
     client.make("rate_limit", user, 1, 60).acquire()
     key = f"{{{user}}}:redislock:rate"
     written = int(raw.get(key).split()[0]) / 1000

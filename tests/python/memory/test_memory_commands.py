@@ -15,6 +15,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from matrix import LONG
+from server_version import require_redis
 
 from redislock import _core
 
@@ -76,6 +77,7 @@ class MemorySession:
 @pytest.fixture
 def sessions(start_server):
     """Sessions on an empty real server and on an empty memory server."""
+    require_redis(7, reason="memory:// has its commands and error messages")
     server_session = ServerSession(start_server().url)
     yield server_session, MemorySession()
     server_session.close()

@@ -107,7 +107,7 @@ def test_server_accepts_its_options(tmp_path):
     with Client(f"redis://127.0.0.1:{port}") as client:
         wait_until(client.health)
     with redis.Redis("127.0.0.1", port, decode_responses=True) as server:
-        config = server.config_get("append*", "maxmemory-policy")
+        config = server.config_get("*")
     options = dict(zip(arguments[::2], arguments[1::2], strict=True))
     assert {name: config[name.removeprefix("--")] for name in options} == options
 

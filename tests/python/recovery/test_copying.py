@@ -21,6 +21,7 @@ from relay_steps import (
     on_postgres,
     refusal,
 )
+from server_version import is_older_than
 from sql_query import query
 
 import redislock
@@ -198,6 +199,8 @@ def test_documented_permissions_are_enough(make_relay, own_server, raw):
     [rule] = re.findall(r"^ACL SETUSER shop on .*\+multi \+exec$", guarantees, re.MULTILINE)
     [for_clients] = re.findall(r"accounts also need `\+xadd.*?`\.", guarantees, re.DOTALL)
     [for_relays] = re.findall(r"`reconcile` also need `(.*?)`", PAGE)
+    if is_older_than(7):
+        for_clients = for_clients.partition("since Redis 7")[0]
     raw.execute_command(*rule.split(), *re.findall(r"\+\w+", for_clients + for_relays))
     url = own_server.url.replace("://", "://shop:secret@")
     with redislock.Client(url) as old:
