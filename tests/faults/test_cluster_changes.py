@@ -21,6 +21,7 @@ from server_changes import (
     resume,
     topology_requests,
 )
+from server_version import require_redis
 from topology_load import Load, names_of, slot_of
 from waiting import in_background, wait_until
 
@@ -126,6 +127,7 @@ def test_paused_master(cluster, client):
 
 
 def test_planned_failover(cluster, client):
+    require_redis(7, reason="the old master of Redis 6.2.6 can hold requests for 5 s")
     pairs = [names_of(client, master, 6) for master in (0, 1)]
     with (
         locks_in_use(cluster),
@@ -139,8 +141,7 @@ def test_planned_failover(cluster, client):
                 fail_over(replica)
                 took = observer.await_promotion(5) - begin
                 time.sleep(0.7)
-            callers = {**once.callers, **keyed.callers}
-            gaps = [end - start for start, end in (callers[each].gap for each in names)]
+                gaps = [each.longest_gap_since(begin) for each in (once.callers | keyed.callers).values()]
             # The old master can delay the first request, and the new one its repetition.
             assert max(gaps) <= 0.1 + took + 2 * observer.longest_delay
         for load in (once, keyed):

@@ -92,6 +92,11 @@ class Caller:
         """The begin and the end of the longest time between two successful calls."""
         return max(itertools.pairwise(self.ends), key=lambda gap: gap[1] - gap[0])
 
+    def longest_gap_since(self, begin: float) -> float:
+        """Return the longest time without a successful call between `begin` and now, in seconds."""
+        times = [begin, *(each for each in self.ends if each > begin), time.monotonic()]
+        return max(end - start for start, end in itertools.pairwise(times))
+
 
 class Load:
     """Callers that withdraw 1 again and again until the `with` block ends.
