@@ -22,19 +22,18 @@ from changes import (
 )
 from client_adapters import ADAPTERS
 from fake_server import FakeServer, after_handshake
-from server_version import require_redis
+from server_version import is_older_than, require_redis
 from waiting import at_most, in_background, wait_until
 
 import redislock.asyncio
 from redislock import OutcomeUnknownError, ServerError
-from redislock._servers.redis import find_server
 
 
 @pytest.fixture
 def account(start_server, connect, user):
     """A server of its own, a client, an admin connection and an account with a balance of 100."""
     config = {"repl-diskless-sync-delay": 0, "dbfilename": "snapshot"}
-    if "redis-server 6." not in find_server().describe():  # which always allows DEBUG
+    if not is_older_than(7):  # Redis 6 always allows DEBUG
         config["enable-debug-command"] = "yes"
     server = start_server(port=0, config=config)
     client = connect(server.url)
