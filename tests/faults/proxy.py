@@ -10,56 +10,25 @@ from __future__ import annotations
 
 import collections
 import contextlib
-import dataclasses
 import re
 import selectors
 import socket
 import struct
 import threading
 import time
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 from matrix import LONG
+from proxy_state import CloseMode, Cut, Direction, Endpoint, Pair
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
-    Direction = Literal["request", "reply"]
-    CloseMode = Literal["fin", "rst"]
-
 BOTH_DIRECTIONS: tuple[Direction, Direction] = ("request", "reply")
 _RST = struct.pack("ii", 1, 0)  # SO_LINGER with no time to linger: close() sends RST
 _CHUNK = 65536
-
-
-@dataclasses.dataclass
-class _Cut:
-    direction: Direction
-    remaining: int  # bytes to forward before the cut
-    mode: CloseMode | Literal["hold"]
-    late: bool = False  # see `Proxy.cut`
-
-
-@dataclasses.dataclass(eq=False)
-class _Endpoint:
-    """One socket of a pair, with the bytes that are still to be written to it."""
-
-    sock: socket.socket
-    unsent: collections.deque[bytes] = dataclasses.field(default_factory=collections.deque)
-
-
-@dataclasses.dataclass(eq=False)
-class _Pair:
-    client: _Endpoint
-    upstream: _Endpoint
-    held: set[Direction]
-    dropped: set[Direction]
-    severed: bool = False  # the client's socket is closed; what it sent can still reach the server
-    next_byte_at: float = 0.0
-
-    def destination(self, direction: Direction) -> _Endpoint:
-        return self.upstream if direction == "request" else self.client
+_MICROSECONDS = re.compile(rb"\*2\r\n\$10\r\n\d{10}\r\n\$[1-6]\r\n(\d+)\r\n")  # in the reply to TIME
 
 
 class Proxy:
@@ -85,8 +54,8 @@ class Proxy:
         """Bytes received from either side, including dropped and held ones."""
         self.last_requests = bytearray()
         """The bytes of the requests since `count_bytes` was called."""
-        self._pairs: list[_Pair] = []
-        self._cuts: collections.deque[_Cut] = collections.deque()
+        self._pairs: list[Pair] = []
+        self._cuts: collections.deque[Cut] = collections.deque()
         self._hold_new: set[Direction] = set()  # applied to new connections
         self._drop_new: set[Direction] = set()
         self._refusing = False
@@ -110,15 +79,15 @@ class Proxy:
         With `late`, only the client loses its connection: the rest of its request reaches the server
         when `release` is called.
         """
-        self._set_cut(_Cut(direction, after, mode, late))
+        self._set_cut(Cut(direction, after, mode, late))
 
     def cut_again(self, direction: Direction, after: int, mode: CloseMode = "fin") -> None:
         """Add a second cut, counted from the first."""
-        self._run_in_thread(lambda: self._cuts.append(_Cut(direction, after, mode)))
+        self._run_in_thread(lambda: self._cuts.append(Cut(direction, after, mode)))
 
     def hold_after(self, direction: Direction, after: int) -> None:
         """Hold back everything after the next `after` bytes, on the connection that receives them."""
-        self._set_cut(_Cut(direction, after, "hold"))
+        self._set_cut(Cut(direction, after, "hold"))
 
     def cancel_cut(self) -> None:
         """Cancel a `cut` or `hold_after` that has not happened yet."""
@@ -245,7 +214,7 @@ class Proxy:
 
     # --- the thread
 
-    def _set_cut(self, cut: _Cut) -> None:
+    def _set_cut(self, cut: Cut) -> None:
         def change() -> None:
             self._cuts.clear()
             self._cuts.append(cut)
@@ -301,7 +270,7 @@ class Proxy:
         if self._refusing or (upstream := self._connect()) is None:
             client.close()
             return
-        pair = _Pair(_Endpoint(client), _Endpoint(upstream), set(self._hold_new), set(self._drop_new))
+        pair = Pair(Endpoint(client), Endpoint(upstream), set(self._hold_new), set(self._drop_new))
         self._pairs.append(pair)
         for sock, direction in ((client, "request"), (upstream, "reply")):
             sock.setblocking(False)
@@ -318,7 +287,7 @@ class Proxy:
             return None
         return sock
 
-    def _read(self, pair: _Pair, direction: Direction) -> None:
+    def _read(self, pair: Pair, direction: Direction) -> None:
         source = pair.client if direction == "request" else pair.upstream
         try:
             data = source.sock.recv(_CHUNK)
@@ -341,12 +310,14 @@ class Proxy:
         if cut is None or cut.direction != direction:
             pair.destination(direction).unsent.append(data)
         elif len(data) <= cut.remaining:
-            cut.remaining -= len(data)
+            # TIME counts with six digits of microseconds. Otherwise, a cut at the last byte could be missed.
+            missing = sum(6 - len(each) for each in _MICROSECONDS.findall(data))
+            cut.remaining = max(0, cut.remaining - len(data) - missing)
             pair.destination(direction).unsent.append(data)
         else:
             self._apply_cut(cut, pair, data)
 
-    def _apply_cut(self, cut: _Cut, pair: _Pair, data: bytes) -> None:
+    def _apply_cut(self, cut: Cut, pair: Pair, data: bytes) -> None:
         direction = cut.direction
         self._cuts.popleft()
         keep_rest = cut.late or cut.mode == "hold"
@@ -361,7 +332,7 @@ class Proxy:
         elif not keep_rest:
             self._close(pair, cut.mode)
 
-    def _write(self, pair: _Pair, direction: Direction) -> None:
+    def _write(self, pair: Pair, direction: Direction) -> None:
         endpoint = pair.destination(direction)
         if not endpoint.unsent or direction in pair.held or pair not in self._pairs:
             return
@@ -384,14 +355,14 @@ class Proxy:
             if one_byte or sent == 0:
                 return
 
-    def _close(self, pair: _Pair, mode: str) -> None:
+    def _close(self, pair: Pair, mode: str) -> None:
         if pair in self._pairs:
             self._pairs.remove(pair)
             self._close_endpoint(pair.upstream, "fin")
             if not pair.severed:
                 self._close_endpoint(pair.client, mode)
 
-    def _close_endpoint(self, endpoint: _Endpoint, mode: str) -> None:
+    def _close_endpoint(self, endpoint: Endpoint, mode: str) -> None:
         with contextlib.suppress(KeyError):
             self._selector.unregister(endpoint.sock)
         if mode == "rst":
