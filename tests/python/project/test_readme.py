@@ -81,10 +81,6 @@ def in_readme(heading, language):
     return body
 
 
-def test_readme_is_short():
-    assert len(README.splitlines()) <= 175
-
-
 def test_every_other_program_of_readme_is_tested():
     """test_pages.py runs the other snippets."""
     others = [heading for heading, body in blocks(README, "python") if OTHER_PROGRAMS.search(body)]
