@@ -50,6 +50,9 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
         }
     }
     const account_keys& first = request.budgets.front().sources.front().keys;
+    // At least one key must be missing: see "Slot migration" in protocols.md. This does not depend on
+    // `has_slots`, because a client may learn only from the reply that its server belongs to a cluster.
+    if (std::ssize(keys) == first_foreign) keys.push_back(first.stem + ":absent");
     const client_state& client = *settings.client;
     if (call.has_trials) keys.push_back(first.stem + ":unused");
     if (client.check) keys.push_back(client.recovery_key);

@@ -1,6 +1,6 @@
 -- Acquires a lock, or several mutexes at once, or enters the queue.
 --
--- KEYS  the six keys of each lock (queue.lua)
+-- KEYS  the seven keys of each lock (queue.lua)
 -- ARGV  1 token, 2 lease in ms or 0 for none, 3 kind, 4 limit of a semaphore, 5 '1' to ignore the queue, 6 '1' to
 --       enter the queue if the lock is busy, 7 '1' to look for a deadlock. For the queue: 8 the process's channel,
 --       9 the waiter's number in messages, 10 its ticket or 0, 11 names of the locks if there are several, packed,
@@ -14,7 +14,7 @@
 local token, lease, kind = ARGV[1], tonumber(ARGV[2]), ARGV[3]
 local barging, waiting = ARGV[5] == '1', ARGV[6] == '1'
 
-if kind == 'm' and #KEYS == 6 then  -- fast path for one mutex, without the definitions below
+if kind == 'm' and #KEYS == 7 then  -- fast path for one mutex, without the definitions below
   local holder = redis.pcall('GET', KEYS[1])
   local is_string = type(holder) ~= 'table'
   if is_string and not holder and (barging and not waiting or redis.call('ZCARD', KEYS[2]) == 0) then

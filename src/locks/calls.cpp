@@ -43,9 +43,10 @@ std::string acl_rule(const lock_keys& lock) {
 
 std::vector<std::string_view> all_keys(std::span<const lock_keys> locks) {
     std::vector<std::string_view> keys;
-    keys.reserve(locks.size() * 6);
+    keys.reserve(locks.size() * 7);
     for (const auto& each : locks) {
-        keys.insert(keys.end(), {each.key, each.queue, each.waiters, each.alive, each.fence, each.holders});
+        keys.insert(keys.end(),
+                    {each.key, each.queue, each.waiters, each.alive, each.fence, each.holders, each.absent});
     }
     return keys;
 }

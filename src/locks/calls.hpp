@@ -14,7 +14,7 @@
 
 namespace redislock::locks {
 
-/// The six keys of each lock, in the order of KEYS. Views into `locks`.
+/// The seven keys of each lock, in the order of KEYS. Views into `locks`.
 std::vector<std::string_view> all_keys(std::span<const lock_keys> locks);
 
 /// The prefix of the keys that store who waits for whom (owner.lua). Empty for the default, which all locks

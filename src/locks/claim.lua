@@ -1,7 +1,7 @@
 -- Claims a lock that was handed over to the caller: extends the short lease to the full one. Never acquires a lock
 -- that the caller does not hold, because the request can arrive late.
 --
--- KEYS  the six keys of each lock (queue.lua)
+-- KEYS  the seven keys of each lock (queue.lua)
 -- ARGV  1 token, 2 lease in ms or 0 for none, 3 kind, 4 the process's channel, 5 for a mutex: text to store from
 --       now on instead of the token, or '', 6 prefix of the waits (owner.lua)
 -- reply 'held FENCE[,FENCE...]' | 'stored': the lock holds the text of ARGV[5] already, so this request was
@@ -11,7 +11,7 @@ local waits_prefix = ARGV[6]
 -- include owner
 local token, lease, kind, final_token = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[5]
 
-if kind == 'm' and #KEYS == 6 and final_token == '' then  -- fast path, without the definitions below
+if kind == 'm' and #KEYS == 7 and final_token == '' then  -- fast path, without the definitions below
   if redis.pcall('GET', KEYS[1]) == token then  -- an error if it is held as another kind of lock
     if lease == 0 then
       redis.call('PERSIST', KEYS[1])

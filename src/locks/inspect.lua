@@ -1,6 +1,6 @@
 -- Lists the holders and waiters of locks. Changes nothing.
 --
--- KEYS  the six keys of each lock (queue.lua)
+-- KEYS  the seven keys of each lock (queue.lua)
 -- reply for each lock a list: server time (ms), last fencing token, then three strings for each holder and for each
 --       of the first 100 waiters, then 'waiting' and the number of waiters:
 --       'holder', token, 'KIND FENCE LEASE_MS', where the lease is the remaining one, or -1 without a lease
@@ -10,7 +10,7 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local function integer(number) return string.format('%.0f', number) end
 
 local reply = {}
-for first = 1, #KEYS, 6 do
+for first = 1, #KEYS, 7 do
   local name, queue, waiters = KEYS[first], KEYS[first + 1], KEYS[first + 2]
   local fence = redis.pcall('GET', KEYS[first + 4])
   local lock = {integer(now), type(fence) == 'string' and fence or '0'}

@@ -178,6 +178,8 @@ void lease_registry::on_timer() {
     for (const auto& each : ended) {
         if (each->lose() && each->reports_loss) push_loss(each);
     }
+    // Even the locks of one slot can be on two nodes, while this slot is being moved.
+    if (reactor_.server().has_slots()) renewals_per_call_ = 1;
     for (std::size_t from = 0; from < to_renew.size(); from += renewals_per_call_) {
         const auto part =
             std::span(to_renew).subspan(from, std::min(renewals_per_call_, to_renew.size() - from));

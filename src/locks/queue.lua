@@ -1,7 +1,7 @@
 -- Shared by the scripts of locks: who holds a lock, who waits for it, and handing it over to a waiter.
 -- Included by a line "-- include queue", after "timing" and "owner".
 --
--- A lock has six keys in one hash slot:
+-- A lock has seven keys in one hash slot:
 --   name     the lock's name, with the client's prefix if it has one.
 --            Mutex: a string, the token of the holder, as in redis-py.
 --            Semaphore and read-write lock: a sorted set of tokens by the time (ms) at which their leases end.
@@ -10,9 +10,11 @@
 --   alive    sorted set: channels of the waiting processes by the time (ms) of their last refresh (refresh.lua)
 --   fence    string: the last fencing token
 --   holders  hash: kind and fencing token of each holder in a sorted set
+--   absent   never exists, so that a cluster refuses the whole script while it moves the slot (see "Slot migration" in
+--            protocols.md). renew.lua and extend.lua do not declare it: they delete nothing, and must not wait
 --
 -- Kinds: m mutex, p permit of a semaphore, r reader, w writer.
-local keys_per_lock = 6
+local keys_per_lock = 7
 local forgotten_after = 3000  -- ms without a refresh until a process's waiters are removed; they may return
                               -- with their old tickets
 local waits_lifetime = 3500   -- ms until the waits of a silent process expire (deadlock.lua). Its waiters are

@@ -1,7 +1,7 @@
 -- Tells the server that a process is alive and still waits. Also hands over locks that nobody released, because the
 -- holder died or is a program that knows nothing of the queue, and repeats hand-over messages that may have got lost.
 --
--- KEYS  the six keys of each lock (queue.lua)
+-- KEYS  the seven keys of each lock (queue.lua)
 -- ARGV  1 the process's channel, 2 prefix of the waits (owner.lua), 3 the process, or '' if it stores no waits
 -- reply for each lock a list: 1, or 0 if the waiters of the process were removed and must enter the queue again,
 --       then the message 'NUMBER handed' for each of its waiters that may claim the lock

@@ -1,6 +1,6 @@
 -- Releases locks, removes the token from their queues, and hands each free lock over to the next waiter.
 --
--- KEYS  the six keys of each lock (queue.lua)
+-- KEYS  the seven keys of each lock (queue.lua)
 -- ARGV  1 token, 2 kind, 3 for a mutex whose token other callers may use, too: its fencing token, else '',
 --       4 prefix of the waits (owner.lua), 5 for a semaphore or read-write lock: how long (ms) its last fencing token is
 --       stored once it has no holder, or 0 for as long as usual
@@ -11,7 +11,7 @@
 local token, kind = ARGV[1], ARGV[2]
 -- Fast path for one mutex, without the definitions below: nobody waits, or the first waiter is alive and wants only
 -- this mutex. Does the same as `hand_over`.
-if kind == 'm' and #KEYS == 6 then
+if kind == 'm' and #KEYS == 7 then
   -- Another caller may have acquired the mutex since, with the same token but a new fencing token: keep its lock.
   if ARGV[3] ~= '' and (redis.call('GET', KEYS[5]) or ARGV[3]) ~= ARGV[3] then return 0 end
   local held = redis.pcall('GET', KEYS[1]) == token  -- an error if it is held as another kind of lock

@@ -17,6 +17,7 @@ lock_keys::lock_keys(std::string_view lock_name, const key_space& space)
     alive = prefix + "alive";
     fence = prefix + "fence";
     holders = prefix + "holders";
+    absent = prefix + "absent";
 }
 
 result<target> target::make(const std::vector<std::string>& names, locks::kind kind, std::uint32_t limit,

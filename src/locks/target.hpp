@@ -12,7 +12,7 @@
 
 namespace redislock::locks {
 
-/// The six keys of one lock, all in one hash slot. queue.lua describes them.
+/// The seven keys of one lock, all in one hash slot. queue.lua describes them.
 struct lock_keys {
     explicit lock_keys(std::string_view lock_name, const key_space& space = {});
 
@@ -24,6 +24,7 @@ struct lock_keys {
     std::string alive;
     std::string fence;
     std::string holders;
+    std::string absent;
 };
 
 enum class kind : char { mutex = 'm', permit = 'p', reader = 'r', writer = 'w' };

@@ -1,12 +1,13 @@
 -- All that the relay does on Redis. It treats keys as strings and sorted sets, and does not know what they mean.
 -- docs/explanation/protocols.md describes the hash and the steps.
 --
--- KEYS  1 change stream, 2 its recovery hash, 3 status of the relays, then the keys that the operation reads or writes
+-- KEYS  1 change stream, 2 its recovery hash, 3 status of the relays; except for copying and for `health`: 4 a key that never
+--       exists (see "Slot migration" in protocols.md), then the keys that the operation reads or writes
 -- ARGV  1 the request as JSON: `operation`, the fields that stand above its function, and `expected`: what `read` has
 --       returned as `server`, `guard` and `cursor`
 -- reply JSON, or null if the server, the guard or the cursor is not the expected one. Then nothing was changed.
 local stream, hash, status = KEYS[1], KEYS[2], KEYS[3]
-local keys = {unpack(KEYS, 4)}
+local keys = {unpack(KEYS, 5)}
 local request = cjson.decode(ARGV[1])
 
 local MAX_BYTES = 2000000  -- of the entries in one reply
@@ -204,10 +205,10 @@ end
 
 -- Stores the `report` of the `relay`.
 function operations.report()
-  local _, ended = read_reports()
-  for _, relay in ipairs(ended) do redis.call('HDEL', status, relay) end
   request.report.at = now()
   redis.call('HSET', status, request.relay, cjson.encode(request.report))
+  local _, ended = read_reports()  -- after HSET, so that HDEL never deletes the key
+  for _, relay in ipairs(ended) do redis.call('HDEL', status, relay) end
   return redis.call('PEXPIRE', status, STATUS_TTL)
 end
 

@@ -114,32 +114,6 @@ def fail_over(replica: Any, *, attempts: int = 3) -> None:
     raise AssertionError("the servers did not complete the failover")
 
 
-def migrate(cluster: TemporaryCluster, slot: int, *, atomic: bool) -> None:
-    """Move a slot with all its keys to another master: key by key, or at once (Valkey 9)."""
-    source, _, others = find_pair(cluster, slot)
-    target, other = sorted(others, key=lambda each: (each.port < source.port, each.port))
-    ids = {each: send_command(each.socket, "CLUSTER MYID") for each in (source, target)}
-    with redis.Redis(unix_socket_path=str(source.socket), decode_responses=True) as client:
-        if atomic:
-            client.execute_command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", ids[target])
-            wait_until(lambda: _migration_state(client) == "success", 20)
-            return
-        send_command(target.socket, f"CLUSTER SETSLOT {slot} IMPORTING {ids[source]}")
-        send_command(source.socket, f"CLUSTER SETSLOT {slot} MIGRATING {ids[target]}")
-        while keys := client.execute_command("CLUSTER GETKEYSINSLOT", slot, 10):
-            client.execute_command("MIGRATE", HOST, target.port, "", 0, 5000, "KEYS", *keys)
-        for each in (target, source, other):
-            send_command(each.socket, f"CLUSTER SETSLOT {slot} NODE {ids[target]}")
-
-
-def _migration_state(client: redis.Redis) -> str:
-    latest: Any = client.execute_command("CLUSTER", "GETSLOTMIGRATIONS")[0]
-    if isinstance(latest, list):
-        latest = dict(zip(latest[::2], latest[1::2], strict=True))
-    assert latest["state"] not in ("failed", "cancelled"), latest
-    return str(latest["state"])
-
-
 def topology_requests(servers: Sequence[Any]) -> list[int]:
     """Return how many times CLUSTER SLOTS was called on each server. 0: it is not running."""
     found = []

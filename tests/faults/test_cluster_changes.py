@@ -11,17 +11,17 @@ import time
 
 import pytest
 from lock_load import Turns
+from migration import Migration
 from server_changes import (
     Observer,
     check_late_replies,
     fail_over,
     find_pair,
-    migrate,
     pause,
     resume,
     topology_requests,
 )
-from server_version import require_redis
+from server_version import require_atomic_migration, require_redis
 from topology_load import Load, names_of, slot_of
 from waiting import in_background, wait_until
 
@@ -152,9 +152,8 @@ def test_planned_failover(cluster, client):
 
 @pytest.mark.parametrize("atomic", [False, True], ids=["classic", "atomic"])
 def test_migrating_slot(cluster, client, atomic):
-    health = client.health()
-    if atomic and (health.server != "valkey" or int(health.version.split(".")[0]) < 9):
-        pytest.skip("needs Valkey 9")
+    if atomic:
+        require_atomic_migration()
     names = [f"{TAG}user{number}" for number in range(12)]
     with (
         locks_in_use(cluster),
@@ -163,7 +162,8 @@ def test_migrating_slot(cluster, client, atomic):
         Load(cluster.url, names[8:], keyed=False, timeout=10, acks=1) as replicated,
     ):
         for _ in range(3):  # the last time, the slot returns to its first master
-            migrate(cluster, slot_of(client, names[0]), atomic=atomic)
+            migration = Migration(cluster, slot_of(client, names[0]))
+            migration.run_atomically() if atomic else migration.run()
             time.sleep(0.3)
         for load in (once, keyed, replicated):
             load.stop()
@@ -172,7 +172,7 @@ def test_migrating_slot(cluster, client, atomic):
 
 
 def test_acks_in_a_slot_that_is_being_migrated(cluster, client):
-    """The server refuses to create keys in such a slot, but accepts changes of existing keys."""
+    """The call waits until the migration has ended, even if all keys of its account exist."""
     [name] = names_of(client, 0, 1)
     slot = slot_of(client, name)
     source, _, [target, _] = find_pair(cluster, slot)
@@ -183,9 +183,11 @@ def test_acks_in_a_slot_that_is_being_migrated(cluster, client):
         source.socket, f"CLUSTER SETSLOT {slot} MIGRATING {send_command(target.socket, 'CLUSTER MYID')}"
     )
     try:
-        assert client.withdraw_watch(name, 1, acks=1).balance == 3
+        call = Migration(cluster, slot).start_call(lambda: client.withdraw_watch(name, 1, acks=1))
+        assert send_command(source.socket, f"GET {client.keys(name)['balance']}") == "4"
     finally:
         send_command(source.socket, f"CLUSTER SETSLOT {slot} STABLE")
+    assert call.result(10).balance == 3
 
 
 def test_health_of_other_masters(cluster, client):

@@ -5,21 +5,13 @@ test; the timing of the threads can differ.
 """
 
 import contextlib
-import os
-import random
 
 import pytest
 from losing_servers import Cluster, OneServer, Sentinels
-from matrix import LONG
+from matrix import LONG, choose_seed
 from recovery_load import Run
 
 import redislock.recovery.tables
-
-
-def choose_seed():
-    seed = int(os.environ.get("REDISLOCK_SEED") or random.SystemRandom().randrange(10**9))
-    print(f"REDISLOCK_SEED={seed}")  # noqa: T201 - to repeat a failed run
-    return seed
 
 
 @pytest.mark.ci

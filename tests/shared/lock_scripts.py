@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 SOURCES = Path(__file__).parents[2] / "src" / "locks"
 LEASE = 60_000  # milliseconds
 CHANNEL = b"redislock:wake:test"
-SIDE_KEYS = (b"queue", b"waiters", b"alive", b"fence", b"holders")  # stored beside the lock, see queue.lua
+SIDE_KEYS = (b"queue", b"waiters", b"alive", b"fence", b"holders", b"absent")  # see queue.lua
 # Returns the state of all locks, read atomically.
 INSPECT = """
 local states = {}
 local now = redis.call('TIME')[1] * 1000
-for i = 1, #KEYS, 6 do
+for i = 1, #KEYS, 7 do
   local holders, leases = {}, {}
   if redis.call('TYPE', KEYS[i]).ok == 'zset' then
     holders = redis.call('ZRANGEBYSCORE', KEYS[i], now, 'inf')
@@ -69,7 +69,7 @@ def side_key(name: bytes, suffix: bytes) -> bytes:
 
 
 def keys(name: bytes) -> list[bytes]:
-    """Return the six keys of a lock."""
+    """Return the seven keys of a lock."""
     return [name, *(side_key(name, each) for each in SIDE_KEYS)]
 
 

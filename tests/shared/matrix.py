@@ -5,6 +5,7 @@ gevent, and each backend. With the marker `all_apis`, each combination runs with
 """
 
 import os
+import random
 import zlib
 from collections import defaultdict
 
@@ -47,3 +48,10 @@ def _choose(groups, offset):
         uses[api] += 1
         uses[backend] += 1
     return chosen
+
+
+def choose_seed():
+    """Return a seed for a random test. REDISLOCK_SEED=n repeats a failed run."""
+    seed = int(os.environ.get("REDISLOCK_SEED") or random.SystemRandom().randrange(10**9))
+    print(f"REDISLOCK_SEED={seed}")  # noqa: T201 - pytest shows it after a failure
+    return seed

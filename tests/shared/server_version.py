@@ -18,6 +18,11 @@ def require_redis(*version, reason):
         pytest.skip(f"needs Redis {'.'.join(map(str, version))}: {reason}")
 
 
+def require_atomic_migration():
+    """Skip the test unless the server can move a slot atomically."""
+    require_redis(8, 4, reason="atomic slot migration, which Valkey has since version 9")
+
+
 def rule_against(command):
     """Return an ACL rule that forbids a command. Redis 6.2 can allow subcommands, but not forbid them."""
     if not command.startswith("client|"):

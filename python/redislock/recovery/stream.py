@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 # Precedes the token in `copied` during the first copy. Clients do not know such a token, so they keep waiting
 # for the database, which could not restore their changes yet.
 _INCOMPLETE: Final = "incomplete-"
+# These operations may run while a cluster moves the slot. The others delete keys, or must see all keys.
+_SAFE_DURING_MIGRATION: Final = frozenset({"read", "trim", "report", "status"})
 
 
 class Guard(NamedTuple):
@@ -94,6 +96,8 @@ class Stream:
             guard = ":".join(view.guard) if view.guard.mode else ""
             request["expected"] = {"server": view.server, "guard": guard, "cursor": view.cursor}
         names = [each.encode() for each in (self.key, self.hash, f"{self.key}:status")]
+        if operation not in _SAFE_DURING_MIGRATION:
+            names.append(f"{self.key}:absent".encode())
         names += [each.encode("latin-1") for each in keys]
         call = self._make.call(names, json.dumps(request, ensure_ascii=False).encode("latin-1"))
         try:

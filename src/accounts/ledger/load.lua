@@ -1,15 +1,16 @@
 -- The first phase: reads the request, and then its data from Redis. Writes nothing.
 --
 -- ARGV  see `read_request`. Empty arguments at the end are omitted.
--- KEYS  for each account: balance, history, reservations, and its record if the request has an id; the recovery hashes that
---       must not exist, because this client's writes would not be restored; then, if they are needed: a key that never
---       exists, the client's own recovery hash (see guard.lua), the change stream, the lock. call.cpp writes both lists.
+-- KEYS  for each account: balance, history, reservations, and its record if the request has an id. Then the recovery hashes
+--       that must not exist, because this client's writes would not be restored; if there are none, a key that never exists
+--       (see "Slot migration" in protocols.md). Then, if they are needed: the unused key for trials, the client's own recovery
+--       hash (see guard.lua), the change stream, the lock. call.cpp writes both lists.
 --
 -- Each script describes its own options. These apply to all:
 --   stream     append an entry to the change stream
 --   backlog    the request is refused if the change stream has this many entries
 --   acks       the caller will wait until a relay has copied the entry
---   trials     KEYS contain the key that never exists; `init`, `delete` and `expire` need it for `write_last`
+--   trials     KEYS contain the unused key; `init`, `delete` and `expire` need it for `write_last`
 --   replaces   for `init` and `delete`: the old balance is not read, only whether the account `existed`
 --   buyer      the `user` of a method of `Stock`, percent-encoded, or empty; a repetition must have the same one
 
@@ -114,7 +115,7 @@ end
 -- compared with the server. If the connection has none, it sends its layout, and this call compares.
 local function load_guard(request)
   local first, last = request.used_keys + 1, request.last_key  -- the recovery hashes that must not exist
-  if first <= last and call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
+  if call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
   if not request.check then return end
   local guard, failure = request.check.guard, nil
   if not guard then
