@@ -10,6 +10,6 @@ local function allow_all_expired(request)
 end
 
 local reply = run({from_balances = report})
-if not reply.err then return reply end
+if not reply.err or string.find(reply.err, '^PARTLYAPPLIED') then return reply end
 -- The server refuses writes, for example because it is a replica. Add the money without returning it.
 return (run({load = allow_all_expired, from_balances = report, only_reads = true}))

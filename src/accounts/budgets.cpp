@@ -51,7 +51,7 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
     add_call(ctx, sent->batch, settings, request, reserving);
     if (!request.token.empty()) guard.arm(sent);  // otherwise, this call reserves nothing
     auto reply = co_await ctx.execute(sent);
-    if (reply || sent->delivery.sent_on == 0) guard.disarm();
+    if (reply || reply.error().code == errc::partly_applied || sent->delivery.sent_on == 0) guard.disarm();
     co_return reply;
 }
 

@@ -50,5 +50,5 @@ end
 -- include ledger/change
 
 if is_in_history then undo_write('LPUSH', history_key) end
-if is_added then undo_write('INCRBY', balance_key, signed_amount) end
-return change_in_ledger()
+local undo_error = is_added and undo_write('INCRBY', balance_key, signed_amount)
+return undo_error or change_in_ledger()

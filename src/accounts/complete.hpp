@@ -56,12 +56,13 @@ engine::task<result<T>> in_one_slot(engine::context& ctx, const settings& settin
 }
 
 /// Runs `attempt()` until the database contains its result. Once an attempt may have been applied, the only
-/// error is not_replicated.
+/// errors are not_replicated and partly_applied.
 template <class Receipt>
 engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings& settings,
                                            attempt_of<Receipt> attempt) {
     for (bool is_repeated = false;; is_repeated = true) {
         result<Receipt> ended = co_await in_one_slot<Receipt>(ctx, settings, attempt);
+        if (!ended && ended.error().code == errc::partly_applied) co_return ended;
         if (!ended || ended->entry.id.empty()) {
             if (!is_repeated && !ctx.in_doubt && (ended || !is_unknown_outcome(ended.error().code)))
                 co_return ended;

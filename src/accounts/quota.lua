@@ -1,5 +1,6 @@
 -- Uses one quota. The amount is negative. With the option `peek`, it changes nothing. Each reply contains the usage and the
 -- server's time. The id is random: the record only recognizes a request that the client sends again.
+-- include ledger/undo
 
 -- The short path, as in change.lua, for the usual use: the quota was used before in this period, and has no reservations.
 local function use_briefly()
@@ -17,8 +18,7 @@ local function use_briefly()
 
   if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
   if redis.pcall('SET', record_key, 'status=ok operation=quota', 'PX', ttl).err then
-    redis.pcall('INCRBY', balance_key, string.format('%.0f', -amount))  -- the general code reports the error
-    return nil
+    return undo_write('INCRBY', balance_key, amount)  -- usually nil: the general code reports the error
   end
   return string.format('status=ok used=%.0f now=%s', -(stored + amount), now)
 end

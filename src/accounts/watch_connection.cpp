@@ -11,30 +11,32 @@
 namespace redislock::accounts {
 namespace {
 
-error partly_applied(const std::string& reason) {
-    return {errc::outcome_unknown, "the server did not execute the transaction atomically (" + reason +
-                                       "): it may be partly applied; check the balance and the history"};
+error partly_applied(const std::string& key, const std::string& reason) {
+    return {errc::partly_applied, "the server did not execute the transaction atomically (" + reason +
+                                      "): it may be partly applied; do not repeat the call, but check the "
+                                      "balance and the history of '" +
+                                      key + "'"};
 }
 
 // Decodes the replies to MULTI, the commands of the transaction, and EXEC. True: committed. False: a
-// conflict, nothing was applied. An error: nothing was applied, unless it is outcome_unknown.
-result<bool> read_exec(const engine::batch_replies& replies) {
+// conflict, nothing was applied. An error: nothing was applied, unless it is partly_applied.
+result<bool> read_exec(const engine::batch_replies& replies, const std::string& key) {
     const auto& exec = replies[replies.size() - 1];
     // The handshake checked the permission for MULTI. If it was revoked since, the commands after MULTI ran
     // one by one, except those that were refused themselves.
     if (replies[0].is_failure()) {
         for (std::size_t i = 1; i + 1 < replies.size(); ++i) {
-            if (!replies[i].is_failure()) return partly_applied(replies[0].text);
+            if (!replies[i].is_failure()) return partly_applied(key, replies[0].text);
         }
     }
     if (const auto* failure = replies.failure()) return wire::to_error(*failure);
     if (exec.is_nil()) return false;
     const std::size_t commands = replies.size() - 2;  // without MULTI and EXEC
     if (exec.type != wire::reply::kind::array || exec.items.size() != commands)
-        return partly_applied(wire::unexpected_reply(exec).message);
+        return partly_applied(key, wire::unexpected_reply(exec).message);
     const auto failed = std::find_if(exec.items.begin(), exec.items.end(),
                                      [](const auto& each) { return each.is_failure(); });
-    if (failed != exec.items.end() && commands > 1) return partly_applied(failed->text);
+    if (failed != exec.items.end() && commands > 1) return partly_applied(key, failed->text);
     return true;
 }
 
@@ -138,7 +140,7 @@ engine::task<result<exec_reply>> watch_connection::commit(engine::request_ptr tr
     // WATCH stays active if the transaction was never sent, or if MULTI was refused.
     if (!replies) co_return std::move(replies.error());
     connection_.watching = (*replies)[0].is_failure();
-    auto applied = read_exec(*replies);
+    auto applied = read_exec(*replies, key_);
     if (!applied) co_return std::move(applied.error());
     if (!*applied) co_return exec_reply{true, {}};
     co_return exec_reply{false, std::move((*replies)[replies->size() - 1].items.front())};

@@ -118,6 +118,7 @@ result<std::optional<receipt>> withdrawal::result_of(const decision& decision,
         if (reply.is_failure()) return wire::to_error(reply);
         return std::optional(decision.result);
     }
+    if (reply.failed_with(wire::partly_applied_code)) return wire::to_error(reply);
     if (reply.is_failure() || reply.type == wire::reply::kind::status) return std::optional<receipt>{};
     auto decided = decode_outcome(reply, change_.idempotency_key);
     if (!decided) return std::move(decided.error());

@@ -11,6 +11,7 @@ const char* exception_name(errc code) {
         case errc::timed_out: return "TimeoutError";
         case errc::outcome_unknown: return "OutcomeUnknownError";
         case errc::not_replicated: return "NotReplicatedError";
+        case errc::partly_applied: return "PartlyAppliedError";
         case errc::protocol: return "ProtocolError";
         case errc::authentication: return "AuthenticationError";
         case errc::no_permission: return "PermissionDeniedError";

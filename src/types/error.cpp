@@ -28,6 +28,7 @@ std::string_view to_string(errc code) noexcept {
         case errc::server_busy: return "server_busy";
         case errc::redirected: return "redirected";
         case errc::not_replicated: return "not_replicated";
+        case errc::partly_applied: return "partly_applied";
         case errc::cross_slot: return "cross_slot";
         case errc::corrupt_balance: return "corrupt_balance";
         case errc::wrong_type: return "wrong_type";

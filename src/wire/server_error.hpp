@@ -9,6 +9,9 @@
 
 namespace redislock::wire {
 
+/// Begins the error reply of a script that could not undo its writes. The accounts and the cause follow.
+inline constexpr std::string_view partly_applied_code = "PARTLYAPPLIED";
+
 /// Converts an error reply into an error value. Its message contains the server's text.
 error to_error(const reply& failure);
 

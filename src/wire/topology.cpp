@@ -73,7 +73,7 @@ result<std::vector<slot_range>> parse_slots(const reply& reply) {
 }
 
 std::optional<refusal> read_refusal(const reply& reply) {
-    if (!reply.is_failure()) return std::nullopt;
+    if (!reply.is_failure() || reply.failed_with(partly_applied_code)) return std::nullopt;
     std::string_view text = reply.text;
     // If the server's state changed after commands were queued, EXEC puts this before the error.
     constexpr std::string_view discarded = "EXECABORT Transaction discarded because of: ";

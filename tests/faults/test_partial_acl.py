@@ -10,7 +10,7 @@ import pytest
 import redis
 from all_keys import read_all
 from changes import CHANGES, change
-from server_version import is_older_than
+from server_version import is_older_than, require_redis
 
 import redislock
 
@@ -167,3 +167,46 @@ def test_full_server_applies_a_call_completely_or_not_at_all(own_server, connect
             with pytest.raises(redislock.ServerError, match="OOM"):
                 call(client)
             assert contents(raw) == before, name
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda client: client.cancel("ann", "open"),
+        lambda client: client.confirm("ann", "open", 40),
+        lambda client: client.confirm("ann", "open", 40, acks=1),
+        lambda client: client.balance("ann"),
+        lambda client: client.withdraw_lua("ann", 1, idempotency_key="key"),
+        lambda client: client.withdraw_lock("ann", 1, idempotency_key="key"),
+        lambda client: client.withdraw_watch("ann", 1, idempotency_key="key"),
+    ],
+    ids=["cancel", "confirm", "acks", "balance", "lua", "lock", "watch"],
+)
+def test_change_that_cannot_be_undone_has_an_unknown_outcome(own_server, own_raw, connect, call):
+    """The script removes a reservation. Then it may neither return the money nor put the reservation back."""
+    client = connect(own_server.url)
+    client.init("ann", 1000)
+    for each in ("open", "expired"):
+        assert client.reserve("ann", 45, each, hold=3600)
+    own_raw.zadd(client.keys("ann")["reservations"], {"45 expired": 1})
+    own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+    with pytest.raises(redislock.OutcomeUnknownError, match=r"do not repeat.* check .*'ann'") as caught:
+        call(client)
+    assert caught.type is redislock.PartlyAppliedError
+    assert "applied nothing" not in str(caught.value)
+
+
+def test_end_of_a_block_reports_a_change_that_cannot_be_undone(own_server, own_raw, connect):
+    client = connect(own_server.url)
+    client.init("ann-READONLY", 1000)  # the name must not look like a reason to repeat the request
+    with pytest.raises(redislock.PartlyAppliedError), client.reserve("ann-READONLY", 45, "open"):
+        own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+
+
+def test_deletion_that_stops_halfway_has_an_unknown_outcome(own_server, own_raw, connect):
+    require_redis(7, reason="selectors in the ACL")
+    client = connect(own_server.url)
+    client.init("ann", 1000)
+    own_raw.execute_command("ACL", "SETUSER", "default", "-del", "(+del ~*:unused ~*:balance)")
+    with pytest.raises(redislock.PartlyAppliedError, match="'ann'"):
+        client.delete("ann")

@@ -211,7 +211,7 @@ def test_lock_is_handed_over(cluster, client, kind, moved):
     first = in_background(hold)
     wait_until(LOCKS[kind](client, name).locked)
     second = in_background(take_turn)
-    wait_until(lambda: client.locks([name])[0].waiters)
+    wait_until(lambda: client.locks(name)[0].waiters)
     with migration_of(cluster, name).paused(moved) as migration:
         may_release.set()
         migration.start_call(first.result)

@@ -64,7 +64,8 @@ class OutcomeUnknownError(Error):
     """The request was sent, but its reply was lost: the change may or may not have been applied.
 
     With an ``idempotency_key`` it is safe to call again, or to read the result with
-    ``client.outcome(user, key)``. Without a key, check the balance or the history first.
+    ``client.outcome(user, key)``. Without a key, check the balance or the history first. The subclass
+    `PartlyAppliedError` is the exception: never repeat its call.
     """
 
     outcome_unknown = True
@@ -75,6 +76,13 @@ class NotReplicatedError(OutcomeUnknownError):
     """The master has applied the change, but replicas or a database have not acknowledged it in time.
 
     A loss of data can undo the change. Calling again with the same ``idempotency_key`` is safe.
+    """
+
+
+class PartlyAppliedError(OutcomeUnknownError):
+    """The server has applied a part of a change, and has refused to undo it, for example because of an ACL.
+
+    Do not repeat the call, even with an ``idempotency_key``. Check the accounts that the message names.
     """
 
 

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from redislock._base.errors import Error, ReservationError
+from redislock._base.errors import Error, PartlyAppliedError, ReservationError
 from redislock._base.pickling import OnlyCopyable
 from redislock._client.budgets import read_result
 
@@ -101,9 +101,12 @@ class Reservation(OnlyCopyable):
 
     async def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved. The id of an order cannot be used again."""
-        result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
-        self._ended = True
-        self._cleanup.needed = False
+        try:
+            result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
+        except PartlyAppliedError:  # the end of the block must not repeat it
+            self._ended, self._cleanup.needed = True, False
+            raise
+        self._ended, self._cleanup.needed = True, False
         return result
 
     async def _cancel_own(self) -> Result:
@@ -131,6 +134,8 @@ class Reservation(OnlyCopyable):
             return
         try:
             await self._client._run(self._undo())
+        except PartlyAppliedError:
+            raise
         except BaseException as failure:  # e.g. the caller was cancelled, or the client is closed
             self._cleanup.run()
             if not isinstance(failure, Error):

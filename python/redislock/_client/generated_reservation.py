@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from redislock._base.errors import Error, ReservationError
+from redislock._base.errors import Error, PartlyAppliedError, ReservationError
 from redislock._base.pickling import OnlyCopyable
 from redislock._client.budgets import read_result
 
@@ -102,9 +102,12 @@ class Reservation(OnlyCopyable):
 
     def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved. The id of an order cannot be used again."""
-        result = self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
-        self._ended = True
-        self._cleanup.needed = False
+        try:
+            result = self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
+        except PartlyAppliedError:  # the end of the block must not repeat it
+            self._ended, self._cleanup.needed = True, False
+            raise
+        self._ended, self._cleanup.needed = True, False
         return result
 
     def _cancel_own(self) -> Result:
@@ -132,6 +135,8 @@ class Reservation(OnlyCopyable):
             return
         try:
             self._client._run(self._undo())
+        except PartlyAppliedError:
+            raise
         except BaseException as failure:  # e.g. the caller was cancelled, or the client is closed
             self._cleanup.run()
             if not isinstance(failure, Error):

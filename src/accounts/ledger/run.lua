@@ -41,13 +41,20 @@ local function load_decide_save(request, operation)
   return operation.only_reads and (result.items or encode(result)) or save(request, result)
 end
 
--- Returns the reply, and for ledger/change.lua the request. If a phase stops, nothing is changed.
+-- The error reply if writes could not be undone. wire/server_error.cpp makes a message from it.
+local function partly_applied(request, failure)
+  local names = {}
+  for index, account in ipairs(request.accounts) do names[index] = "'" .. account.name .. "'" end
+  return {err = 'PARTLYAPPLIED ' .. table.concat(names, ', ') .. ' (' .. (failure.err or failure) .. ')'}
+end
+
+-- Returns the reply, and for ledger/change.lua the request. If a phase stops, its writes are undone.
 local function run(operation)
   local request = read_request()
   local ok, outcome = pcall(load_decide_save, request, operation)
   if ok then return outcome, request end
-  undo_writes(request)
   local was_stopped = type(outcome) == 'table' and outcome.reply
+  if not undo_writes(request) then return partly_applied(request, was_stopped and outcome.reply or outcome), request end
   if not was_stopped then error(outcome, 0) end
   return outcome.reply, request
 end

@@ -17,19 +17,31 @@ local function write_last(request, command, trial)
   request.last_writes[#request.last_writes + 1] = command
 end
 
-local function undo_writes(request)
-  for i = #request.undo, 1, -1 do
-    local undo = request.undo[i]
-    for position, argument in ipairs(undo) do  -- some versions of Redis would turn a large number into '1e+8'
-      if type(argument) == 'number' then undo[position] = digits(argument) end
-    end
-    local command, key = unpack(undo)
-    local reply = redis.pcall(unpack(undo))
-    if type(reply) == 'table' and reply.err then  -- the ACL may allow another command with the same effect
-      if command == 'LTRIM' then redis.pcall('LPOP', key) end
-      if command == 'DEL' then redis.pcall('PEXPIREAT', key, 1) end
-    end
+local function succeeds(...)
+  local reply = redis.pcall(...)
+  return type(reply) ~= 'table' or not reply.err
+end
+
+-- Returns false if Redis refuses the command. But the ACL may allow another one with the same effect.
+local function run_undo(undo)
+  for position, argument in ipairs(undo) do  -- some versions of Redis would turn a large number into '1e+8'
+    if type(argument) == 'number' then undo[position] = digits(argument) end
   end
+  if succeeds(unpack(undo)) then return true end
+  local command, key = unpack(undo)
+  if command == 'LTRIM' then
+    redis.pcall('LPOP', key)
+    return true  -- an entry that stays in the history moves no money
+  end
+  return command == 'DEL' and succeeds('PEXPIREAT', key, 1)
+end
+
+-- Returns whether all writes were undone.
+local function undo_writes(request)
+  if request.is_irreversible then return false end
+  local is_undone = true
+  for i = #request.undo, 1, -1 do is_undone = run_undo(request.undo[i]) and is_undone end
+  return is_undone
 end
 
 -- Sets a string. `old` is what it contains, if anything; `left` its PTTL.
@@ -170,6 +182,7 @@ local function save(request, result)
   local needs_entry = request.options.acks and result.status ~= 'retry_later'
   local entry = request.stream_key and append_entry(request, needs_entry)
   if request.last_writes then
+    request.is_irreversible = true
     for _, command in ipairs(request.last_writes) do call(unpack(command)) end
   end
 

@@ -50,6 +50,7 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     if (other_keys.is_failure() || other_keys.integer != 0) {  // expired reservations may have to return
         const auto read = [&] { return accounts::balance(ctx, settings, change.keys); };
         const auto balance = co_await in_one_slot<std::optional<amount>>(ctx, settings, read);
+        if (!balance && balance.error().code == errc::partly_applied) co_return balance.error();
         if (!balance && balance.error().code == errc::configuration) settings.client->was_refused = true;
         receipt.balance = balance ? *balance : std::nullopt;  // an error would say that nothing was withdrawn
     }

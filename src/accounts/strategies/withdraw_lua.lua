@@ -81,5 +81,5 @@ end
 -- If a write was refused, undo the earlier ones, because Redis does not roll a script back. This file has no code for error
 -- replies: the ledger fails at the same write, changes nothing, and reports the error.
 if history_length and has_history then undo_write('LPUSH', history_key) end
-if is_subtracted then undo_write('INCRBY', balance_key, negative_amount) end
-return change_in_ledger()
+local undo_error = is_subtracted and undo_write('INCRBY', balance_key, negative_amount)
+return undo_error or change_in_ledger()

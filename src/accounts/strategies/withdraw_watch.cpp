@@ -40,7 +40,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     }
     transaction->batch.commands.add("EXEC");
     // If an ACL forbids one of the commands, Redis runs none. If one fails while it runs, Redis keeps the
-    // others, so `commit` returns the error `outcome_unknown`.
+    // others, so `commit` returns the error `partly_applied`.
     const auto exec = co_await connection.commit(std::move(transaction));
     if (!exec) co_return exec.error();
     if (exec->is_conflict) co_return std::optional(receipt{status::conflict, {}});  // EXEC has replied nil

@@ -243,7 +243,7 @@ TEST_F(watch_strategy, unexpected_reply_to_a_read_is_an_error) {
     }
 }
 
-TEST_F(watch_strategy, unexpected_reply_to_exec_is_outcome_unknown) {
+TEST_F(watch_strategy, unexpected_reply_to_exec_is_partly_applied) {
     for (const auto& reply : {list({}), list({number(97)}), simple(), number(2)}) {
         const engine::fake_reactor fresh;
         auto call = fresh.submit<strategy_call>(&withdraw_watch, config, make_change());
@@ -253,7 +253,7 @@ TEST_F(watch_strategy, unexpected_reply_to_exec_is_outcome_unknown) {
         all.back() = reply;
         fresh.server->exclusive.back()->answer(std::move(all));
         fresh.settle();
-        EXPECT_EQ(call->code(), "outcome_unknown") << wire::to_text(reply);
+        EXPECT_EQ(call->code(), "partly_applied") << wire::to_text(reply);
     }
 }
 
@@ -317,21 +317,21 @@ TEST_F(watch_strategy, refused_transaction_returns_the_cause) {
 }
 
 // The permission for MULTI was revoked after the handshake, so the commands ran one by one.
-TEST_F(watch_strategy, commands_that_ran_without_multi_are_outcome_unknown) {
+TEST_F(watch_strategy, commands_that_ran_without_multi_are_partly_applied) {
     auto call = start();
     answer_exclusive(read_replies(bulk("100")));
     answer_exclusive({error_reply("NOPERM no permissions to run the 'multi' command"), number(97), number(1),
                       error_reply("ERR EXEC without MULTI")});
-    EXPECT_EQ(call->code(), "outcome_unknown");
+    EXPECT_EQ(call->code(), "partly_applied");
 }
 
 // A later request with this key would return the recorded ok, although nothing was withdrawn.
-TEST_F(watch_strategy, record_written_without_multi_is_outcome_unknown) {
+TEST_F(watch_strategy, record_written_without_multi_is_partly_applied) {
     auto call = start("id");
     answer_exclusive(read_replies(bulk("100")));
     const auto forbidden = error_reply("NOPERM no permissions to run this command");
     answer_exclusive({forbidden, forbidden, forbidden, simple(), error_reply("ERR EXEC without MULTI")});
-    EXPECT_EQ(call->code(), "outcome_unknown");
+    EXPECT_EQ(call->code(), "partly_applied");
 }
 
 TEST_F(watch_strategy, next_call_ends_a_watch_that_is_still_active) {

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import redis
 
 SOURCES = Path(__file__).parents[3] / "src"
 SCRIPTS = sorted(
@@ -136,3 +137,28 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         "accounts/ledger/load.lua",
         "accounts/unlock.lua",
     }
+
+
+REFUSE_ALL_AFTER_THE_BALANCE = """
+local server, is_changed = redis, false
+local redis = {call = server.call, pcall = function(command, ...)
+  if is_changed then return {err = 'ERR refused'} end
+  is_changed = command == 'INCRBY' or command == 'DECRBY'
+  return server.pcall(command, ...)
+end}
+"""
+
+
+@pytest.mark.parametrize("script", [*WITH_SHORT_PATH, "accounts/commit_under_lock.lua"])
+def test_short_path_reports_a_change_that_it_cannot_undo(script, raw, user):
+    """No ACL allows a command only once. So the script gets a `redis.pcall` that begins to refuse."""
+    balance, history, lock, _ = keys = [f"{user}:{each}" for each in range(4)]
+    raw.set(balance, -5)
+    arguments = ["lua", f"{user}~quota:day~0~{10**14}", -1, -9, 10, "id", 1000]
+    if script not in WITH_SHORT_PATH:
+        raw.set(lock, "token")
+        arguments = ["token", -5, 3, "DECRBY", balance, 1, 3, "LPUSH", history, "entry"]
+    source = "\n".join(line for _, line in assemble(SOURCES / script, SOURCES / "accounts"))
+    with pytest.raises(redis.ResponseError, match=f"^PARTLYAPPLIED '{balance}'"):
+        raw.eval(REFUSE_ALL_AFTER_THE_BALANCE + source, len(keys), *keys, *arguments)
+    assert raw.get(balance) == "-6"

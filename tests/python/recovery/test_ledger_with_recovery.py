@@ -311,3 +311,11 @@ def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay,
             assert readable_contents() == before, name
     assert refused
     assert agree(relay)
+
+
+def test_change_that_cannot_be_undone_is_not_reported_as_safe_to_repeat(bank, raw):
+    bank.init("ann", 100)
+    bank.reserve("ann", 45, "open", hold=3600)
+    raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+    with pytest.raises(redislock.PartlyAppliedError, match="do not repeat"):
+        bank.cancel("ann", "open", acks="database")
