@@ -172,7 +172,9 @@ void routed_backend::abandon(pending_request& request, bool timed_out) {
 
 std::string routed_backend::condition(const pending_request& request) const {
     if (request.routing.channel != nullptr) return request.routing.channel->condition(request);
-    const std::string& reason = discovery_.last_error();
+    std::string reason = discovery_.last_error();
+    if (reason.empty() && has_slots() && request.routing.refusals > 1)
+        reason = "the nodes refuse the request, for example because its slot is being moved";
     return "looking for the server that has the key, on " + name() +
            (reason.empty() ? "" : " (" + reason + ")");
 }

@@ -1,8 +1,8 @@
 -- All that the relay does on Redis. It treats keys as strings and sorted sets, and does not know what they mean.
 -- docs/explanation/protocols.md describes the hash and the steps.
 --
--- KEYS  1 change stream, 2 its recovery hash, 3 status of the relays; except for copying and for `health`: 4 a key that never
---       exists (see "Slot migration" in protocols.md), then the keys that the operation reads or writes
+-- KEYS  1 change stream, 2 its recovery hash, 3 status of the relays, 4 a key that never exists (see "Slot migration" in
+--       protocols.md), then the keys that the operation reads or writes. `read`, `trim`, `report` and `status` get only 1 to 3.
 -- ARGV  1 the request as JSON: `operation`, the fields that stand above its function, and `expected`: what `read` has
 --       returned as `server`, `guard` and `cursor`
 -- reply JSON, or null if the server, the guard or the cursor is not the expected one. Then nothing was changed.

@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
+from increx import require_increx
 from matrix import LONG, choose_seed
 from migration import Migration
 from redis.crc import key_slot
@@ -167,6 +168,19 @@ def test_requests_for_budgets_with_recovery(cluster, with_recovery, moved):
             finish(relay)
             assert describe(client, moving, future.result(60)) == expected, label
             assert agree(relay), label
+
+
+@with_moved_keys
+@pytest.mark.parametrize("strategy", ["naive", "increx"])
+def test_withdrawals_without_a_script(cluster, connect, strategy, moved):
+    """`increx` can withdraw at once, and then wait for the balance."""
+    if strategy == "increx":
+        require_increx(cluster.nodes[0].url)
+    name, client = next(NAMES), connect(cluster.url, timeout=60, history_limit=0)
+    prepare_account(cluster, client, name, is_expired=True)
+    with migration_of(cluster, name).paused(moved) as migration:
+        withdrawal = migration.start_call(lambda: client.withdraw(name, 1, strategy=strategy))
+    assert withdrawal.result(60).balance == client.balance(name) == 999
 
 
 def test_confirm_that_times_out_can_be_repeated(cluster, client):

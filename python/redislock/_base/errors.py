@@ -64,8 +64,8 @@ class OutcomeUnknownError(Error):
     """The request was sent, but its reply was lost: the change may or may not have been applied.
 
     With an ``idempotency_key`` it is safe to call again, or to read the result with
-    ``client.outcome(user, key)``. Without a key, check the balance or the history first. The subclass
-    `PartlyAppliedError` is the exception: never repeat its call.
+    ``client.outcome(user, key)``. Without a key, check the balance or the history first. But never repeat a
+    call that has raised the subclass `PartlyAppliedError`.
     """
 
     outcome_unknown = True

@@ -37,7 +37,7 @@ __all__ = ["RedisLockSwarmUser"]
 _STEP: Final = 0.02  # seconds between two updates of the number of users
 _INTERVAL: Final = 1.0  # seconds between two reports
 _FOREVER: Final = 1e8  # seconds; the run ends when all users have stopped
-_MAYBE_APPLIED: Final = ("outcome_unknown", "protocol")
+_MAYBE_APPLIED: Final = ("outcome_unknown", "not_replicated", "partly_applied", "protocol")
 
 
 class RedisLockSwarmUser(RedisLockUser):
