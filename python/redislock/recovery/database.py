@@ -144,6 +144,7 @@ class Database:
                 yield connection
         except (sa.exc.DBAPIError, psycopg.Error) as error:
             self._has_tables = False  # somebody may have replaced the database
+            self.close()  # after a switchover, only a new connection reaches the new primary
             raise self._explain(getattr(error, "orig", error)) from None
 
     def _create_tables(self, connection: sa.Connection) -> None:

@@ -163,6 +163,11 @@ def primary_and_standby():
         yield primary, standby, f"{primary.url},{standby.data}&port=5432,5432&target_session_attrs=read-write"
 
 
+def wait_for_standby(primary, standby):
+    [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
+    wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("lags", [False, True])
 def test_standby_is_restored_only_if_it_has_all_changes(
@@ -170,15 +175,10 @@ def test_standby_is_restored_only_if_it_has_all_changes(
 ):
     primary, standby, url = primary_and_standby
     relay = make_relay(database=url, switch_on=True)
-
-    def wait_for_standby():
-        [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
-        wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
-
     with redislock.Client(own_server.url, recovery=True, timeout=30) as bank:
         bank.init("ann", 100)
         finish(relay)
-        wait_for_standby()
+        wait_for_standby(primary, standby)
         standby.kill()
         assert bank.withdraw("ann", 60)
         finish(relay)
@@ -187,13 +187,29 @@ def test_standby_is_restored_only_if_it_has_all_changes(
             standby.start()
         else:
             standby.start()
-            wait_for_standby()
+            wait_for_standby(primary, standby)
             primary.kill()
         execute(standby.url, "SELECT pg_promote()")
         wait_until(lambda: relay.drain(0) or "is stale" in relay.error)
         crash(own_server)
         assert relay.drain(30)
         assert raw.get(bank.keys("ann")["balance"]) == (None if lags else "40")
+
+
+@pytest.mark.ci
+def test_relay_follows_a_planned_switchover(primary_and_standby, make_relay, own_server):
+    """The old primary keeps its connections, but becomes read-only."""
+    primary, standby, url = primary_and_standby
+    relay = make_relay(database=url, switch_on=True)
+    execute(primary.url, "ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()")
+    is_read_only = sa.select(sa.func.current_setting("transaction_read_only"))
+    wait_until(lambda: relay.tables.database.read(is_read_only) == [("on",)])
+    wait_for_standby(primary, standby)
+    execute(standby.url, "SELECT pg_promote()")
+    with redislock.Client(own_server.url, recovery=True, timeout=30) as bank:
+        bank.init("ann", 100)
+    assert relay.drain(10), relay.error
+    assert query(standby.url, "SELECT balance FROM redislock_account_changes") == [(100,)]
 
 
 @on_both_databases
