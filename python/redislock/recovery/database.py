@@ -207,6 +207,16 @@ def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
     return engine, url
 
 
+def _check_encoding(connection: _Connection, url: str) -> None:
+    """Refuse a database that cannot store every text. One such memo would stop all copying."""
+    encoding = connection.info.parameter_status("server_encoding")
+    if encoding not in ("UTF8", "SQL_ASCII"):
+        raise redislock.ConfigurationError(
+            f"the database {url} has the encoding {encoding}, which cannot store all names and memos; "
+            "use one that was created with ENCODING 'UTF8'"
+        )
+
+
 def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
     """Return an engine and the URL for messages, which has no password."""
     given = postgres_parameters(url)
@@ -223,7 +233,12 @@ def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
     def connect() -> _Connection:
         connection = open_connection()
         connection.open_another = open_connection
-        connection.execute(_SETTINGS)
+        try:
+            _check_encoding(connection, show_postgres(given))
+            connection.execute(_SETTINGS)
+        except BaseException:
+            connection.close()
+            raise
         # For bytes, COPY would use a wrapper that is written in Python.
         connection.adapters.register_dumper(None, connection.adapters.get_dumper(bytes, PyFormat.BINARY))
         return connection

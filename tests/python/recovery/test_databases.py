@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import time
@@ -9,6 +10,7 @@ import time
 import psycopg
 import pytest
 import sqlalchemy as sa
+from command_line import USAGE
 from programs import finish as finish_program
 from programs import redislock_command, start, start_python
 from relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
@@ -243,3 +245,34 @@ def test_no_step_reads_a_whole_table(bank, relay, raw, own_server, database):
         assert "Seq Scan" not in plan
         assert "SCAN redislock" not in plan
         assert "Filter" not in plan
+
+
+def create_database(url, name, encoding):
+    """Create another database on the same server, and return its URL."""
+    execute(url, f"""CREATE DATABASE "{name}" ENCODING '{encoding}' TEMPLATE template0""")
+    return re.sub(r"/[^/?]*\?", f"/{name}?", url, count=1)
+
+
+@on_postgres
+@pytest.mark.parametrize("encoding", ["LATIN1", "WIN1252"])
+def test_database_that_cannot_store_every_text_is_refused_at_the_start(cli, raw, database, user, encoding):
+    url = create_database(database, user, encoding)
+    for command in ("relay --once", "relay", "recovery enable --new", "reconcile --trust redis --yes"):
+        message = cli(*command.split(), "--database", url, code=USAGE)
+        assert encoding in message
+        assert "UTF8" in message
+    assert raw.keys() == []
+    assert query(url, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == []
+
+
+@on_postgres
+@pytest.mark.parametrize("encoding", ["UTF8", "SQL_ASCII"])
+def test_accepted_encodings_store_an_emoji(make_relay, raw, database, user, encoding):
+    url = create_database(database, user, encoding)
+    relay = make_relay(database=url, switch_on=True)
+    for count in (1, 100):  # with INSERT and with COPY
+        for _ in range(count):
+            raw.xadd(STREAM, {"user": "ann", "memo": "🎁"})
+        finish(relay)
+    memos = query(f"{url}&client_encoding=UTF8", "SELECT memo FROM redislock_account_changes")
+    assert memos == [("🎁",)] * 101
