@@ -55,6 +55,7 @@ if TYPE_CHECKING:
 
 _INTERVAL: Final = 1.0  # seconds between two lines with the number of moved entries
 _POLL: Final = 0.05  # seconds between two looks at the relays
+_MAX_ROWS: Final = 100  # in the table of differences
 
 Database = Annotated[
     str | None,
@@ -222,8 +223,9 @@ def reconcile(
 ) -> None:
     """Compare Redis with the database that `redislock relay` fills, or replace one of them.
 
-    Without --trust, the command prints the keys that differ, and their accounts. Clients can continue
-    meanwhile. With --trust database, they wait. After --trust, recovery is on.
+    Without --trust, the command counts the keys that differ, and prints the first 100 with their accounts;
+    --json prints all. Clients can continue meanwhile. With --trust database, they wait. After --trust,
+    recovery is on.
 
     Exit code 1 if keys differ, if you do not confirm, or if --force is needed.
 
@@ -359,9 +361,18 @@ def _show_differences(relay: Relay, comparison: Comparison) -> Output:
         }
         for each in found
     ]
-    rows = [[text or "-" for text in each.values()] for each in data]
-    titles = ("account", "key", "on Redis", "in the database")
-    return Output(data, lambda: print_table((), titles, rows), code=REFUSED)
+
+    def print_first_rows() -> None:
+        rows = [[text or "-" for text in each.values()] for each in data[:_MAX_ROWS]]
+        print_table((), ("account", "key", "on Redis", "in the database"), rows)
+        print_text(comparison.describe())
+        if len(found) > _MAX_ROWS:
+            only_redis = sum(each.in_database is None for each in found)
+            only_copy = sum(each.on_redis is None for each in found)
+            print_text(f"{only_redis:,} are only on Redis, and {only_copy:,} only in the copy.")
+            print_text(f"The table shows the first {_MAX_ROWS}; --json prints all.")
+
+    return Output(data, print_first_rows, code=REFUSED)
 
 
 def _describe(image: Image | None) -> str | None:
