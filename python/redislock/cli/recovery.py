@@ -113,6 +113,7 @@ def relay(
             client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
             opened = open_relay(client, database, stream=name, batch=batch, moved=moved, timeout=timeout)
             workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
+        _show_progress([each.relay for each in workers])
         first = workers[0].relay
         print_text(f"moving changes from {first.stream.client.url} to {first.tables.url}")
         with print_warnings(logging.getLogger("redislock.relay")):
@@ -122,6 +123,14 @@ def relay(
         fail("; ".join(errors), FAULT)
     if once and not all(each.is_drained for each in workers):
         fail("--timeout ended before the relay had finished; run the command again", FAULT)
+
+
+def _show_progress(relays: Sequence[Relay]) -> None:
+    """Let the relays show their progress. Several print lines, because bars would overwrite each other."""
+    from redislock.cli._recovery_progress import ProgressLines, choose_progress
+
+    for each in relays:
+        each.progress = choose_progress() if len(relays) == 1 else ProgressLines(f"{each.stream.key}: ")
 
 
 class _Worker(threading.Thread):
@@ -340,6 +349,7 @@ def _open_command(
         open_relay(client, database, stream=stream, moved=moved, timeout=timeout) as relay,
         print_warnings(logging.getLogger("redislock.relay")),
     ):
+        _show_progress([relay])
         try:
             yield relay
         except NeedsForceError as error:

@@ -14,7 +14,7 @@ from redislock.recovery.errors import RefusedError
 from redislock.recovery.tables import KEYS_PER_PAGE
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Collection, Iterable, Iterator
 
     from redislock.recovery.entries import Image
     from redislock.recovery.relay import Relay
@@ -77,7 +77,8 @@ def compare(relay: Relay) -> Comparison:
 def compare_without_copying(relay: Relay, state: State | None, view: View) -> Comparison:
     """Compare, but leave out the keys of waiting entries that can be copied. This writes nothing."""
     pages = itertools.chain(relay.stream.scan(view, (state or relay.stream).layout), relay.tables.names())
-    found = _compare_keys(relay, view, set(itertools.chain.from_iterable(pages)))
+    keys = set(itertools.chain.from_iterable(relay.progress.track("listing both sides", pages)))
+    found = _compare_keys(relay, view, keys)
     found.refusal = commands.retry(_find_refusal, relay, view)
     return found
 
@@ -95,9 +96,9 @@ def _pages(keys: Iterable[str]) -> Iterator[list[str]]:
         yield page
 
 
-def _compare_keys(relay: Relay, view: View, keys: Iterable[str]) -> Comparison:
+def _compare_keys(relay: Relay, view: View, keys: Collection[str]) -> Comparison:
     state, found, different = relay.tables.state(), Comparison(), {}
-    for page in _pages(keys):
+    for page in relay.progress.track("comparing", _pages(keys), len(keys)):
         on_redis, in_database = relay.stream.images(view, page), relay.tables.images(page)
         soon = time.time() * 1000 + _CLOCK_TOLERANCE
         for key in page:
@@ -114,14 +115,15 @@ def _compare_keys(relay: Relay, view: View, keys: Iterable[str]) -> Comparison:
     return found
 
 
-def _find_changed(relay: Relay, since: State, expected: View, keys: Iterable[str]) -> set[str]:
+def _find_changed(relay: Relay, since: State, expected: View, keys: Collection[str]) -> set[str]:
     """Return the keys of waiting entries that can be copied, and those of `keys` that a relay has copied."""
     changed: set[str] = set()
     with contextlib.suppress(RefusedError):  # an entry cannot be read
         for view in _read_waiting(relay, expected):
             changed.update(images_of(view.entries))
     # Only now, because a relay deletes an entry after it has copied it.
-    return changed.union(*(relay.tables.written_after(page, since.position) for page in _pages(keys)))
+    pages = relay.progress.track("checking differences", _pages(keys), len(keys))
+    return changed.union(*(relay.tables.written_after(page, since.position) for page in pages))
 
 
 def _read_waiting(relay: Relay, expected: View) -> Iterator[View]:

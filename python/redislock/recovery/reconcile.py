@@ -79,7 +79,7 @@ def copy_redis(relay: Relay, state: State | None, view: View) -> bool:
     view = view._replace(guard=stream.open(view, start, stream.layout))
     # The images go through the stream, so they are in the right order with the writes of clients.
     keys: list[str] = []
-    for keys in stream.scan(view, stream.layout):
+    for keys in relay.progress.track("copying", stream.scan(view, stream.layout)):
         stream.images(view, keys, append=True)
         catch_up(relay, view)
     stream.call("complete", view)
@@ -172,7 +172,7 @@ def trust_database(relay: Relay, confirm: Callable[[str], object], *, force: boo
     # Until the epoch has begun, a slow relay could still copy an entry that this reports as late.
     while retry(_report_entries, relay, view):
         pass
-    for keys in stream.scan(view, state.layout):
+    for keys in relay.progress.track("deleting", stream.scan(view, state.layout)):
         stream.call("erase", view, keys, restoring=view.guard.token)
     stream.call("forget", view)
     while not refusals.is_in_use(*retry(read_complete, relay)):

@@ -19,6 +19,7 @@ import redislock
 from redislock.recovery import refusals
 from redislock.recovery.entries import epoch_of, to_id
 from redislock.recovery.errors import ConflictError, MissingChangesError, RefusedError
+from redislock.recovery.progress import Progress
 from redislock.recovery.stream import Stream
 from redislock.recovery.tables import Place, Tables
 
@@ -75,6 +76,8 @@ class Relay:
         """Why the last step of `run` or `drain` has failed, or empty."""
         self.warning = ""
         """What the operator must know although the relay works, or empty."""
+        self.progress = Progress()
+        """Receives the progress of a restore, and of the commands that use this relay."""
         self._epoch: int | None = None
         self._recoveries = collections.deque[float](maxlen=_MAX_RECOVERIES + 1)  # their times
         self._restored = 0
@@ -85,6 +88,7 @@ class Relay:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.progress.end()
         self.tables.database.close()
 
     def run(self, stop: threading.Event, on_step: Callable[[], object] = lambda: None) -> None:
@@ -218,8 +222,11 @@ class Relay:
         self.tables.check(state)
         if images:
             self.stream.restore(view, images, " ".join(("keys", *after)))  # 5
-            self._restored += sum(each.replaces for each in images.values())
+            count = sum(each.replaces for each in images.values())
+            self._restored += count
+            self.progress.add("restoring", count)
         else:
+            self.progress.end()
             self.stream.open(view, state.position, state.layout)  # 6
             url = self.stream.client.url
             logger.warning("%s was restarted, replaced or emptied: restored %d keys", url, self._restored)
@@ -243,12 +250,17 @@ class Relay:
     def _try_step(self) -> bool:
         """Do a step, and report it for `redislock health`. Return whether to continue at once."""
         previous, has_worked, is_down = (self.error, self.warning), False, False
+        moved_before = self.moved
         try:
             has_worked, self.error = self.step(), ""
         except redislock.ConfigurationError:
             raise
         except redislock.Error as error:
             self.error, is_down = str(error), isinstance(error, redislock.ConnectionError)
+        if (
+            not has_worked or self.moved != moved_before
+        ):  # a restore has failed, or another relay has ended it
+            self.progress.end()
         if (self.error, self.warning) != previous or time.monotonic() >= self._report_at:
             self._report_at = time.monotonic() + _REPORT_INTERVAL
             self._report(asks_database=not is_down)  # otherwise, the last report would expire meanwhile

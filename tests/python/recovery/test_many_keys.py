@@ -4,6 +4,12 @@ import json
 
 import pytest
 from command_line import OK, REFUSED, invoke
+from relay_steps import finish, step_until
+
+from redislock.cli import _recovery_progress
+
+TERMINAL = {"FORCE_COLOR": "1", "TERM": "xterm"}
+HIDE_CURSOR, SHOW_CURSOR = "\x1b[?25l", "\x1b[?25h"
 
 
 @pytest.fixture
@@ -33,3 +39,40 @@ def test_reconcile_prints_counts_and_100_rows_but_json_has_all(keys, run, raw):
     for part in ("151 differ", "0 are only on Redis", "150 only in the copy", "--json"):
         assert part in text
     assert len(json.loads(run("reconcile --json", REFUSED).stdout)) == 151
+
+
+@pytest.mark.parametrize("variables", [{}, TERMINAL], ids=["lines", "bar"])
+def test_long_activities_show_their_progress(keys, run, raw, monkeypatch, variables):
+    def check(command, progress):
+        result = run(command, **variables)
+        assert progress in result.stderr
+        assert progress not in result.stdout
+        assert ("━" in result.stderr) == bool(variables)
+        assert result.stderr.count(HIDE_CURSOR) == result.stderr.count(SHOW_CURSOR)
+        return result
+
+    monkeypatch.setattr(_recovery_progress, "_INTERVAL", 0)
+    check("recovery enable", "copying: 2,5")  # SCAN can return a key twice
+    assert json.loads(check("reconcile --json", "comparing: 2,500 of 2,500 keys").stdout) == []
+    raw.flushall()
+    check("relay --once", "restoring: 2,500 keys")
+    output = check("reconcile --trust database --yes --force", "restoring: 2,500 keys").stderr
+    before_question = output[: output.index("warning:")]
+    assert before_question.count(HIDE_CURSOR) == before_question.count(SHOW_CURSOR)
+
+
+def test_no_line_is_printed_before_it_is_due(keys, run, monkeypatch):
+    monkeypatch.setattr(_recovery_progress, "_INTERVAL", 1000)
+    assert run("recovery enable").stderr == ""
+
+
+def test_bar_disappears_if_another_relay_ends_the_restore(keys, make_relay, raw, monkeypatch, capsys):
+    for name, value in TERMINAL.items():
+        monkeypatch.setenv(name, value)
+    relay = make_relay(switch_on=True)
+    relay.progress = _recovery_progress.choose_progress()
+    raw.flushall()
+    step_until(relay, lambda: HIDE_CURSOR in capsys.readouterr().err)
+    finish(make_relay())
+    assert relay.drain(30)
+    assert SHOW_CURSOR in capsys.readouterr().err
