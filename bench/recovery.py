@@ -32,7 +32,7 @@ TIMEOUT: Final = 100.0
 
 
 @contextlib.contextmanager
-def _open_relay(url: str, *, postgres: bool = False, recovery: bool = True) -> Iterator[Relay]:
+def open_relay(url: str, *, postgres: bool = False, recovery: bool = True) -> Iterator[Relay]:
     """Empty the server, and return a relay with an empty database."""
     with redis.Redis.from_url(url) as raw:
         raw.flushall()
@@ -60,12 +60,12 @@ def _running(relay: Relay) -> Iterator[None]:
         thread.join()
 
 
-def _drain(relay: Relay) -> None:
+def drain(relay: Relay) -> None:
     if not relay.drain(TIMEOUT):
         raise RuntimeError(f"the relay has not finished: {relay.error}")
 
 
-def _fill(relay: Relay, raw: redis.Redis, accounts: int, results: int) -> None:
+def fill(relay: Relay, raw: redis.Redis, accounts: int, results: int) -> None:
     """Put accounts and stored results into the database. Real calls would take longer than the benchmark."""
     with Client(relay.stream.client.url, recovery=True, timeout=TIMEOUT) as client:
         client.init(user_name(0), 1 + AMOUNT)
@@ -76,13 +76,13 @@ def _fill(relay: Relay, raw: redis.Redis, accounts: int, results: int) -> None:
     writes += (["set", f"{result.decode()}-{number}", expires, value] for number in range(results))
     for first in range(0, len(writes), CHUNK):
         raw.xadd(STREAM, {"writes": json.dumps(writes[first : first + CHUNK])})
-    _drain(relay)
+    drain(relay)
 
 
 def run_wait(job: Job) -> Sample:
     """Return how many seconds a call waits after the server was emptied, or restarted with all its data."""
-    with _open_relay(job.url) as relay, redis.Redis.from_url(job.url) as raw:
-        _fill(relay, raw, job.accounts, job.options["results"])
+    with open_relay(job.url) as relay, redis.Redis.from_url(job.url) as raw:
+        fill(relay, raw, job.accounts, job.options["results"])
         with _running(relay):
             started = time.perf_counter()
             if job.options["keeps_data"]:  # a restarted server has another `master_replid`
@@ -96,18 +96,18 @@ def run_wait(job: Job) -> Sample:
 def run_copy(job: Job) -> Sample:
     """Return how many withdrawals with idempotency keys a relay copies per second, after they were made."""
     with (
-        _open_relay(job.url, postgres=job.options["postgres"]) as relay,
+        open_relay(job.url, postgres=job.options["postgres"]) as relay,
         Client(job.url, recovery=True, timeout=TIMEOUT) as client,
     ):
         for number in range(job.accounts):
             client.init(user_name(number), BALANCE)
-        _drain(relay)
+        drain(relay)
         count, end = 0, time.perf_counter() + 2 * job.duration
         while time.perf_counter() < end:
             client.withdraw(user_name(count % job.accounts), AMOUNT, idempotency_key=f"order-{count}")
             count += 1
         started, cpu = time.perf_counter(), time.process_time()
-        _drain(relay)
+        drain(relay)
         seconds, cpu = time.perf_counter() - started, time.process_time() - cpu
     return {"rate": count / seconds, "cpu": 1e6 * cpu / count, "ok": count}
 
@@ -130,7 +130,7 @@ def run_cost(job: Job) -> Sample:
             yield lambda _: lambda: client.withdraw(user_name(0), AMOUNT)
 
     with (
-        _open_relay(job.url, recovery="recovery" in options) as relay,
+        open_relay(job.url, recovery="recovery" in options) as relay,
         _running(relay) if "acks" in options else contextlib.nullcontext(),
     ):
         return loops.run_asyncio(connect, bool, job)
