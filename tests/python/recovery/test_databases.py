@@ -247,8 +247,9 @@ def test_no_step_reads_a_whole_table(bank, relay, raw, own_server, database):
         assert "Filter" not in plan
 
 
-def create_database(url, name, encoding):
+def create_database(url, user, encoding):
     """Create another database on the same server, and return its URL."""
+    name = f"{user}-{encoding}"
     execute(url, f"""CREATE DATABASE "{name}" ENCODING '{encoding}' TEMPLATE template0""")
     return re.sub(r"/[^/?]*\?", f"/{name}?", url, count=1)
 
@@ -267,12 +268,14 @@ def test_database_that_cannot_store_every_text_is_refused_at_the_start(cli, raw,
 
 @on_postgres
 @pytest.mark.parametrize("encoding", ["UTF8", "SQL_ASCII"])
-def test_accepted_encodings_store_an_emoji(make_relay, raw, database, user, encoding):
+def test_accepted_encodings_store_an_emoji(make_relay, own_server, stack, database, user, encoding):
     url = create_database(database, user, encoding)
     relay = make_relay(database=url, switch_on=True)
+    bank = stack.enter_context(redislock.Client(own_server.url, recovery=True, timeout=30))
+    bank.init("ann", 1000)
     for count in (1, 100):  # with INSERT and with COPY
         for _ in range(count):
-            raw.xadd(STREAM, {"user": "ann", "memo": "🎁"})
+            assert bank.withdraw("ann", 1, memo="🎁")
         finish(relay)
     memos = query(f"{url}&client_encoding=UTF8", "SELECT memo FROM redislock_account_changes")
-    assert memos == [("🎁",)] * 101
+    assert memos.count(("🎁",)) == 101
