@@ -3,6 +3,7 @@
 import argparse
 import dataclasses
 import importlib
+import json
 import re
 import sys
 from pathlib import Path
@@ -61,6 +62,17 @@ def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
         task = job.Job("", "", url, [], None, 0, 0, users=1, accounts=1, cluster=False, options=each.options)
         keys.append(memory.run_memory(task)["keys"])
     assert keys == [1, 2, 1, 1, 3, 5, 0]
+
+
+def test_restore_is_measured(bench, start_server):
+    assert min(bench("restore").measure(start_server(port=0).url, keys=10)) > 0
+
+
+def test_guide_quotes_the_saved_time_of_a_restore(bench):
+    saved = json.loads(bench("restore").RESULT.read_text(encoding="utf-8"))
+    guide = " ".join((TOP / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8").split())
+    assert f"about {saved['cpu_seconds_per_million_keys']} s of CPU time per million keys" in guide
+    assert f"extrapolated from {saved['keys']:,} keys" in guide
 
 
 def test_two_builds_are_compared():
