@@ -142,6 +142,8 @@ def test_one_command_copies_several_streams_of_a_cluster(cluster, database, user
 
 @pytest.mark.ci
 def test_stream_with_an_error_does_not_stop_another(own_server, raw, database):
+    # If two streams open a new SQLite file at once, one may print that it is locked.
+    invoke("relay", "--once", "--url", own_server.url, "--database", database, "--timeout", "30", code=0)
     raw.set("redislock:{bad}:changes", "no stream")
     arguments = ("relay", "--url", own_server.url, "--database", database, "--stream=bad", "--stream=good")
     program = programs.start(programs.redislock_command(*arguments))
