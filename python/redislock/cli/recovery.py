@@ -55,6 +55,7 @@ if TYPE_CHECKING:
 
 _INTERVAL: Final = 1.0  # seconds between two lines with the number of moved entries
 _POLL: Final = 0.05  # seconds between two looks at the relays
+_MAX_ROWS: Final = 100  # in the table of differences
 
 Database = Annotated[
     str | None,
@@ -112,6 +113,7 @@ def relay(
             client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
             opened = open_relay(client, database, stream=name, batch=batch, moved=moved, timeout=timeout)
             workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
+        _show_progress([each.relay for each in workers])
         first = workers[0].relay
         print_text(f"moving changes from {first.stream.client.url} to {first.tables.url}")
         with print_warnings(logging.getLogger("redislock.relay")):
@@ -121,6 +123,14 @@ def relay(
         fail("; ".join(errors), FAULT)
     if once and not all(each.is_drained for each in workers):
         fail("--timeout ended before the relay had finished; run the command again", FAULT)
+
+
+def _show_progress(relays: Sequence[Relay]) -> None:
+    """Let the relays show their progress. Several print lines, because bars would overwrite each other."""
+    from redislock.cli._recovery_progress import ProgressLines, choose_progress
+
+    for each in relays:
+        each.progress = choose_progress() if len(relays) == 1 else ProgressLines(f"{each.stream.key}: ")
 
 
 class _Worker(threading.Thread):
@@ -222,8 +232,9 @@ def reconcile(
 ) -> None:
     """Compare Redis with the database that `redislock relay` fills, or replace one of them.
 
-    Without --trust, the command prints the keys that differ, and their accounts. Clients can continue
-    meanwhile. With --trust database, they wait. After --trust, recovery is on.
+    Without --trust, the command counts the keys that differ, and prints the first 100 with their accounts;
+    --json prints all. Clients can continue meanwhile. With --trust database, they wait. After --trust,
+    recovery is on.
 
     Exit code 1 if keys differ, if you do not confirm, or if --force is needed.
 
@@ -338,6 +349,7 @@ def _open_command(
         open_relay(client, database, stream=stream, moved=moved, timeout=timeout) as relay,
         print_warnings(logging.getLogger("redislock.relay")),
     ):
+        _show_progress([relay])
         try:
             yield relay
         except NeedsForceError as error:
@@ -359,9 +371,18 @@ def _show_differences(relay: Relay, comparison: Comparison) -> Output:
         }
         for each in found
     ]
-    rows = [[text or "-" for text in each.values()] for each in data]
-    titles = ("account", "key", "on Redis", "in the database")
-    return Output(data, lambda: print_table((), titles, rows), code=REFUSED)
+
+    def print_first_rows() -> None:
+        rows = [[text or "-" for text in each.values()] for each in data[:_MAX_ROWS]]
+        print_table((), ("account", "key", "on Redis", "in the database"), rows)
+        print_text(comparison.describe())
+        if len(found) > _MAX_ROWS:
+            only_redis = sum(each.in_database is None for each in found)
+            only_copy = sum(each.on_redis is None for each in found)
+            print_text(f"{only_redis:,} are only on Redis, and {only_copy:,} only in the copy.")
+            print_text(f"The table shows the first {_MAX_ROWS}; --json prints all.")
+
+    return Output(data, print_first_rows, code=REFUSED)
 
 
 def _describe(image: Image | None) -> str | None:

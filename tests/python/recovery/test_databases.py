@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import time
@@ -9,6 +10,7 @@ import time
 import psycopg
 import pytest
 import sqlalchemy as sa
+from command_line import USAGE
 from programs import finish as finish_program
 from programs import redislock_command, start, start_python
 from relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
@@ -163,6 +165,11 @@ def primary_and_standby():
         yield primary, standby, f"{primary.url},{standby.data}&port=5432,5432&target_session_attrs=read-write"
 
 
+def wait_for_standby(primary, standby):
+    [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
+    wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("lags", [False, True])
 def test_standby_is_restored_only_if_it_has_all_changes(
@@ -170,15 +177,10 @@ def test_standby_is_restored_only_if_it_has_all_changes(
 ):
     primary, standby, url = primary_and_standby
     relay = make_relay(database=url, switch_on=True)
-
-    def wait_for_standby():
-        [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
-        wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
-
     with redislock.Client(own_server.url, recovery=True, timeout=30) as bank:
         bank.init("ann", 100)
         finish(relay)
-        wait_for_standby()
+        wait_for_standby(primary, standby)
         standby.kill()
         assert bank.withdraw("ann", 60)
         finish(relay)
@@ -187,13 +189,29 @@ def test_standby_is_restored_only_if_it_has_all_changes(
             standby.start()
         else:
             standby.start()
-            wait_for_standby()
+            wait_for_standby(primary, standby)
             primary.kill()
         execute(standby.url, "SELECT pg_promote()")
         wait_until(lambda: relay.drain(0) or "is stale" in relay.error)
         crash(own_server)
         assert relay.drain(30)
         assert raw.get(bank.keys("ann")["balance"]) == (None if lags else "40")
+
+
+@pytest.mark.ci
+def test_relay_follows_a_planned_switchover(primary_and_standby, make_relay, own_server):
+    """The old primary keeps its connections, but becomes read-only."""
+    primary, standby, url = primary_and_standby
+    relay = make_relay(database=url, switch_on=True)
+    execute(primary.url, "ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()")
+    is_read_only = sa.select(sa.func.current_setting("transaction_read_only"))
+    wait_until(lambda: relay.tables.database.read(is_read_only) == [("on",)])
+    wait_for_standby(primary, standby)
+    execute(standby.url, "SELECT pg_promote()")
+    with redislock.Client(own_server.url, recovery=True, timeout=30) as bank:
+        bank.init("ann", 100)
+    assert relay.drain(10), relay.error
+    assert query(standby.url, "SELECT balance FROM redislock_account_changes") == [(100,)]
 
 
 @on_both_databases
@@ -227,3 +245,37 @@ def test_no_step_reads_a_whole_table(bank, relay, raw, own_server, database):
         assert "Seq Scan" not in plan
         assert "SCAN redislock" not in plan
         assert "Filter" not in plan
+
+
+def create_database(url, user, encoding):
+    """Create another database on the same server, and return its URL."""
+    name = f"{user}-{encoding}"
+    execute(url, f"""CREATE DATABASE "{name}" ENCODING '{encoding}' TEMPLATE template0""")
+    return re.sub(r"/[^/?]*\?", f"/{name}?", url, count=1)
+
+
+@on_postgres
+@pytest.mark.parametrize("encoding", ["LATIN1", "WIN1252"])
+def test_database_that_cannot_store_every_text_is_refused_at_the_start(cli, raw, database, user, encoding):
+    url = create_database(database, user, encoding)
+    for command in ("relay --once", "relay", "recovery enable --new", "reconcile --trust redis --yes"):
+        message = cli(*command.split(), "--database", url, code=USAGE)
+        assert encoding in message
+        assert "UTF8" in message
+    assert raw.keys() == []
+    assert query(url, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == []
+
+
+@on_postgres
+@pytest.mark.parametrize("encoding", ["UTF8", "SQL_ASCII"])
+def test_accepted_encodings_store_an_emoji(make_relay, own_server, stack, database, user, encoding):
+    url = create_database(database, user, encoding)
+    relay = make_relay(database=url, switch_on=True)
+    bank = stack.enter_context(redislock.Client(own_server.url, recovery=True, timeout=30))
+    bank.init("ann", 1000)
+    for count in (1, 100):  # with INSERT and with COPY
+        for _ in range(count):
+            assert bank.withdraw("ann", 1, memo="🎁")
+        finish(relay)
+    memos = query(f"{url}&client_encoding=UTF8", "SELECT memo FROM redislock_account_changes")
+    assert memos.count(("🎁",)) == 101
