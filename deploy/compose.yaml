@@ -39,8 +39,10 @@ services:
   valkey:
     image: valkey/valkey:8.1-alpine
     # These settings keep acknowledged changes after a crash: see docs/reference/guarantees.md, "Settings that matter".
+    # If the server does not start after a power failure, see README.md.
     command:
-      [valkey-server, --appendonly, "yes", --appendfsync, always, --maxmemory-policy, noeviction]
+      [valkey-server, --appendonly, "yes", --appendfsync, always, --aof-load-truncated, "no",
+       --maxmemory-policy, noeviction]
     volumes: ["valkey:/data"]
     healthcheck:
       test: [CMD, valkey-cli, ping]

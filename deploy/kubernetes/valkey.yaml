@@ -33,7 +33,10 @@ spec:
       containers:
         - name: valkey
           image: valkey/valkey:8.1-alpine
-          args: [valkey-server, --appendonly, "yes", --appendfsync, always, --maxmemory-policy, noeviction]
+          # If the server does not start after a power failure, see ../README.md.
+          args:
+            [valkey-server, --appendonly, "yes", --appendfsync, always, --aof-load-truncated, "no",
+             --maxmemory-policy, noeviction]
           ports:
             - {name: valkey, containerPort: 6379}
           readinessProbe:

@@ -41,25 +41,28 @@ void set_server(health_report& report, const info_fields& info) {
     report.server = "unknown";
 }
 
-// Settings that matter if there are replicas. They are unknown if CONFIG is forbidden.
+// Checks a reply to CONFIG GET. False if CONFIG is forbidden.
+bool is_set_to(const wire::reply& setting, std::string_view value) {
+    return setting.items.size() == 2 && setting.items[1].text == value;
+}
+
+// Settings that matter if there are replicas.
 void add_failover_warnings(health_report& report, const info_fields& info, const wire::reply& coverage,
                            const wire::reply& replicas) {
-    const auto is = [](const wire::reply& setting, std::string_view value) {
-        return setting.items.size() == 2 && setting.items[1].text == value;
-    };
-    if (value_of(info, "cluster_enabled") == "1" && is(coverage, "yes")) {
+    if (value_of(info, "cluster_enabled") == "1" && is_set_to(coverage, "yes")) {
         report.warnings.emplace_back(
             "cluster-require-full-coverage is yes: if one master fails, all others refuse requests, too; use "
             "no");
     }
-    if (value_of(info, "connected_slaves", "0") != "0" && is(replicas, "0")) {
+    if (value_of(info, "connected_slaves", "0") != "0" && is_set_to(replicas, "0")) {
         report.warnings.emplace_back(
             "min-replicas-to-write is 0: a master that has lost its replicas accepts changes that a failover "
             "will undo; use 1");
     }
 }
 
-void add_warnings(health_report& report, const info_fields& info, const std::string& save) {
+void add_warnings(health_report& report, const info_fields& info, const std::string& save,
+                  const wire::reply& load_truncated) {
     if (report.server == "garnet") {
         report.warnings.emplace_back(
             "Garnet does not run scripts atomically by default, so updates can be lost; start it with "
@@ -75,7 +78,12 @@ void add_warnings(health_report& report, const info_fields& info, const std::str
         report.warnings.emplace_back(
             save.empty() ? "no persistence: neither AOF nor snapshots; a restart loses every balance"
                          : "no append-only file: a crash loses what came after the last snapshot; use "
-                           "appendonly yes with appendfsync always");
+                           "appendonly yes, appendfsync always and aof-load-truncated no");
+    } else if (is_set_to(load_truncated, "yes")) {
+        // https://github.com/valkey-io/valkey/issues/4342
+        report.warnings.emplace_back(
+            "aof-load-truncated is yes: after a power failure, a later restart can apply half of a change; "
+            "use no");
     }
 }
 
@@ -100,7 +108,8 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
     report.latency = ctx.loop().now() - sent_at;
     report.reachable = true;
     auto request = ctx.make_request(engine::resend::read, "INFO");
-    for (const auto* setting : {"save", "cluster-require-full-coverage", "min-replicas-to-write"})
+    for (const auto* setting :
+         {"save", "cluster-require-full-coverage", "min-replicas-to-write", "aof-load-truncated"})
         request->batch.commands.add("CONFIG", "GET", setting);
     auto replies = co_await ctx.send(server, std::move(request));
     if (!replies) {
@@ -117,7 +126,7 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
     const std::string save = config.items.size() == 2 ? config.items[1].text : std::string("unknown");
     set_server(report, info);
     report.role = value_of(info, "role");
-    add_warnings(report, info, save);
+    add_warnings(report, info, save, (*replies)[4]);
     add_failover_warnings(report, info, (*replies)[2], (*replies)[3]);
     if (!may_be_replica && report.role != "master" && !report.role.empty()) {
         report.warnings.push_back("this server is a " + report.role +

@@ -71,6 +71,11 @@ def test_health_warns_about_an_evicting_memory_policy(policy, start_server, conn
 def test_health_has_no_warning_without_eviction(start_server, connect):
     server = start_server(
         port=0,
-        config={"maxmemory": "64mb", "maxmemory-policy": "noeviction", "appendonly": "yes"},
+        config={
+            "maxmemory": "64mb",
+            "maxmemory-policy": "noeviction",
+            "appendonly": "yes",
+            "aof-load-truncated": "no",
+        },
     )
     assert connect(server.url).health().warnings == []

@@ -39,10 +39,11 @@ struct health_test : testing::Test {
         }
         EXPECT_EQ(reactor.shared().oldest(),
                   "INFO | CONFIG GET save | CONFIG GET cluster-require-full-coverage | "
-                  "CONFIG GET min-replicas-to-write");
+                  "CONFIG GET min-replicas-to-write | CONFIG GET aof-load-truncated");
         reactor.shared().answer({bulk(info), list({bulk("save"), bulk(save)}),
                                  list({bulk("cluster-require-full-coverage"), bulk(full_coverage)}),
-                                 list({bulk("min-replicas-to-write"), bulk(min_replicas)})});
+                                 list({bulk("min-replicas-to-write"), bulk(min_replicas)}),
+                                 list({bulk("aof-load-truncated"), bulk("no")})});
         reactor.settle();
         EXPECT_TRUE(call->finished() && call->outcome().has_value());
         return *call->outcome();
@@ -139,7 +140,7 @@ TEST_F(health_test, without_config_permission_assumes_snapshots) {
     }
     reactor.shared().answer({bulk(replace(healthy, "aof_enabled:1", "aof_enabled:0")),
                              error_reply("NOPERM no config for you"), error_reply("NOPERM"),
-                             error_reply("NOPERM")});
+                             error_reply("NOPERM"), error_reply("NOPERM")});
     reactor.settle();
     EXPECT_EQ(warnings_of(*call->outcome()), strings{"append-only"});
 }

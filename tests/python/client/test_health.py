@@ -11,6 +11,8 @@ import redislock
 import redislock.asyncio
 from redislock._servers.redis import check_port
 
+PERSISTENT = {"appendonly": "yes", "aof-load-truncated": "no"}
+
 
 def check_health(url, **options):
     with redislock.Client(url, **options) as client:
@@ -46,11 +48,12 @@ def test_report_of_each_backend(client, api_and_backend):
 @pytest.mark.parametrize(
     ("config", "expected"),
     [
-        ({"appendonly": "yes"}, []),
-        ({"appendonly": "yes", "maxmemory": "100mb", "maxmemory-policy": "noeviction"}, []),
-        ({"appendonly": "yes", "maxmemory-policy": "allkeys-lru"}, []),
-        ({"appendonly": "yes", "maxmemory": "100mb", "maxmemory-policy": "allkeys-lru"}, ["evicted"]),
-        ({"appendonly": "yes", "maxmemory": "100mb", "maxmemory-policy": "volatile-ttl"}, ["evicted"]),
+        (PERSISTENT, []),
+        ({"appendonly": "yes"}, ["aof-load-truncated is yes"]),
+        ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "noeviction"}, []),
+        ({**PERSISTENT, "maxmemory-policy": "allkeys-lru"}, []),
+        ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "allkeys-lru"}, ["evicted"]),
+        ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "volatile-ttl"}, ["evicted"]),
         ({"save": "900 1"}, ["append-only"]),
         ({}, ["persistence"]),
     ],

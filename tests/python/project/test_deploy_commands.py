@@ -129,8 +129,9 @@ def test_readme_names_existing_services_and_files():
         if "run" in arguments:
             service, *command = arguments[arguments.index("--rm") + 1 :]
             assert service in SERVICES
-            assert command[0] == "redislock"
-            assert invoke(command[1], "--help").exit_code == 0
+            if (service, command[0]) != ("valkey", "valkey-check-aof"):  # test_power_failure.py runs this one
+                assert command[0] == "redislock"
+                assert invoke(command[1], "--help").exit_code == 0
         if "--profile" in arguments:
             profile = arguments[arguments.index("--profile") + 1]
             assert profile == "*" or any(profile in each.get("profiles", []) for each in SERVICES.values())
