@@ -104,6 +104,7 @@ function operations.read()
     has_hash = redis.call('EXISTS', hash) == 1, last = field('copied') ~= '' and last_id() or '',
     guard = field('guard'), copied = field('copied'), cursor = field('cursor'), restoring = field('restoring'),
     digest = request.id ~= '' and digest_of(request.id) or '', server = '', is_replica = false, entries = {},
+    format = field('format'),
   }
   if view.has_hash or request.id ~= '' then view.server, view.is_replica = identify_server() end
   local handled = request.after or string.match(view.cursor, '^entries (.*)')
@@ -122,9 +123,9 @@ end
 
 -- ---- Restoring
 
--- `guard`: a guard that is not open.
+-- `guard`: a guard that is not open; `format`. Only this operation creates the hash.
 function operations.close()
-  redis.call('HSET', hash, 'guard', request.guard)
+  redis.call('HSET', hash, 'guard', request.guard, 'format', request.format)
   redis.call('HDEL', hash, 'cursor')
   if field('copied') == '' then redis.call('HSET', hash, 'copied', ':0-0') end
   return true
@@ -185,7 +186,7 @@ function operations.forget()
   return redis.call('DEL', hash, stream)
 end
 
--- Deletes only the hash. A relay can still copy the changes in the stream.
+-- Deletes only the hash, whatever its format. A relay can still copy the changes in the stream.
 function operations.switch_off()
   return redis.call('DEL', hash)
 end

@@ -62,7 +62,8 @@ def contents(raw):
     keys = [key for key in raw.keys() if not key.endswith(":status")]  # noqa: SIM118
     with raw.pipeline(transaction=False) as pipeline:
         for key in keys:
-            pipeline.dump(key).pttl(key)
+            # The dump of a hash can change when it is only read, because Redis reorders its fields.
+            (pipeline.hgetall if key == HASH else pipeline.dump)(key).pttl(key)
         replies = iter(pipeline.execute())
     return {key: (next(replies), next(replies) > 0) for key in keys}
 
@@ -71,7 +72,10 @@ def go_back(raw, earlier):
     """Give a running server the `contents` that it had earlier, as the snapshot of a virtual machine does."""
     raw.flushall()
     for key, (value, expires) in earlier.items():
-        raw.restore(key, 3_600_000 if expires else 0, value)
+        if key == HASH:
+            raw.hset(key, mapping=value)
+        else:
+            raw.restore(key, 3_600_000 if expires else 0, value)
 
 
 def execute(url, *statements):

@@ -147,6 +147,8 @@ class Database:
             raise self._explain(getattr(error, "orig", error)) from None
 
     def _create_tables(self, connection: sa.Connection) -> None:
+        if self._metadata is schema.metadata:
+            schema.check_existing_tables(connection, self.url)
         if not all(map(sa.inspect(connection).has_table, self._metadata.tables)):
             lock = "BEGIN; SELECT pg_advisory_xact_lock(hashtext('redislock relay'))"
             connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else lock)

@@ -13,7 +13,7 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redislock.recovery.errors import MissingChangesError
+from redislock.recovery.errors import FormatError, MissingChangesError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -50,6 +50,9 @@ def next_epoch(position: str) -> str:
     """Return the position before the first entry of the next epoch."""
     return to_position(f"{_EPOCH_ZERO + epoch_of(position) + 1}-0")
 
+
+FORMAT: Final = "1"
+"""Stored in the state and the recovery hash. Increase it if another version would misread what is stored."""
 
 ZERO: Final = to_position("0-0")
 
@@ -140,3 +143,9 @@ def images_of(entries: Iterable[Entry]) -> dict[str, Image]:
                 "use `--trust database` instead"
             ) from None
     return images
+
+
+def check_format(stored: str | None, place: str) -> None:
+    """Raise `FormatError` unless a state or recovery hash has the format of this version."""
+    if stored != FORMAT:
+        raise FormatError(place, f"format {stored or 'unknown'}, not {FORMAT}")

@@ -13,6 +13,17 @@ class MissingChangesError(RefusedError):
     """Redis has had changes that the copy lacks, and that no relay can copy any more."""
 
 
+class FormatError(RefusedError):
+    """The tables or the recovery hash have a format that this version does not know."""
+
+    def __init__(self, place: str, detail: str) -> None:
+        super().__init__(
+            f"another version of redislock has written {place} ({detail}); use that version. To change to "
+            "this one, let a relay of that version restore Redis if necessary, stop all relays, run "
+            "`redislock recovery disable`, and then `redislock recovery enable` with a new, empty database"
+        )
+
+
 class NeedsForceError(RefusedError):
     """A command would destroy data that are probably needed, so it has changed nothing."""
 

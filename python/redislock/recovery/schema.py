@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from sqlalchemy import (
     DDL,
@@ -15,7 +15,15 @@ from sqlalchemy import (
     Table,
     Text,
     event,
+    inspect,
+    select,
 )
+
+from redislock.recovery.entries import FORMAT, check_format
+from redislock.recovery.errors import FormatError
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
 
 metadata = MetaData()
 _Ascii = Text().with_variant(Text(collation="C"), "postgresql")  # is compared byte by byte
@@ -40,6 +48,7 @@ class State(NamedTuple):
     """The position at which the first copy or the last `reconcile --trust` has ended. Empty until then."""
     stale: str = ""
     """Why the copy lacks changes, so that no relay may restore it. Empty unless this is known."""
+    format: str = FORMAT
 
 
 relay_state = Table(
@@ -146,3 +155,16 @@ WHERE amount < 0
 for _dialect, _create in (("postgresql", "CREATE OR REPLACE VIEW"), ("sqlite", "CREATE VIEW IF NOT EXISTS")):
     _statement = DDL(f"{_create} redislock_orders AS {_ORDERS}")  # type: ignore[no-untyped-call]
     event.listen(account_changes, "after_create", _statement.execute_if(dialect=_dialect))
+
+
+def check_existing_tables(connection: Connection, url: str) -> None:
+    """Raise `FormatError` if another version has created the tables, or has written a state."""
+    inspector = inspect(connection)
+    existing = [table for name, table in metadata.tables.items() if inspector.has_table(name)]
+    for table in existing:
+        columns = {each["name"] for each in inspector.get_columns(table.name)}
+        if missing := [each.name for each in table.c if each.name not in columns]:
+            raise FormatError(url, f"{table.name} lacks these columns: {', '.join(missing)}")
+    if relay_state in existing:
+        for stored in connection.scalars(select(relay_state.c.format)).all():
+            check_format(stored, url)

@@ -10,7 +10,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import redislock
 from redislock import _core
-from redislock.recovery.entries import ZERO, Image, apply_writes, parse_entry, to_id, to_position
+from redislock.recovery.entries import (
+    FORMAT,
+    ZERO,
+    Image,
+    apply_writes,
+    check_format,
+    parse_entry,
+    to_id,
+    to_position,
+)
 from redislock.recovery.errors import ConflictError
 
 if TYPE_CHECKING:
@@ -110,10 +119,13 @@ class Stream:
     def read(self, position: str, count: int, expected: View | None = None, after: str = "") -> View:
         """Return the hash and at most `count` entries: the oldest ones, or those `after` a position.
 
-        `position` is the database's; empty if it has none.
+        `position` is the database's; empty if it has none. Raises `FormatError` for another version's hash.
         """
         start = {"after": to_id(after)} if after else {}
         found = self.call("read", expected, (), id=position and to_id(position), count=count, **start)
+        stored_format = found.pop("format")
+        if found["has_hash"]:
+            check_format(stored_format, self.hash)
         if (position or found["has_hash"]) and not found["server"]:
             raise redislock.ConfigurationError(
                 f"recovery needs INFO replication in scripts, which {self.client.url} does not allow; allow "
@@ -143,7 +155,7 @@ class Stream:
     def close(self, view: View, mode: str) -> View:
         """Let all clients wait, under a guard with a new token. Return the view that later calls expect."""
         guard = Guard(mode, secrets.token_hex(16), view.server)
-        self.call("close", view, guard=":".join(guard))
+        self.call("close", view, guard=":".join(guard), format=FORMAT)
         return view._replace(guard=guard, cursor="")
 
     def restore(self, view: View, images: Mapping[str, Image], cursor: str) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import redislock
 from redislock.recovery import refusals
 from redislock.recovery.commands import copy_entries, find_refusal, read, retry
-from redislock.recovery.errors import ConflictError, RefusedError
+from redislock.recovery.errors import ConflictError, FormatError, RefusedError
 from redislock.recovery.reconcile import check_other_streams, copy_redis, has_copy_of_other_stream
 from redislock.recovery.relay import logger
 
@@ -72,13 +72,16 @@ def disable(relay: Relay) -> str:
     Raises:
         RefusedError: recovery is off on Redis, but a copy of it may not be marked.
     """
-    was_open = relay.stream.read("", 0).has_guard("open")
+    try:
+        was_open = relay.stream.read("", 0).has_guard("open")
+    except FormatError:
+        was_open = False
     try:
         return retry(_mark_and_switch_off, relay, attempts=3)  # few, because clients wait meanwhile
     except ConflictError:
         raise
     except redislock.Error as error:  # if Redis has failed, the next line raises that error
-        retry(lambda: relay.stream.call("switch_off", relay.stream.read("", 0)))
+        relay.stream.call("switch_off")
         warning = "" if was_open else "Check the balances on Redis: they may be old or half restored. "
         raise RefusedError(
             f"recovery is off for {relay.stream.key} on Redis, but its copy is not marked as stale. Stop all "

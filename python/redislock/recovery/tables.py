@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import sqlalchemy as sa
 
 from redislock.recovery.database import Database
-from redislock.recovery.entries import ZERO, Image, epoch_of, images_of, next_epoch, to_integer
+from redislock.recovery.entries import ZERO, Image, check_format, epoch_of, images_of, next_epoch, to_integer
 from redislock.recovery.errors import ConflictError
 from redislock.recovery.schema import (
     State,
@@ -58,8 +58,11 @@ class Tables:
     # ---- The state
 
     def states(self) -> dict[str, State]:
-        """Return the states of all streams."""
-        return {row.stream: State._make(row) for row in self.database.read(_ALL_STATES)}
+        """Return the states of all streams. Raise `FormatError` if another version has written one."""
+        states = {row.stream: State._make(row) for row in self.database.read(_ALL_STATES)}
+        for state in states.values():
+            check_format(state.format, self.url)
+        return states
 
     def state(self) -> State | None:
         """Return the state, or None if this database has no copy of the stream's keys."""
