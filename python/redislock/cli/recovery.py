@@ -209,7 +209,7 @@ def reconcile(
     ] = None,
     yes: Annotated[bool, flag("With --trust: print the warnings, but do not ask.", "--yes")] = False,
     force: Annotated[
-        bool, flag("With --trust: continue although accounts or changes will be lost.", "--force")
+        bool, flag("With --trust: continue although keys differ or the copy is stale.", "--force")
     ] = False,
     moved: Moved = False,
     stream: Stream = None,

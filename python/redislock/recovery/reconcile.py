@@ -17,11 +17,13 @@ from redislock.recovery.stream import Stream, quote_pattern
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from redislock.recovery.comparison import Comparison
     from redislock.recovery.entries import Image
     from redislock.recovery.relay import Relay
     from redislock.recovery.stream import View
 
 _ERASES: Final = "All accounts on Redis will be deleted, and restored from the database."
+_DIFFERS: Final = "If you trust the wrong side, the right values of these keys are lost."
 _LOSES: Final = "Redis may contain changes that this database lacks."
 
 
@@ -32,15 +34,18 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object], *, force: bool =
     warning, and raises an exception to stop. Returns whether Redis has keys.
 
     Raises:
-        NeedsForceError: the copy has data that Redis lacks, and `force` is false.
+        NeedsForceError: a key differs from the copy, and `force` is false.
     """
     state, view = retry(read, relay)
     check_other_streams(relay.stream, view)
     found = compare_without_copying(relay, state, view)
-    losses = _count_losses("The copy", (each.in_database for each in found.differences if not each.on_redis))
-    if found.differences and _may_lack_changes(state, view) and not found.refusal:
-        losses.append("Redis has lost changes that a relay would restore: start one instead.")
+    losses = _find_losses(state, found)
     warnings = _dangers_of_trusting_redis(relay, state, view)
+    if found.differences and _may_lack_changes(state, view) and not found.refusal:
+        warnings.append("Redis has lost changes that a relay would restore: start one instead.")
+    warnings += _count_missing(
+        "The copy", (each.in_database for each in found.differences if not each.on_redis)
+    )
     if state is None and not found.on_redis:
         warnings.append("Neither side has accounts. If Redis has lost them, check --database.")
     if warnings or losses:
@@ -55,7 +60,14 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object], *, force: bool =
     return copy_redis(relay, state, view)
 
 
-def _count_losses(side: str, only_there: Iterable[Image | None]) -> list[str]:
+def _find_losses(state: State | None, found: Comparison) -> list[str]:
+    """Return a reason for `--force` if a key differs, unless the first copy has not reached it yet."""
+    is_complete = state is not None and state.complete
+    differs = any(is_complete or each.is_known for each in found.differences)
+    return [_DIFFERS] if differs else []
+
+
+def _count_missing(side: str, only_there: Iterable[Image | None]) -> list[str]:
     """Return a warning if the side that will be replaced has keys without an expiry that the other lacks."""
     count = sum(each is not None and each.expires is None for each in only_there)
     return [f"{side} has {count:,} keys without an expiry that will be lost."] if count else []
@@ -158,11 +170,12 @@ def trust_database(relay: Relay, confirm: Callable[[str], object], *, force: boo
     stream = relay.stream
     state, view = retry(read_complete, relay)
     found = compare_without_copying(relay, state, view)
-    losses = _count_losses("Redis", (each.on_redis for each in found.differences if not each.is_known))
+    missing = _count_missing("Redis", (each.on_redis for each in found.differences if not each.is_known))
+    losses = _find_losses(state, found)
     if state.stale:
         losses.append("The copy is stale: what was paid since then can be paid again.")
     may_lose = not (refusals.can_copy(state, view) or _is_all_copied(relay, state, view))
-    _ask(confirm, [_ERASES, *[_LOSES] * may_lose, found.describe()], losses, force=force)
+    _ask(confirm, [_ERASES, *[_LOSES] * may_lose, *missing, found.describe()], losses, force=force)
     view = _take_over(relay, state, view)
     while retry(copy_entries, relay, view):
         pass

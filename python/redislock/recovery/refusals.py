@@ -138,7 +138,8 @@ def _check_restore(stream: Stream, tables: Tables, state: State, view: View) -> 
     if lacks_changes(tables.epoch_ends(state), view):
         raise MissingChangesError(
             f"{tables.url} lacks changes that a relay has copied from this Redis, or Redis has a snapshot "
-            "from before the last `--trust redis`. All relays must use the same database: check --database, "
+            "from before the last `--trust redis`, or the relay of a test system, whose Redis has the same "
+            "address, has used this database. All relays must use the same database: check --database, "
             f"and restore a newer backup if it has lost commits. Otherwise, {_CHOOSE}"
         )
     # This is checked until the restore begins: a client can create an account just before the guard closes.

@@ -70,7 +70,7 @@ def test_two_commands_do_not_erase_one_side_each(bank, relay, make_relay, monkey
     before_next(monkeypatch, relay.tables, "reset", lambda: fail_before("forget"))
     with pytest.raises(ConflictError):
         switch_on(relay)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     assert bank.balance("ann") == 100
 
 
@@ -106,9 +106,9 @@ def test_redis_is_not_trusted_if_it_has_lost_changes_since_it_was_compared(
     if moment == "between the two reads":
         before_script(monkeypatch, command, "read", lose_a_withdrawal)
     with pytest.raises(ConflictError):
-        trust_redis(command, lose_a_withdrawal if moment == "during the question" else print)
+        trust_redis(command, lose_a_withdrawal if moment == "during the question" else print, force=True)
     assert "may have lost changes" in decline(trust_redis, command)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     assert bank.balance("ann") == 40
 
 
@@ -160,7 +160,7 @@ def test_copy_that_became_complete_meanwhile_is_not_deleted_after_a_loss(
     before_script(monkeypatch, second, "close", complete_the_copy_and_lose_a_withdrawal)
     with contextlib.suppress(ConflictError):
         assert switch_on(second) == ""
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     assert bank.balance("ann") == 40
 
 

@@ -142,5 +142,5 @@ def test_commands_of_several_operators_lose_nothing(relay, make_relay, raw, seed
         proceed(each, 10_000)
     if not relay.read_state().complete:
         trust_redis(relay, print)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     check(raw, requests)

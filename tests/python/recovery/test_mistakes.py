@@ -99,10 +99,10 @@ def test_database_acknowledges_nothing_until_the_first_copy_is_complete(bank, re
 def test_older_snapshot_does_not_undo_a_repair(bank, relay, raw, own_server, copied_ann):
     raw.set(bank.keys("ann")["balance"], 9999)
     raw.save()
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     crash(own_server)
     assert "--trust database" in refusal(relay)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     raw.save()
     assert bank.withdraw("ann", 1)
     finish(relay)
@@ -126,7 +126,7 @@ def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch
     assert "run it again" in refusal(relay)
     with pytest.raises(SystemExit, match="half restored"):
         trust_redis(relay, sys.exit, force=True)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     assert bank.balance("ann") == 40
 
 
@@ -145,7 +145,7 @@ def test_change_that_a_slow_relay_copies_is_not_also_late(
             slow.copy(state, view)
 
     before_next(monkeypatch, reconcile, "_begin_epoch", continue_copying)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     assert (bank.balance("ann"), relay.tables.count_late()) == (157, 0)
 
 
@@ -175,8 +175,8 @@ def test_trusting_the_database_asks_again_if_it_cannot_copy_all_entries(bank, re
         relay.batch = 2
         raw.xdel(STREAM, raw.xrange(STREAM)[-1][0])
     with pytest.raises(SystemExit):
-        trust_database(relay, confirm)
-    switch_on(relay)
+        trust_database(relay, confirm, force=True)
+    switch_on(relay, force=True)
     assert bank.balance("ann") == 70
 
 
@@ -202,7 +202,7 @@ def test_advice_after_a_loss_is_to_trust_the_database(
     if cause == "gap":
         raw.delete(STREAM)
     assert "an old snapshot, run `redislock reconcile --trust database`" in refusal(relay)
-    trust_database(relay, print, force=cause != "manual guard")  # otherwise, the copy is marked as stale
+    trust_database(relay, print, force=True)
     assert bank.balance("ann") == 40
 
 
@@ -230,15 +230,15 @@ def test_trusting_redis_warns_that_late_changes_may_count(bank, relay, raw, monk
     raw.xtrim(STREAM, 1, approximate=False)
     before_erasing(monkeypatch, relay, interrupt)
     with pytest.raises(InterruptedError):
-        trust_database(relay, print)
-    assert "redislock_late_changes" in switch_on(relay)
+        trust_database(relay, print, force=True)
+    assert "redislock_late_changes" in switch_on(relay, force=True)
     assert bank.balance("ann") == 151
 
 
 def test_database_can_be_trusted_although_an_entry_cannot_be_read(bank, relay, raw, copied_ann):
     raw.xadd(STREAM, {"writes": "junk"})
     assert bank.withdraw("ann", 60)
-    trust_database(relay, print)
+    trust_database(relay, print, force=True)
     assert (bank.balance("ann"), relay.tables.count_late()) == (100, 1)
 
 

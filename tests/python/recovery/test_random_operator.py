@@ -22,6 +22,10 @@ DOWN = "postgresql://shop@127.0.0.1:1/shop"
 COMMANDS = ("enable", "disable", "relay", "relay", "relay", "redis", "database")
 
 
+def keeps(old, new):
+    return all(key in new and int(new[key]) >= int(value) for key, value in old.items())
+
+
 class System:
     """Two servers and two databases. The first of each is used most often."""
 
@@ -78,19 +82,13 @@ class System:
         print(command, url[-12:], database[-8:], output)  # noqa: T201 - shown if the test fails
         self.cases[command, has_succeeded] += 1
         new_copy = self.copy(database)
-        assert set(copy) <= set(new_copy), "the copy has lost an account without --force"
-        if any(int(new_copy[key]) < int(value) for key, value in copy.items()):
-            assert command == "redis" or (
-                command in ("relay", "disable", "database") and balances.items() & new_copy.items()
-            )
-            assert (
-                command != "redis" or "warning: The complete copy in the database will be deleted" in output
-            )
+        # Balances only grow, so a smaller one means that a change is lost.
+        assert keeps(copy, new_copy), "the copy has lost a change without --force"
         if database in self.stale or command in ("enable", "disable", "redis"):
             assert self.balances(url) == balances, "Redis was restored"
         if command == "database" and has_succeeded:
             assert "warning: All accounts on Redis will be deleted" in output
-            assert set(balances) <= set(self.balances(url)), "Redis has lost an account without --force"
+            assert self.balances(url) == balances, "Redis has changed without --force"
         if command == "redis" and has_succeeded:
             assert new_copy == balances
             self.stale.discard(database)

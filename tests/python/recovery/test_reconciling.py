@@ -115,7 +115,7 @@ def test_changes_that_trusting_the_database_undoes_are_reported(reconcile, bank,
     assert bank.withdraw("ann", 1)
     assert bank.withdraw("ann", 2)
     raw.xtrim(STREAM, 1, approximate=False)
-    reconcile("--trust", "database", "--yes")
+    reconcile("--trust", "database", "--yes", "--force")
     assert bank.balance("ann") == 100
     assert query(database, "SELECT amount FROM redislock_late_changes") == [(-2,)]
     assert relay.drain(30)

@@ -13,6 +13,7 @@ from relay_steps import (
     during_first_copy,
     execute,
     finish,
+    go_back,
     refusal,
     step_until,
 )
@@ -33,8 +34,8 @@ def bank(bank, relay):
 
 @pytest.fixture
 def trust(cli, database):
-    return lambda side, **options: cli(
-        "reconcile", "--trust", side, "--yes", "--database", database, **options
+    return lambda side, *more, **options: cli(
+        "reconcile", "--trust", side, "--yes", *more, "--database", database, **options
     )
 
 
@@ -123,6 +124,16 @@ def test_another_user_is_the_same_server_and_its_password_is_never_shown(
     )
 
 
+def test_stale_mark_names_a_test_system_as_a_cause(bank, relay, make_relay, raw, database, tmp_path):
+    production = contents(raw)
+    raw.flushall()  # from here, it is the test system's Redis, which has the same address and its own copy
+    make_relay(database=f"sqlite:///{tmp_path}/test.db", switch_on=True)
+    refusal(make_relay(database=database))
+    go_back(raw, production)
+    assert "test system" in refusal(relay)
+    assert "test system" in relay.tables.state().stale
+
+
 def test_database_of_another_first_copy(bank, relay, make_relay, refuses, tmp_path):
     make_relay(database=f"sqlite:///{tmp_path}/other.db", switch_on=True)
     assert "same database" in refuses(relay, marks=True)
@@ -137,7 +148,7 @@ def test_database_that_has_lost_commits(
     finish(relay)
     outdated = make_relay(database=backup)
     assert "newer backup" in refuses(outdated, marks=True)
-    cli("reconcile", "--trust", side, "--yes", "--database", backup, *["--force"] * (side == "database"))
+    cli("reconcile", "--trust", side, "--yes", "--database", backup, "--force")
     finish(outdated)
     assert bank.balance("ann") == balance
 
@@ -170,7 +181,7 @@ def test_gap_in_the_stream(bank, relay, raw, own_server, refuses, trust, deleted
         raw.save()
         crash(own_server)
     assert "--trust redis" in refuses(relay, marks=True)
-    trust("redis")
+    trust("redis", "--force")
     raw.flushall()
     finish(relay)
     assert bank.balance("ann") == balance
@@ -193,7 +204,7 @@ def test_accounts_without_the_hash(bank, relay, raw, own_server, refuses, trust,
         other.init("ann", 5)
     message = refuses(relay)
     assert f"--trust {side}" in message
-    trust(side)
+    trust(side, "--force")
     finish(relay)
     assert bank.balance("ann") == balance
 
@@ -220,7 +231,7 @@ def test_snapshot_from_the_time_of_the_first_copy(
     finish(relay)
     crash(own_server)
     assert "--trust database" in refuses(relay)
-    trust("database")
+    trust("database", "--force")
     assert bank.balance("ann") == 40
 
 

@@ -215,7 +215,7 @@ def test_trusting_redis_switches_recovery_on_again(command, bank, plain, relay, 
     command("recovery disable")
     assert plain.withdraw("ann", 90)
     assert "warning: The complete copy in the database will be deleted" in command(
-        "reconcile --trust redis --yes"
+        "reconcile --trust redis --yes --force"
     )
     raw.flushall()
     finish(relay)
@@ -321,13 +321,13 @@ def test_old_snapshot_needs_force_although_it_has_all_keys(command, bank, relay,
 
 
 @pytest.mark.parametrize("side", ["redis", "database"])
-def test_waiting_entries_and_expiring_keys_need_no_force(
+def test_waiting_entries_and_expired_keys_need_no_force(
     command, bank, raw, relay, own_server, copied_ann, side
 ):
     bank.withdraw("ann", 1, idempotency_key="expires")
     finish(relay)
     raw.delete(bank.keys("ann")["once"] + "expires")
-    raw.set(bank.keys("ann")["once"] + "other", "x", ex=600)
+    execute(relay.tables.url, "UPDATE redislock_redis_keys SET expires = 1 WHERE expires IS NOT NULL")
     for number in range(30):
         bank.init(f"new {number}", 5)
     bank.delete("ann")
@@ -336,12 +336,33 @@ def test_waiting_entries_and_expiring_keys_need_no_force(
     assert (bank.balance("ann"), bank.balance("new 29")) == (None, 5)
 
 
-def test_deleted_account_in_an_old_snapshot_needs_no_force(command, bank, relay, raw, copied_ann):
+@pytest.mark.parametrize("side", ["redis", "database"])
+@pytest.mark.parametrize("cause", ["snapshot without the hash", "old database", "key with an expiry"])
+def test_every_difference_needs_force(command, bank, relay, raw, database, read_all, copied_ann, cause, side):
+    earlier, state = contents(raw), relay.tables.state()
+    bank.init("ann", 40)
+    finish(relay)
+    if cause == "snapshot without the hash":
+        go_back(raw, earlier)
+        raw.delete(HASH, STREAM)
+    elif cause == "old database":
+        relay.tables.update(relay.tables.state(), **state._asdict())
+        old_row = f"value = CAST('100' AS BLOB), position = '{state.position}'"
+        execute(database, f"UPDATE redislock_redis_keys SET {old_row} WHERE value IS NOT NULL")
+    else:
+        raw.set(bank.keys("ann")["once"] + "other", "x", ex=600)
+    before = read_all()
+    assert "add --force" in command(f"reconcile --trust {side} --yes", code=REFUSED)
+    assert read_all() == before
+
+
+def test_deleted_account_in_an_old_snapshot_needs_force(command, bank, relay, raw, copied_ann):
     earlier = contents(raw)
     bank.delete("ann")
     finish(relay)
     go_back(raw, earlier)
-    command("reconcile --trust database --yes")
+    command("reconcile --trust database --yes", code=REFUSED)
+    command("reconcile --trust database --yes --force")
     assert bank.balance("ann") is None
 
 

@@ -78,7 +78,7 @@ def test_refusal_outlives_the_evidence(bank, relay, make_relay, raw, own_server,
 def test_advice_in_the_mark_is_still_right_after_a_loss(
     bank, relay, make_relay, raw, own_server, old_database, evidence
 ):
-    """An old snapshot has all keys, so `--trust redis` would replace a newer copy without `--force`."""
+    """An old snapshot has all keys, but `--trust redis` would replace a newer copy."""
     raw.save()
     assert bank.withdraw("ann", 60)
     finish(relay)
@@ -129,7 +129,8 @@ def test_slow_relay_does_not_remove_the_mark_when_it_copies(relay, make_relay, m
 
 
 def test_trusting_the_database_does_not_mark_the_copy(relay, raw, monkeypatch, copied_ann):
-    before_next(monkeypatch, relay, "step", lambda: raw.hset(HASH, "copied", "unknown:1-1"))
+    fields = {"copied": "unknown:1-1", "format": raw.hget(HASH, "format")}
+    before_next(monkeypatch, relay, "step", lambda: raw.hset(HASH, mapping=fields))
     with pytest.raises(RefusedError, match="lacks changes"):
         trust_database(relay, print)
     assert not relay.tables.state().stale
@@ -204,7 +205,7 @@ def test_moving_back_does_not_undo_the_changes_of_production(
     before = relay.tables.state()
     assert "`redislock reconcile --trust redis --moved`" in refusal(make_relay(moved=True))
     assert (relay.tables.state(), bank.balance("ann")) == (before, 40)
-    cli("reconcile", "--trust", "redis", "--moved", "--yes", "--database", database)
+    cli("reconcile", "--trust", "redis", "--moved", "--yes", "--force", "--database", database)
     finish(relay)
     assert (bank.balance("ann"), relay.tables.count_late()) == (40, 0)
 
@@ -226,7 +227,7 @@ def test_withdrawal_during_a_move_is_not_undone(
     before_next(monkeypatch, back, moment, withdraw)
     if moment == "check":
         assert "Calls wait until you trust" in refusal(back)
-        trust_redis(back, print)
+        trust_redis(back, print, force=True)
     finish(back)
     assert (bank.balance("ann"), back.tables.count_late()) == (40 if paid else 100, 0)
 
@@ -263,7 +264,7 @@ def test_late_transfers_can_be_handled_as_documented(
     finish(make_relay(spare.url, moved=True))
     assert bank.transfer("ann", "bob", 10, idempotency_key="repeated")
     assert bank.transfer("ann", "bob", 20, idempotency_key="lost: ü,%")
-    cli("reconcile", "--trust", "database", "--moved", "--yes", "--database", database)
+    cli("reconcile", "--trust", "database", "--moved", "--yes", "--force", "--database", database)
     assert bank.transfer("ann", "bob", 10, idempotency_key="repeated")  # by the caller
     finish(relay)
     missing = """
