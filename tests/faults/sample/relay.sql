@@ -16,7 +16,7 @@ CREATE TABLE redislock_account_changes (
 	buyer TEXT, 
 	PRIMARY KEY (stream, entry_id, digest, n)
 );
-INSERT INTO "redislock_account_changes" VALUES('bank:changes','1000000000000001-0000000000000002','4fc17cd5ad049c141834037dd3f4b9f90ab5f941',0,1781524800096,'account','eve',500,500,NULL,'init',NULL,NULL,NULL);
+INSERT INTO "redislock_account_changes" VALUES('bank:changes','1000000000000001-0000000000000002','4f3afabaaf7c0567eb1968763de8b8f0f593f671',0,1781524800062,'account','eve',500,500,NULL,'init',NULL,NULL,NULL);
 CREATE TABLE redislock_late_changes (
 	stream TEXT NOT NULL, 
 	entry_id TEXT NOT NULL, 
@@ -70,9 +70,10 @@ CREATE TABLE redislock_relay_state (
 	digest TEXT NOT NULL, 
 	complete TEXT NOT NULL, 
 	stale TEXT NOT NULL, 
+	format TEXT NOT NULL, 
 	PRIMARY KEY (stream)
 );
-INSERT INTO "redislock_relay_state" VALUES('bank:changes','bank','127.0.0.1:41819/0','bank:{*}:balance,bank:\[*\]:balance,bank:{*}:stock,bank:\[*\]:stock,bank:{*}:quota:*,bank:\[*\]:quota:*,bank:{*}:reservations,bank:{*}:once:*,bank:\[*\]:reservations,bank:\[*\]:once:*,bank:{*}:stock:reservations,bank:{*}:stock:once:*,bank:{*}:stock:delivery:*,bank:{*}:stock:limit:*,bank:\[*\]:stock:reservations,bank:\[*\]:stock:once:*,bank:\[*\]:stock:delivery:*,bank:\[*\]:stock:limit:*','c771b4d8dad1e71080182303f21162ad','1000000000000001-0000000000000002','4fc17cd5ad049c141834037dd3f4b9f90ab5f941','1000000000000001-0000000000000001','');
+INSERT INTO "redislock_relay_state" VALUES('bank:changes','bank','127.0.0.1:36671/0','bank:{*}:balance,bank:\[*\]:balance,bank:{*}:stock,bank:\[*\]:stock,bank:{*}:quota:*,bank:\[*\]:quota:*,bank:{*}:reservations,bank:{*}:once:*,bank:\[*\]:reservations,bank:\[*\]:once:*,bank:{*}:stock:reservations,bank:{*}:stock:once:*,bank:{*}:stock:delivery:*,bank:{*}:stock:limit:*,bank:\[*\]:stock:reservations,bank:\[*\]:stock:once:*,bank:\[*\]:stock:delivery:*,bank:\[*\]:stock:limit:*','c24c1089d7eb6d9f7c1609b665c43295','1000000000000001-0000000000000002','4f3afabaaf7c0567eb1968763de8b8f0f593f671','1000000000000001-0000000000000001','','1');
 CREATE INDEX redislock_redis_keys_keep ON redislock_redis_keys (stream, keep);
 CREATE INDEX redislock_redis_keys_position ON redislock_redis_keys (stream, position, id);
 CREATE VIEW redislock_orders AS 
