@@ -186,7 +186,7 @@ def test_2000_accounts_during_transfers(reconcile, bank, raw, relay, running, ow
     names = [f"user-{number}" for number in range(2000)]
     raw.mset({bank.keys(name)["balance"]: 10 for name in names})
     with running(relay) if with_relay else contextlib.nullcontext(), transfers(bank, names):
-        reconcile("--trust", "redis", "--yes")
+        reconcile("--trust", "redis", "--yes", "--force")
         assert "all accounts agree" in reconcile()
     crash(own_server)  # without a relay, the last transfers are lost, but both sides of each
     finish(relay)
