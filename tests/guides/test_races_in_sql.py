@@ -142,3 +142,14 @@ def test_psycopg2(race, lock):
         cursor.execute(TABLE)
     with contextlib.nullcontext() if lock else pytest.raises(AssertionError, match=LOST_UPDATE):
         race(lambda: withdraw(30), lambda: withdraw(50), timeout=LONG)
+
+
+async def test_url_of_a_temporary_server_works_with_other_clients_despite_pgport(postgres, monkeypatch):
+    asyncpg, sqlalchemy = pytest.importorskip("asyncpg"), pytest.importorskip("sqlalchemy.ext.asyncio")
+    monkeypatch.setenv("PGPORT", "1")
+    await (await asyncpg.connect(postgres.url)).close()
+    for driver in ("asyncpg", "psycopg"):
+        engine = sqlalchemy.create_async_engine(postgres.url.replace("://", f"+{driver}://"))
+        async with engine.connect() as db:
+            assert (await db.exec_driver_sql("SELECT 1")).scalar() == 1
+        await engine.dispose()

@@ -38,6 +38,13 @@ _VERSIONS: Final = (
     "home/linuxbrew/.linuxbrew/opt/postgresql@*/bin",
 )
 _SYSTEM_USERS: Final = ("postgres", "nobody")  # used if this process runs as root
+# The defaults that libpq does not report, of the parameters that must not be empty.
+_LIBPQ_DEFAULTS: Final = {
+    "connect_timeout": "0",
+    "sslcertmode": "allow",
+    "min_protocol_version": "3.0",
+    "max_protocol_version": "3.0",
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -110,13 +117,17 @@ class TemporaryPostgres(BaseServer):
         self.program = program if program is not None else find_postgres()
         self.name = self.program.describe()
         self.durable = durable
-        self._config = dict(config or {})
+        self._config = {"port": 5432, **(config or {})}  # the port is part of the socket's name
         super().__init__(deadline=deadline, outlives=outlives)
 
     @property
     def url(self) -> str:
-        """The URL, ``postgresql://postgres@/postgres?host=/tmp/...``. No password is needed."""
-        return f"postgresql://postgres@/postgres?host={urllib.parse.quote(str(self.data), safe='/')}"
+        """The URL, ``postgresql://postgres@/postgres?host=/tmp/...&port=5432``. No password is needed.
+
+        Do not set ``PGHOSTADDR``: your clients would connect to that address instead.
+        """
+        host = urllib.parse.quote(str(self.data), safe="/")
+        return f"postgresql://postgres@/postgres?host={host}&port={self._config['port']}"
 
     @property
     def data(self) -> Path:
@@ -166,8 +177,6 @@ class TemporaryPostgres(BaseServer):
             )
 
     def _launch(self) -> None:
-        from psycopg import pq
-
         program = self.program.path("postgres")
         death_signal = 0 if self._outlives else signal.SIGQUIT  # PostgreSQL then stops immediately
         prefix = launcher(*_system_user(), death_signal=death_signal)
@@ -175,10 +184,14 @@ class TemporaryPostgres(BaseServer):
         for name, value in self._settings():
             command += ["-c", f"{name}={value}"]
         log_offset = self._spawn(command, server_environment("PG"))
-        address = f"{self.url}&connect_timeout=2".encode()
-        self._await_ready(
-            lambda _: pq.PGconn.ping(address) == pq.Ping.OK, program, log_offset, pause=0.005, max_pause=0.05
-        )
+        self._await_ready(lambda _: self._is_ready(), program, log_offset, pause=0.005, max_pause=0.05)
+
+    def _is_ready(self) -> bool:
+        """Read the server's state as pg_ctl does. A connection would depend on libpq's variables."""
+        with contextlib.suppress(FileNotFoundError, ValueError):  # the file is not complete yet
+            pid, *_, state = (self.data / "postmaster.pid").read_bytes().split()
+            return int(pid) == self.pid and state == b"ready"
+        return False
 
     def _settings(self) -> Iterator[tuple[str, str | int]]:
         yield "unix_socket_directories", str(self.data)
@@ -194,6 +207,25 @@ class TemporaryPostgres(BaseServer):
     def _start_error(self, log_offset: int, program: str = "postgres") -> ServerError:
         last = [line.strip() for line in self._read_log(log_offset).split("\n") if line.strip()][-3:]
         return ServerError(f"{self.program.path(program)} failed: {' / '.join(last) or 'its log is empty'}")
+
+
+def libpq_overrides() -> dict[str, str]:
+    """Return the default of each parameter that libpq's variables or its service file have changed."""
+    from psycopg import pq
+
+    return {
+        (name := each.keyword.decode()): _LIBPQ_DEFAULTS.get(name, (each.compiled or b"").decode())
+        for each in pq.Conninfo.get_defaults()
+        if (each.val or None) != (each.compiled or None)
+    }
+
+
+def isolated_url(server: TemporaryPostgres) -> str:
+    """Return a URL that overrides libpq's variables, such as PGHOSTADDR. Only libpq understands it."""
+    # The URL has the first four. `service` must not be empty, but its parameters are overridden.
+    kept = ("user", "dbname", "host", "port", "service")
+    overrides = (f"{name}={value}" for name, value in libpq_overrides().items() if name not in kept)
+    return "&".join([server.url, *overrides])
 
 
 def _system_user() -> tuple[int, int]:

@@ -191,13 +191,13 @@ def _open_sql(
 ) -> Target:
     require_sql()
     from redislock import sql
-    from redislock._servers.postgres import TemporaryPostgres
+    from redislock._servers.postgres import TemporaryPostgres, isolated_url
 
     server, address = None, url
     if url is None:
         try:
             server = stack.enter_context(TemporaryPostgres(outlives=keep))
-            address = server.url
+            address = isolated_url(server)
         except ServerNotFoundError as error:
             if not sqlite:
                 fail(f"{error}; or pass the URL of an existing database", FAULT)

@@ -162,7 +162,8 @@ def primary_and_standby():
         assert standby._run("pg_basebackup", "-d", primary.url, "-D", str(standby.data), *options) == 0
         (standby.data / ".s.PGSQL.5432.lock").unlink()  # that of the primary's socket
         standby.start()
-        yield primary, standby, f"{primary.url},{standby.data}&port=5432,5432&target_session_attrs=read-write"
+        both = primary.url.replace("&port=5432", f",{standby.data}&port=5432,5432")
+        yield primary, standby, f"{both}&target_session_attrs=read-write"
 
 
 def wait_for_standby(primary, standby):

@@ -9,6 +9,8 @@ import threading
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.extras import require_sql
+from redislock._servers.postgres import TemporaryPostgres, isolated_url, libpq_overrides
+from redislock._servers.process import ServerError
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST
 from redislock.testing._race.postgres_wire import Channel, Message, Session
@@ -67,7 +69,7 @@ class RacePostgres:
     """A temporary PostgreSQL server behind a proxy on a loopback port. Use it in a `with` block.
 
     The first use of `port` or `url` starts it, which needs psycopg 3 and PostgreSQL 13 or newer. Several
-    `Race` objects can use it, one search at a time.
+    `Race` objects can use it, one search at a time. The start raises ServerError if ``PGHOSTADDR`` is set.
     """
 
     host: Final[str] = dataclasses.field(default=HOST, init=False)
@@ -78,7 +80,7 @@ class RacePostgres:
         self._resources = contextlib.ExitStack()
         self._lock = threading.Lock()
         self._proxy: PostgresProxy | None = None
-        self._server_url = ""
+        self._server: TemporaryPostgres  # set together with the proxy
         self._handle: Callable[[Session, list[Message]], None] | None = None  # set during a search
 
     def __enter__(self) -> Self:
@@ -102,17 +104,36 @@ class RacePostgres:
         self._start()
         import psycopg
 
-        return psycopg.connect(self._server_url, dbname=database, autocommit=True)
+        connection = psycopg.connect(isolated_url(self._server), dbname=database, autocommit=True)
+        try:
+            self._check_server(connection)
+            connection.execute("SET DateStyle = ISO, MDY")  # no URL can override PGDATESTYLE
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _check_server(self, connection: Connection[Any]) -> None:
+        """Refuse any other server, because a search deletes rows."""
+        query = "SELECT 1 FROM pg_settings WHERE name = 'unix_socket_directories' AND setting = %s"
+        if not connection.execute(query, [str(self._server.data)]).fetchone():
+            raise ServerError(
+                "race has reached a PostgreSQL server that it has not started, and has written nothing; "
+                "unset the environment variables that begin with PG"
+            )
 
     def _start(self) -> PostgresProxy:
         with self._lock:
             if self._proxy is None:
                 require_sql(["psycopg"])
-                from redislock._servers.postgres import TemporaryPostgres
-
+                if "hostaddr" in libpq_overrides():
+                    raise ServerError(
+                        "race does not start PostgreSQL, because your code would connect to another server; "
+                        "unset PGHOSTADDR, and PGSERVICE if that service has a hostaddr"
+                    )
                 server = self._resources.enter_context(TemporaryPostgres(config=_CONFIG))
                 proxy = PostgresProxy(str(server.data / ".s.PGSQL.5432"), self.password, self._answer)
-                self._server_url, self._proxy = server.url, self._resources.enter_context(proxy)
+                self._server, self._proxy = server, self._resources.enter_context(proxy)
             return self._proxy
 
     def _answer(self, session: Session, request: list[Message]) -> None:
