@@ -32,5 +32,27 @@ def test_redis_is_installed_with_what_exists(tmp_path, programs, expected):
     assert expected in done.stdout.splitlines()[-1]
 
 
+@pytest.mark.parametrize("existed", [False, True])
+@pytest.mark.parametrize(("name", "service"), [("redis", "redis-server"), ("postgresql", "postgresql")])
+def test_only_a_new_service_is_stopped(tmp_path, name, service, existed):
+    """PATH contains only these programs, so no service of this machine can change."""
+    programs = {
+        "id": "echo 0",
+        "env": 'shift; "$@"',
+        "apt-get": '[ "$1" = update ] || : >"$4.service"',
+        "systemctl": 'if [ "$1" = cat ]; then [ -e "$2" ]; else echo "$*" >&2; fi',
+    }
+    for program, text in programs.items():
+        (tmp_path / program).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / program).chmod(0o755)
+    if existed:
+        (tmp_path / f"{service}.service").touch()
+    script = SCRIPT.read_text().replace("/usr/lib/postgresql", "missing")
+    done = run(["/bin/sh", "-c", script, "sh", name], cwd=tmp_path, PATH=tmp_path)
+    assert f"install -q -y {service}" in done.stdout
+    assert done.stderr == ("" if existed else f"disable --now {service}.service\n")
+    assert ("stopped and disabled" in done.stdout) != existed
+
+
 def test_unknown_server_is_named():
     assert "unknown server: mysql" in run([SCRIPT, "mysql"]).stderr
