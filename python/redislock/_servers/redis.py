@@ -220,6 +220,14 @@ def _port_in_use(port: int) -> PortInUseError:
     return PortInUseError(f"port {port} on {HOST} is in use by another program; port 0 chooses a free one")
 
 
+def answers_ping(port: int) -> bool:
+    """Return whether a Redis server that needs no password listens on this loopback port."""
+    with contextlib.suppress(OSError), socket.create_connection((HOST, port), timeout=2) as connection:
+        connection.sendall(b"PING\r\n")
+        return connection.recv(16).startswith(b"+PONG")
+    return False
+
+
 def _is_ready(path: Path, timeout: float) -> bool:
     """Return whether the server executes commands. While it loads its data, it replies with an error."""
     with contextlib.suppress(OSError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -28,6 +29,8 @@ from redislock.recovery.status import read_status
 from redislock.recovery.stream import find_streams
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from redislock._servers.group import ServerGroup
     from redislock._servers.redis import TemporaryServer
 
@@ -71,19 +74,34 @@ def serve(
         redislock serve --cluster 3 --replicas 1
         redislock serve --sentinel 3
     """
-    from redislock._servers.redis import TemporaryServer
-
     if cluster or sentinel:
         _serve_group(*_create_group(port, cluster or 0, sentinel or 0, replicas), as_json=as_json)
         return
     if replicas is not None:
         invalid("--replicas", "needs --cluster or --sentinel")
-    with end_on_signals(), TemporaryServer(port=DEFAULT_PORT if port is None else port) as server:
+    with end_on_signals(), _run_server(DEFAULT_PORT if port is None else port) as server:
         if as_json:
             print_json({"url": server.url, "pid": server.pid, "server": server.name})
         else:
             _print_address(server.name, server.url)
         _report_ends({"the server": server})
+
+
+@contextlib.contextmanager
+def _run_server(port: int) -> Iterator[TemporaryServer]:
+    from redislock._servers.redis import HOST, PortInUseError, TemporaryServer, answers_ping
+
+    try:
+        with TemporaryServer(port=port) as server:
+            yield server
+    except PortInUseError:
+        if not answers_ping(port):
+            raise
+        how = "" if port == DEFAULT_PORT else f" after `export REDISLOCK_URL=redis://{HOST}:{port}`"
+        raise PortInUseError(
+            f"port {port} on {HOST} is in use by a Redis server. The examples can use that server{how}, "
+            "and will write to it. For a separate server, pass --port 0"
+        ) from None
 
 
 def _create_group(

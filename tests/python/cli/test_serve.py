@@ -52,6 +52,14 @@ def test_serve_refuses_a_busy_port(server):
     message = error_message(invoke("serve", "--port", str(server.port)), USAGE)
     assert f"port {server.port} on 127.0.0.1 is in use" in message
     assert "port 0" in message
+    assert f"examples can use that server after `export REDISLOCK_URL={server.url}`" in message
+
+
+def test_serve_does_not_recommend_a_server_that_needs_a_password(start_server):
+    server = start_server(port=0, config={"requirepass": "secret"})
+    message = error_message(invoke("serve", "--port", server.port), USAGE)
+    assert "port 0" in message
+    assert "examples" not in message
 
 
 def test_serve_without_an_installed_server_names_the_install_command(tmp_path, monkeypatch):
