@@ -160,7 +160,10 @@ def test_url_and_prefix_options_override_the_environment(cli, server):
     assert cli("balance", "USER").exit_code == REFUSED
 
 
-def test_default_url_is_localhost():
+def test_default_url_is_localhost(monkeypatch):
+    with redislock.Client("redis://127.0.0.1:1", timeout=0.1) as client:
+        unreachable = client.health()
+    monkeypatch.setattr(redislock.Client, "health", lambda _: unreachable)  # the user's Redis may run there
     result = invoke("health", "--json")
     assert json.loads(result.stdout)["url"] == "redis://localhost:6379/0"
 

@@ -16,17 +16,18 @@ PAGE = (TOP / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.ci
-def test_sum_is_right_after_redis_was_killed(tmp_path):
+def test_sum_is_right_after_redis_was_killed(tmp_path, own_server, own_raw):
     port = check_port(0)  # a free one
     [commands] = re.findall(r"^## Try it\n.*?^```console\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-    url = f"redis://127.0.0.1:{port}"
-    script = commands.replace("redislock serve", f"redislock serve --port {port}")
+    url = own_server.url  # the reader's own Redis
+    script = commands.replace("16390", str(port))
     script = script.replace("examples/", f"{TOP}/examples/")
     folder = Path(sys.executable).parent
     path = f"{folder}:{os.environ['PATH']}"
     output = run(
         ["bash", "-c", script], None, cwd=tmp_path, stderr=subprocess.STDOUT, REDISLOCK_URL=url, PATH=path
     ).stdout
+    assert own_raw.keys() == []
     assert "ann has 0, bob has 1000" in output, output
     assert "all accounts agree with sqlite:///bank.db" in output, output
     assert "relay: 1 running, up to date, recovery is on" in output, output
