@@ -24,10 +24,11 @@ def start_run(client, user, lease=30):
     """Acquire the lock that a caller holds while it runs the function. The lease is not renewed."""
     core = client.client._coordination
     token = _core.make_token("x1", "")
+    # The call may wait: after a pause that is longer than the lease, it must request the lock again.
     held = client.run(
         call(
             lambda: client.client._run(
-                client.client._locks.acquire([core.once_lock_name(user)], "w", token, lease, 0, renew=False)
+                client.client._locks.acquire([core.once_lock_name(user)], "w", token, lease, 30, renew=False)
             )
         )
     )
