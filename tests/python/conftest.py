@@ -107,6 +107,12 @@ def names(user):
 
 
 @pytest.fixture
+def without_hiredis(monkeypatch):
+    """Let every version of redis-py use `encoding`, also if hiredis is installed."""
+    monkeypatch.setattr("redis.connection.HIREDIS_AVAILABLE", False)
+
+
+@pytest.fixture
 def packer_of_hiredis():
     """A `command_packer` that ignores `encoding`, as redis-py 5 to 7 does if hiredis is installed."""
     from redis.connection import Encoder, PythonRespSerializer

@@ -63,6 +63,7 @@ def test_from_redis_with_constant_credentials(start_server, user):
         assert {each["user"] for each in redis_py_client.client_list()} == {"svc"}
 
 
+@pytest.mark.usefixtures("without_hiredis")
 def test_from_redis_encodes_the_password_as_redis_py_does(own_server, user, own_raw):
     own_raw.execute_command("ACL", "SETUSER", "bob", "on", b">\xe9t\xff", "~*", "+@all")
     for password, encoding in [(b"\xe9t\xff", "utf-8"), ("\xe9t\xff", "latin-1")]:

@@ -53,6 +53,7 @@ def locks_like_those_of_redis_py(redis_py_client, name):
         yield client.multi_lock([name, f"{name}-2"])
 
 
+@pytest.mark.usefixtures("without_hiredis")
 def test_names_are_encoded_as_the_redis_py_client_encodes_them(server, name):
     name += "-straße"
     with redis.Redis.from_url(server.url, encoding="latin-1") as redis_py_client:
