@@ -30,6 +30,18 @@ _numbers = itertools.count(1)
 
 
 _SERVER_MISSING = re.compile(r"(\w+) is not installed; install it with: ")
+_USERS_VARIABLES = re.compile(
+    r"TERM|COLORTERM|COLUMNS|LINES|TERMINAL_WIDTH|(FORCE|NO)_COLOR|PY(THON)?_COLORS|CLICOLOR.*|TTY_.*"
+    r"|GITHUB_ACTIONS|_?TYPER_.*|(?i:.*_proxy)|LOCUST_.*|PG.*"
+)
+
+
+@pytest.hookimpl(tryfirst=True)  # before pytest-xdist starts its workers
+def pytest_sessionstart():
+    """Remove the user's variables for terminals, proxies, Locust, PostgreSQL and redislock's clients."""
+    for name in list(os.environ):
+        if _USERS_VARIABLES.fullmatch(name) or name in (*programs.VARIABLES, *programs.SHORT_NAMES):
+            del os.environ[name]
 
 
 @contextlib.contextmanager

@@ -150,3 +150,13 @@ def test_signals_end_started_programs_under_nohup_and_in_the_background():
     ignore = ("sh", "-c", "trap '' INT HUP QUIT; exec \"$@\"", "sh")
     test = f"{__file__}::{test_signal_ends_a_started_program.__name__}"
     assert "3 passed" in run([*ignore, *PYTEST, test]).stdout
+
+
+@pytest.mark.ci
+def test_variables_of_the_user_do_not_reach_tests(tmp_path):
+    names = {"GITHUB_ACTIONS", "FORCE_COLOR", "http_proxy", "ALL_PROXY", "LOCUST_USERS", "PGPORT"}
+    test = f"import os\nfound = {names} & set(os.environ)\ndef test_it(): assert not found"
+    (tmp_path / "test_it.py").write_text(test, encoding="utf-8")
+    shutil.copy(TESTS / "conftest.py", tmp_path / "hooks.py")
+    options = ("-c", TESTS.parent / "pyproject.toml", "-p", "hooks")
+    run(["env", *(f"{each}=1" for each in names), *PYTEST, *options, tmp_path], PYTHONPATH=tmp_path)
