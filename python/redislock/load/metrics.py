@@ -1,4 +1,4 @@
-"""The metrics of a comparison: one table for its terminal output, web page, charts, JSON, CSV and checks."""
+"""The metrics of a comparison: one table for its terminal output, web page, charts, JSON and CSV."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from redislock.load.report import Report
 
-__all__ = ["CHARTS", "METRICS", "RATE", "SECONDS", "Metric"]
+__all__ = ["CHARTS", "METRICS", "RATE", "SHARE", "Metric"]
 
 
 def _three_digits(value: float) -> str:
@@ -62,12 +62,12 @@ class Metric:
     """A figure that is calculated from the report of a run."""
 
     name: str
-    """In JSON, and in the options `--check` and `--fail`."""
+    """In JSON."""
     unit: Unit
     source: str
     """The attribute of the report. If it is None, the metric does not apply to the run."""
     heading: str = ""
-    """Of its column, with the unit, in up to three lines. Empty if it is only in JSON, CSV and checks."""
+    """Of its column, with the unit, in up to three lines. Empty if it is only in JSON and CSV."""
     level: int = 0
     """Last level of the table in a terminal that has the column. Level 1 has the most columns, and
     level 5, for the narrowest terminals, the fewest. The web page has the columns of level 1."""

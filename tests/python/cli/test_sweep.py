@@ -1,4 +1,4 @@
-"""`redislock compare` with lists of values, rounds, processes, checks and a baseline.
+"""`redislock compare` with lists of values, rounds and processes.
 
 With lists, it runs all strategies for each combination of the values. Such a combination is called a cell.
 """
@@ -9,17 +9,12 @@ import json
 import signal
 
 import pytest
-from command_line import INTERRUPTED, REFUSED, USAGE, error_message
+from command_line import INTERRUPTED, REFUSED
 
 from redislock import load
 from redislock._base.text import show_duration
-from redislock.cli.compare.checks import Baseline
 from redislock.load.metrics import METRICS
 from redislock.load.report import COUNTERS
-
-# An invalid result (throughput is not a number), and valid settings.
-FAST = json.dumps({"metrics": {**dict.fromkeys(METRICS, 1), "throughput": "fast"}})
-HOT = '{"users": 64, "keys": "hot", "accounts": 1, "rtt": 0, "rate": null}'
 
 
 @pytest.fixture
@@ -66,6 +61,8 @@ def test_rounds_alternate_and_report_median_and_spread(compare):
             assert report["spread"]["throughput"] == [rates[0], rates[2]]
             p99 = sorted(each["latency"]["p99"] for each in report["rounds"])
             assert report["latency"]["p99"] == p99[1]
+            attempts = sorted(each["attempts"] / each["statuses"]["ok"] for each in report["rounds"])
+            assert report["metrics"]["attempts"] == attempts[1]
             assert report["statuses"]["ok"] == sum(each["statuses"]["ok"] for each in report["rounds"])
             assert report["latency"]["count"] == report["statuses"]["ok"]
             for name in COUNTERS:
@@ -129,11 +126,10 @@ def test_csv_has_one_line_per_strategy_and_cell(compare):
     assert {row["consistency"] for row in rows if row["strategy"] != "naive"} == {"passed"}
 
 
-def test_every_metric_appears_in_all_formats_and_checks(compare, tmp_path):
+def test_every_metric_appears_in_all_formats(compare, tmp_path):
     files = {name: tmp_path / f"out.{name}" for name in ("json", "csv", "html")}
     metrics = [each for each in METRICS.values() if each.name != "transactions"]  # only for SQL strategies
-    arguments = [f"--check={each.name}>=0" for each in metrics]
-    arguments += [f"--{name}={file}" for name, file in files.items()]
+    arguments = [f"--{name}={file}" for name, file in files.items()]
     compare("--rate", "4000", "--strategies", "lua", *arguments)
     json_text, csv_text, page = (file.read_text(encoding="utf-8") for file in files.values())
     [row] = csv.DictReader(io.StringIO(csv_text))
@@ -143,100 +139,6 @@ def test_every_metric_appears_in_all_formats_and_checks(compare, tmp_path):
         if each.heading:
             heading = each.heading.replace("\n", "<br>")
             assert f"<th>{heading}</th>" in page
-
-
-# --- checks
-
-
-@pytest.mark.parametrize(
-    ("checks", "code"),
-    [
-        (["lua.p99<10s", "throughput>1", "lua.conflicts<=0", "attempts>=1", "p99.9 < 60 s"], 0),
-        (["lua.p99<10s", "lua.p50<1us"], 1),
-        (["throughput>100000000"], 1),
-        (["watch.max>1000s"], 1),
-    ],
-)
-def test_checks_set_the_exit_code(compare, checks, code):
-    arguments = [argument for each in checks for argument in ("--check", each)]
-    result = compare("--users", "2", "--strategies", "lua,watch", *arguments, code=code)
-    assert result.stdout.count(" passed: ") + result.stdout.count(" failed: ") == len(checks)
-    assert (" failed: " in result.stdout) == (code == 1)
-
-
-def test_check_applies_to_every_cell(compare):
-    # Only one of the two cells has a latency of 50 ms.
-    arguments = ["--users", "1", "--rtt", "0,50ms", "--strategies", "lua", "--check", "p50<45ms"]
-    output = compare(*arguments, count=5, code=REFUSED).stdout
-    assert "p50<45ms failed: lua, 1 user, 1 account, 50 ms added latency: " in output
-
-
-def test_check_fails_without_a_successful_withdrawal(compare):
-    result = compare("--strategies", "lua", "--balance", "0", "--check", "p99<1s", code=REFUSED)
-    assert "no withdrawal succeeded" in result.stdout
-
-
-def test_baseline_is_compared_cell_by_cell(compare_as_json, tmp_path):
-    old = tmp_path / "old.json"
-    arguments = ["--users", "1,2", "--strategies", "lua"]
-    comparison = compare_as_json(*arguments)
-    for cell in comparison["cells"]:
-        cell["strategies"]["lua"]["metrics"]["p50"] *= 10**6
-    old.write_text(json.dumps(comparison), encoding="utf-8")
-    options = ["--baseline", str(old), "--fail", "p50:10%"]
-    assert compare_as_json(*arguments, *options)["checks"] == [
-        {"check": "p50:10%", "passed": True, "detail": "not worse"}
-    ]
-    comparison["cells"][1]["strategies"]["lua"]["metrics"]["p50"] = 1e-9
-    old.write_text(json.dumps(comparison), encoding="utf-8")
-    [check] = compare_as_json(*arguments, *options, code=1)["checks"]
-    assert not check["passed"]
-    assert check["detail"].startswith("lua, 2 users, 1 account, no added latency: 0.001 µs before, ")
-    assert "1 user," not in check["detail"]
-
-
-def test_baseline_may_lack_some_cells(compare_as_json, tmp_path):
-    old = tmp_path / "old.json"
-    comparison = compare_as_json("--users", "2", "--strategies", "lua")
-    comparison["strategies"]["lua"]["metrics"]["throughput"] *= 10**6
-    old.write_text(json.dumps(comparison), encoding="utf-8")
-    arguments = ["--users", "2,3", "--strategies", "lua", "--baseline", str(old)]
-    [check] = compare_as_json(*arguments, "--fail", "throughput:50%", code=1)["checks"]
-    assert "before" in check["detail"]
-
-
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("{", "is not valid JSON"),
-        ("[]", "not written by"),
-        ('{"cells": [{}]}', "not written by"),
-        (f'{{"settings": {HOT}, "strategies": {{"lua": {{}}}}}}', "not written by"),
-        (f'{{"settings": {HOT}, "strategies": {{"lua": {FAST}}}}}', "not written by"),
-    ],
-)
-def test_invalid_baseline_file(compare, tmp_path, text, expected):
-    file = tmp_path / "old.json"
-    file.write_text(text, encoding="utf-8")
-    assert expected in error_message(compare("--baseline", str(file), "--fail", "p99:10%", code=USAGE))
-
-
-def test_baseline_with_rounds_is_compared_by_medians(compare_as_json, tmp_path):
-    old = compare_as_json("--users", "4", "--strategies", "watch", "--repeat", "3")
-    file = tmp_path / "old.json"
-    file.write_text(json.dumps(old), encoding="utf-8")
-    (medians,) = Baseline.read(str(file)).results.values()
-    rounds = old["strategies"]["watch"]["rounds"]
-    attempts = sorted(each["attempts"] / each["statuses"]["ok"] for each in rounds)
-    assert medians["attempts"] == attempts[1]  # the mean over all rounds would be different
-
-
-def test_baseline_of_another_comparison_is_refused(compare, compare_as_json, tmp_path):
-    file = tmp_path / "old.json"
-    file.write_text(json.dumps(compare_as_json("--users", "2", "--strategies", "lua")), encoding="utf-8")
-    arguments = ["--baseline", str(file), "--users", "3"]
-    assert "has no results" in error_message(compare(*arguments, "--fail", "p99:10%", code=USAGE))
-    assert "--fail p99:10%" in error_message(compare(*arguments, code=USAGE))
 
 
 # --- Ctrl-C
@@ -253,10 +155,9 @@ def test_ctrl_c_in_a_sweep_prints_the_results_so_far(compare, on_progress, raw, 
 
     on_progress.append(interrupt_third_run)
     page = tmp_path / "out.html"
-    arguments = ["--users", "2,4", "--strategies", "lua,lock", "--check", "lua.p99<10s"]
+    arguments = ["--users", "2,4", "--strategies", "lua,lock"]
     result = compare(*arguments, "--json", "-", "--html", page, code=INTERRUPTED)
     assert "ended early by Ctrl-C" in result.stderr
-    assert "lua.p99<10s passed" in result.stderr
     comparison = json.loads(result.stdout)
     assert comparison["interrupted"]
     assert [list(cell["strategies"]) for cell in comparison["cells"]] == [["lua", "lock"], ["lua"]]

@@ -9,14 +9,13 @@ import xml.etree.ElementTree as ET
 from typing import NamedTuple
 
 import pytest
-from command_line import OK, REFUSED, error_message, invoke
+from command_line import OK, error_message, invoke
 from programs import run
 
 from redislock.load import plots, sweep
 from redislock.load.metrics import METRICS
 
-GRID = ["--users", "1,8,16,32", "--strategies", "lua,lock,watch"]
-CHECKS = ["--check", "lua.p99<10s", "--check", "max<1us", "--balance", "100000"]
+GRID = ["--users", "1,8,16,32", "--strategies", "lua,lock,watch", "--balance", "100000"]
 QUICK = ["--count", "64", "--warmup", "0"]
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 # Headless, without any network requests.
@@ -69,11 +68,11 @@ frame.onload = () => {
 def page(server, tmp_path_factory):
     """The page of one sweep, for all tests."""
     out = tmp_path_factory.mktemp("page") / "<script>.html"  # the page shows the command line
-    command = ["compare", "--url", server.url, *QUICK, *GRID, "--repeat", "2", "--html", str(out), *CHECKS]
+    command = ["compare", "--url", server.url, *QUICK, *GRID, "--repeat", "2", "--html", str(out)]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sys, "argv", ["redislock", *command])
         result = invoke(*command)
-    assert result.exit_code == REFUSED, result.output  # the check max<1us fails
+    assert result.exit_code == OK, result.output
     return out
 
 
@@ -133,15 +132,12 @@ def test_page_contains_results_charts_and_settings(page, server):
         "Conclusion",
         "Use ",
         "No money was lost",
-        "passed</span>",
-        "failed</span>",
         "withdrawals per second",
         "attempts per withdrawal",
     ):
         assert words in text
     assert server.url in text
     assert "<dt>users</dt><dd>1, 8, 16, 32</dd>" in text
-    assert "lua.p99&lt;10s" in text
     assert "<dd>hot</dd>" not in text
     assert "; and 9 more" in text  # max<1us fails for all 12 results
 

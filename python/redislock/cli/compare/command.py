@@ -26,7 +26,6 @@ from redislock.cli._common import (
 from redislock.cli._group import FAULT, INTERRUPTED, REFUSED, USAGE, print_error, print_warnings
 from redislock.cli._target import Target, Url, open_target
 from redislock.cli.compare import options, page, record
-from redislock.cli.compare.checks import Checks
 from redislock.cli.compare.console import Printer
 from redislock.load import LoadSettings, plots
 from redislock.load.sweep import Cell, GridPoint, Run, plan
@@ -73,9 +72,6 @@ def compare(
     csv: options.CsvFile = None,
     html: options.HtmlFile = None,
     plot: options.PlotFile = None,
-    check: options.Checks = None,
-    baseline: options.BaselineFile = None,
-    fail: options.Regressions = None,
 ) -> None:
     """Run several strategies under the same load, and check that no money was lost.
 
@@ -85,8 +81,8 @@ def compare(
 
     If --users, --accounts or --rtt is a list, every combination is measured (a sweep).
 
-    Exit codes: 0 if all checks passed; 1 if a strategy other than naive lost money, or a --check or --fail
-    condition was not met; 2 for wrong options; 3 if a server cannot be used; 130 after Ctrl-C.
+    Exit codes: 0 after a complete comparison; 1 if a strategy other than naive lost money; 2 for wrong
+    options; 3 if a server cannot be used; 130 after Ctrl-C.
 
     Examples:
         redislock compare
@@ -95,8 +91,6 @@ def compare(
         redislock compare --rtt 0,0.5ms,2ms --plot chart.png
         redislock compare --url redis://db.example:6379 --json result.json
         redislock compare --strategies lua,lock,for_update,version --users 16
-        redislock compare --check 'lua.p99<5ms'
-        redislock compare --baseline result.json --fail p99:10%
     """
     url_option = "--sql-url"
     if sql_url is None and is_sql_url(url):
@@ -123,8 +117,6 @@ def compare(
     on_sql = options.check_sql(names, sql_url, processes, url_option)
     if acks and on_sql:
         invalid("--acks", f"must be 0 with {on_sql[0]}: only Redis strategies support it")
-    checks = Checks(names, check or [], baseline, fail or [])
-    checks.check_baseline(names, grid, settings)
     files = options.OutputFiles(json, csv, html, plot)
     files.check()
     check_environment()
@@ -155,7 +147,7 @@ def compare(
         }
         results = record.Results(settings.with_balance(), grid, repeat)
         printer = Printer(to_stderr=files.use_stdout)
-        _Comparison(printer, targets, results).run(checks)
+        _Comparison(printer, targets, results).run()
         if suggest_increx and results.is_complete:
             printer.print(_INCREX_HINT)
         written = _write(files, record.as_dict(target, database, results), results)
@@ -183,19 +175,17 @@ class _Comparison:
         self._results = results
         self._cells: dict[tuple[GridPoint, str], Cell] = {}
 
-    def run(self, checks: Checks) -> None:
-        """Execute the runs until all are done or one is interrupted or fails, and apply the checks."""
+    def run(self) -> None:
+        """Execute the runs until all are done or one is interrupted or fails."""
         results, printer = self._results, self._printer
         runs = list(plan(results.grid, list(self._targets), results.repeat))
         self._print_introduction(len(runs))
         with print_warnings(load.logger):
             self._run_all(runs)
         results.cells = list(self._cells.values())
-        results.checks = checks.evaluate(results.cells, complete=results.is_complete)
         printer.print_cells(results.cells)
         if results.interrupted and not any(each.report.interrupted for each in results.cells):
             printer.print("ended early by Ctrl-C")
-        printer.print_checks(results.checks)
         printer.print_conclusion(results)
 
     def _run_all(self, runs: Sequence[Run]) -> None:
@@ -278,8 +268,7 @@ def _write(files: options.OutputFiles, facts: dict[str, object], results: record
 
 def _exit(results: record.Results, *, written: bool) -> None:
     reports = [report for each in results.cells for report in each.reports]
-    lost = any(not each.consistency.passed and each.strategy not in UNSAFE for each in reports)
-    if lost or not all(each.passed for each in results.checks):
+    if any(not each.consistency.passed and each.strategy not in UNSAFE for each in reports):
         if results.error is not None:
             print_error(str(results.error))
         raise typer.Exit(REFUSED)

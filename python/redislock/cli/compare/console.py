@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from redislock import load
-    from redislock.cli.compare.checks import CheckResult
     from redislock.cli.compare.record import Results
     from redislock.load.sweep import Cell, Run
 
@@ -95,12 +94,6 @@ class Printer:
             self.print("")
         for line, style in remarks:
             self.print(line, style)
-
-    def print_checks(self, checks: Sequence[CheckResult]) -> None:
-        """Print the results of the checks."""
-        for each in checks:
-            result, style = ("passed", "green") if each.passed else ("failed", "bold red")
-            self.print(f"check {each.check} {result}: {each.detail}", style)
 
     def print_conclusion(self, results: Results) -> None:
         """Print which strategy to use, and which ones lost money."""

@@ -14,7 +14,6 @@ from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.strategies import ON_SQL_ONLY, STRATEGIES, UNSAFE
 from redislock.cli._common import (
-    TIME_UNITS,
     check_file,
     duration,
     integer,
@@ -23,7 +22,6 @@ from redislock.cli._common import (
     option,
 )
 from redislock.load import plots
-from redislock.load.metrics import METRICS
 from redislock.load.settings import FASTEST, MAX_ACCOUNTS, MAX_PROCESSES, SLOWEST, AccountChoice
 from redislock.load.sweep import GridPoint
 
@@ -37,6 +35,7 @@ MAX_ACKS: Final = 100
 _MAX_USERS: Final = 100_000
 _MAX_POINTS: Final = 1000
 _MAX_RTT: Final = 10.0  # seconds; the core does not accept more
+_TIME_UNITS: Final = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
 def _rate(value: object) -> float:
@@ -97,23 +96,6 @@ HtmlFile = Annotated[
     str | None, option("FILE", "Write one web page with charts and tables; needs matplotlib.")
 ]
 PlotFile = Annotated[str | None, option("FILE", "Draw the charts as .png or .svg; needs matplotlib.")]
-Checks = Annotated[
-    list[str] | None,
-    option(
-        "CHECK",
-        "Exit with 1 unless all results meet this condition, e.g. lua.p99<5ms or throughput>20000. "
-        f"Can be repeated. Metrics: {', '.join(METRICS)}.",
-    ),
-]
-BaselineFile = Annotated[str | None, option("FILE", "Earlier results, written by --json, to compare with.")]
-Regressions = Annotated[
-    list[str] | None,
-    option(
-        "LIMIT",
-        "Exit with 1 if a metric is worse than the baseline by more than this, e.g. p99:10%. "
-        "Can be repeated.",
-    ),
-]
 
 
 # ---- lists
@@ -158,7 +140,7 @@ def _parse_rtt(text: str, timeout: float) -> float:
     found = re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]{1,9})?)\s*(us|µs|ms|s|)", text)
     if found is None or (not found[2] and float(found[1])):
         invalid("--rtt", f"must be 0 or a time with the unit us, ms or s, e.g. 0.5ms, not {text!r}")
-    latency = float(found[1]) * TIME_UNITS.get(found[2], 0.0)
+    latency = float(found[1]) * _TIME_UNITS.get(found[2], 0.0)
     if latency > _MAX_RTT:
         invalid("--rtt", f"must be at most {_MAX_RTT:g} s, not {text!r}")
     if latency >= timeout:

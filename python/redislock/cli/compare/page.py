@@ -31,7 +31,7 @@ body { max-width: 94rem; margin: 0 auto; padding: 1rem; background: var(--page);
   font: 16px/1.5 system-ui, sans-serif; }
 h1 { font-size: 1.5rem; margin: 0 0 .25rem; } h2 { font-size: 1.15rem; margin: 2rem 0 .5rem; }
 h3 { font-size: 1rem; margin: 1rem 0 .25rem; font-weight: 600; }
-p { margin: .25rem 0; } .soft { color: var(--soft); } code { overflow-wrap: anywhere; }
+p { margin: .25rem 0; } .soft { color: var(--soft); }
 .ok { color: var(--good); } .warn { color: var(--warn); } .lost { color: var(--bad); }
 .lost, .advice { font-weight: 600; }
 .charts { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 18rem), 1fr)); gap: 1rem; }
@@ -91,12 +91,6 @@ def _conclusion(results: Results) -> Iterator[str]:
         yield f'<p class="lost">{escape(str(results.error))}</p>\n'
     for sentence, is_warning in conclude(results) if results.cells else ():
         yield f'<p class="{"lost" if is_warning else "advice"}">{escape(sentence)}</p>\n'
-    for each in results.checks:
-        style, text = ("ok", "passed") if each.passed else ("lost", "failed")
-        yield (
-            f'<p><code>{escape(each.check)}</code> <span class="{style}">{text}</span>: '
-            f"{escape(each.detail)}</p>\n"
-        )
 
 
 # ---- charts

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from redislock.cli._target import Target
-    from redislock.cli.compare.checks import CheckResult
     from redislock.load import LoadSettings
     from redislock.load.sweep import Cell, GridPoint
 
@@ -45,7 +44,6 @@ class Results:
     cells: list[Cell] = dataclasses.field(default_factory=list)
     interrupted: bool = False
     error: redislock.Error | None = None
-    checks: list[CheckResult] = dataclasses.field(default_factory=list)
 
     @property
     def is_complete(self) -> bool:
@@ -63,7 +61,6 @@ def as_dict(target: Target, database: Target | None, results: Results) -> dict[s
         "error": None if results.error is None else str(results.error),
         "seed": results.settings.seed,
         **_cells(results),
-        "checks": [dataclasses.asdict(each) for each in results.checks],
         "versions": {
             "redislock": redislock.__version__,
             "hiredis": redislock.build_info()["hiredis"],
