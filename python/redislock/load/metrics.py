@@ -54,7 +54,7 @@ class Unit(NamedTuple):
 RATE: Final = Unit("{:,.0f} withdrawals per second".format)
 SECONDS: Final = Unit(show_duration, 1e3)
 PER_OK: Final = Unit(_three_digits)
-SHARE: Final = Unit("{:.2%}".format, 100.0)
+SHARE: Final = Unit("{:.1%}".format, 100.0)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -102,13 +102,15 @@ class Metric:
 
 _TABLE: Final = (
     Metric("throughput", RATE, "throughput", "withdrawals\nper second", 5, 5, in_charts=True),
-    Metric("p50", SECONDS, "latency.p50", "median\nlatency\n(ms)", 3),
+    # Tables show the mean, because the median is low if a few callers always win while the others wait.
+    Metric("mean", SECONDS, "latency.mean", "mean\nlatency\n(ms)", 3),
+    Metric("p50", SECONDS, "latency.p50"),
     Metric("p95", SECONDS, "latency.p95"),
     Metric("p99", SECONDS, "latency.p99", "p99\nlatency\n(ms)", 5, 4, in_charts=True),
     Metric("service_p99", SECONDS, "service.p99", "p99\nsince start\n(ms)", 4, open_loop_only=True),
     Metric("p99.9", SECONDS, "latency.p999"),
     Metric("max", SECONDS, "latency.max", "maximum\nlatency\n(ms)", 2),
-    Metric("gave_up", SHARE, "gave_up", "gave up\n(%)", 2),
+    Metric("gave_up", SHARE, "gave_up", "gave up\n(%)", 5),
     Metric("conflicts", PER_OK, "conflicts"),
     Metric("attempts", PER_OK, "attempts", "attempts\nper\nwithdrawal", 3, in_charts=True),
     Metric("round_trips", PER_OK, "round_trips", "round trips\nper\nwithdrawal", 1),

@@ -105,9 +105,14 @@ class Report:
 
     @property
     def gave_up(self) -> float | None:
-        """Share of the withdrawals that ended because of conflicts or a lock. None if there were none."""
-        total = sum(self.statuses.values())
-        return 1 - sum(self.statuses.get(each, 0) for each in _DECIDED) / total if total else None
+        """Share of the withdrawals that ended because of conflicts, a lock, a timeout or another error.
+
+        Those with an unknown outcome count too, although they may have been applied. None if there were no
+        withdrawals.
+        """
+        total = self.latency_all.count  # unlike `statuses`, it includes errors
+        decided = sum(self.statuses.get(each, 0) for each in _DECIDED)
+        return (total - decided) / total if total else None
 
     def as_dict(self) -> dict[str, Any]:
         """Return the fields as a new dict that fits JSON."""

@@ -343,3 +343,20 @@ def test_narrow_terminal_shows_all_results_without_cutting_numbers(compare, widt
     assert "…" not in output
     for row in (r"^naive\b.* lost \d+", r"^lua\b.* passed\b", r"^watch\b.* passed\b"):
         assert re.search(row, output, re.MULTILINE)
+
+
+@pytest.mark.parametrize("width", ["80", "64", "36"])
+def test_share_that_gave_up_is_shown_at_every_width(compare, width):
+    arguments = ["--strategies", "watch", "--max-retries", "0", "--repeat", "2"]
+    output = compare(*arguments, FORCE_COLOR="1", NO_COLOR="1", TERM="xterm", COLUMNS=width).stdout
+    table, _ = output.split("the table shows")
+    assert re.search(r"gave\s+up", table)
+
+
+def test_table_has_the_mean_and_files_also_have_the_median(compare, out):
+    result = compare("--strategies", "lua", "--json", out, "--csv", "-", COLUMNS="80")
+    assert " mean " in result.stderr
+    assert "median" not in result.stderr
+    assert {"mean", "p50"} <= set(result.stdout.splitlines()[0].split(","))
+    lua = read(out)["strategies"]["lua"]
+    assert all(lua["metrics"][name] == lua["latency"][name] for name in ("mean", "p50"))

@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import itertools
 
 import pytest
 
@@ -56,6 +57,39 @@ def test_another_strategy_is_recommended_only_if_it_is_clearly_faster():
     assert advise(cell("lua", 10), cell("lock", 11)).startswith("Use lua. ")
     assert advise(cell("lua", 10, 30), cell("lock", 25, 60)).startswith("Use lua. ")  # ranges overlap
     assert advise(cell("lua", 10, 30), cell("lock", 50, 60)).startswith("Use lock: it is 2.8 times")
+
+
+def giving_up(percent):
+    """Return the fields of a report in which this share of the withdrawals gave up."""
+    latency_all = dataclasses.replace(measure().latency_all, count=100)
+    return {"statuses": {"ok": 100 - percent, "conflict": percent}, "latency_all": latency_all}
+
+
+@pytest.mark.parametrize(
+    ("results", "beginning"),
+    [
+        (
+            [("watch", 95, 31), ("lock", 90, 6)],
+            (
+                "Use lock. In speed, it is a tie between lock and watch. "
+                "lock gave up 6.0% of its withdrawals. watch gave up 31.0% of its withdrawals."
+            ),
+        ),
+        ([("watch", 90, 0), ("lock", 95, 1)], "Use watch. In speed, it is a tie between watch and lock. No "),
+        ([("watch", 95, 0), ("lock", 90, 0)], "Use lock. In speed, it is a tie"),
+        ([("lua", 90, 2), ("lock", 95, 0)], "Use lua. In speed, it is a tie between lua and lock. lua gave"),
+        ([("lua", 100, 0), ("lock", 115, 0), ("watch", 130, 9)], "Use lock. In speed, it is a tie"),
+        ([("watch", 0, 100)], "watch gave up 100.0%"),
+    ],
+)
+def test_ties_and_shares_that_gave_up_are_named_in_any_order(results, beginning):
+    cells = [cell(name, rate, **giving_up(percent)) for name, rate, percent in results]
+    [advice] = {advise(*each) for each in itertools.permutations(cells)}
+    assert advice.startswith(beginning)
+
+
+def test_sweep_names_the_largest_share_that_gave_up():
+    assert "watch gave up as much as 9.0%" in advise(cell(*WATCH, users=1), cell(*WATCH, **giving_up(9)))
 
 
 def test_sweep_gives_a_range():

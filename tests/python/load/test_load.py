@@ -225,6 +225,17 @@ def test_stalled_server_makes_outcomes_unknown(own_server):
     assert report.errors["outcome_unknown"]["count"] == report.consistency.unknown
     assert "may or may not" in report.errors["outcome_unknown"]["first"]
     assert report.latency_all.max >= 0.99
+    errors = sum(each["count"] for each in report.errors.values())
+    assert report.gave_up == errors / (errors + report.statuses.get("ok", 0))
+
+
+@pytest.mark.ci
+def test_timeouts_before_the_last_retry_count_as_gave_up(server):
+    # At most one withdrawal succeeds in each round trip, and there is time for only 5 attempts.
+    report = load.run(server.url, strategy="watch", users=32, count=32, warmup=0, rtt=0.1, timeout=1)
+    assert "conflict" not in report.statuses
+    assert report.gave_up == 1 - report.statuses.get("ok", 0) / 32 > 0.5
+    assert report.consistency.passed
 
 
 @pytest.mark.ci

@@ -7,6 +7,7 @@ from statistics import geometric_mean
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from redislock._base.strategies import BACKEND_TITLES, STRATEGIES, UNSAFE, backend_of
+from redislock.load.metrics import SHARE
 from redislock.load.sweep import DIMENSIONS
 
 if TYPE_CHECKING:
@@ -22,22 +23,27 @@ _PREFERRED: Final = ("lua", "atomic", "increx")
 """Recommended unless others are faster. The first two are the defaults of `withdraw`."""
 _UNCERTAINTY: Final = 0.1
 """How much the rate of a single run may vary, as a share. Several runs have a range instead."""
+_NOTABLE_SHARE: Final = 0.01
+"""The conclusion names each strategy that gave up more than this share of its withdrawals."""
 _MAX_VALUES: Final = 3
 """How many values of one dimension a note lists."""
 
 
 def conclude(results: Results) -> Iterator[tuple[str, bool]]:
-    """Yield which strategy to use, and which ones lost money. The bool is whether a sentence warns."""
+    """Yield which strategy to use, and which ones gave up or lost money. The bool marks a warning."""
+    # A fixed order, so that the order of the runs changes nothing.
+    cells = [each for name in STRATEGIES for each in results.cells if each.strategy == name]
     lost: Counter[str] = Counter()
-    for each in results.cells:
+    for each in cells:
         lost[each.strategy] += each.lost
     if results.is_complete:
-        correct = [each for each in results.cells if not lost[each.strategy] and each.strategy not in UNSAFE]
+        correct = [each for each in cells if not lost[each.strategy] and each.strategy not in UNSAFE]
         servers = _group(correct)
         for name, rates in servers.items():
             if len(rates) > 1:
                 sentences = _recommend(rates, f"on {name}, " if len(servers) > 1 else "")
                 yield from ((each, False) for each in sentences)
+        yield from ((each, False) for each in _name_shares_given_up(cells))
     for name, amount in lost.items():
         if name in UNSAFE:
             can_lose = f"can lose {STRATEGIES[name].can_lose}"
@@ -47,6 +53,19 @@ def conclude(results: Results) -> Iterator[tuple[str, bool]]:
             yield f"{name} lost {amount:,}.", True
     if not lost.total() and UNSAFE.isdisjoint(lost):
         yield "No money was lost.", False
+
+
+def _name_shares_given_up(cells: Sequence[Cell]) -> Iterator[str]:
+    for name in dict.fromkeys(each.strategy for each in cells):
+        own = [each for each in cells if each.strategy == name]
+        if (share := _gave_up(own)) > _NOTABLE_SHARE:
+            at_worst = "as much as " if len(own) > 1 else ""
+            yield f"{name} gave up {at_worst}{SHARE.show(share)} of its withdrawals."
+
+
+def _gave_up(cells: Iterable[Cell]) -> float:
+    """Return the largest share of withdrawals that gave up."""
+    return max(each.value("gave_up") or 0.0 for each in cells)
 
 
 def notes(cells: Sequence[Cell]) -> Iterator[tuple[str, str | None]]:
@@ -129,38 +148,53 @@ def _group(cells: Sequence[Cell]) -> dict[str, _Rates]:
 
 def _recommend(rates: _Rates, where: str) -> Iterator[str]:
     """Recommend the fastest strategy, and one for accounts without a history unless it is slower."""
-
-    def ratios(one: str, other: str) -> list[float]:
-        points = rates[one].keys() & rates[other].keys()
-        return [_ratio(rates[one][each], rates[other][each]) for each in points] or [1.0]
-
     others: list[str] = []
     for condition, with_history in (("", True), ("if you need no history of changes, ", False)):
         names = [each for each in rates if STRATEGIES[each].writes_history == with_history]
         if not names:
             continue
-        best = min(names, key=lambda name: name not in _PREFERRED)
-        for each in names:
-            if geometric_mean(ratios(each, best)) > 1:
-                best = each
-        others += names
-        factors = {each: ratios(best, each) for each in others}
-        if all(geometric_mean(each) >= 1 for each in factors.values()):
+        best = _choose(rates, names)
+        factors = {each: _ratios(rates, best, each) for each in others + names if each != best}
+        if not any(_is_faster(rates, each, best) for each in others):
+            ties = [name for name, each in factors.items() if set(each) == {1.0}]
             reasons = [
                 f"{_show(each)} times as fast as {name}"
                 for name, each in factors.items()
-                if set(each) != {1.0}
+                if each and name not in ties
             ]
             advice = f"{where}{condition}use {best}"
             reason = f": it is {_join(reasons)}" if reasons else ""
-            yield f"{advice[0].upper()}{advice[1:]}{reason}."
+            tie = f" In speed, it is a tie between {_join([best, *ties])}." if ties else ""
+            yield f"{advice[0].upper()}{advice[1:]}{reason}.{tie}"
         others = [best]
+
+
+def _choose(rates: _Rates, names: Sequence[str]) -> str:
+    """Return the fastest strategy. In a tie, return a preferred one, or else the one that gave up least."""
+
+    def rank(name: str) -> tuple[int, bool, float]:
+        faster_ones = sum(_is_faster(rates, each, name) for each in names)
+        return faster_ones, name not in _PREFERRED, _gave_up(rates[name].values())
+
+    return min(names, key=rank)
+
+
+def _is_faster(rates: _Rates, one: str, other: str) -> bool:
+    return geometric_mean(_ratios(rates, one, other) or [1.0]) > 1
+
+
+def _ratios(rates: _Rates, one: str, other: str) -> list[float]:
+    """Return the ratio of two strategies at each point where their speeds can be compared."""
+    return [
+        _ratio(cell, rates[other][point])
+        for point, cell in rates[one].items()
+        # Without a connection, round trips cost nothing.
+        if point in rates[other] and not cell.report.url.startswith("memory:")
+    ]
 
 
 def _ratio(one: Cell, other: Cell) -> float:
     """Return how many times as fast a strategy is; 1 if the difference may be chance."""
-    if one.report.url.startswith("memory:"):
-        return 1.0  # without a connection, round trips cost nothing
     (low, high), (other_low, other_high) = map(_range, (one, other))
     overlap = low <= other_high and other_low <= high
     return 1.0 if overlap else one.report.throughput / other.report.throughput

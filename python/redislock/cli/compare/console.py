@@ -15,7 +15,7 @@ from redislock.cli._common import make_console, natural_width
 from redislock.cli.compare.conclusion import conclude, notes
 from redislock.cli.compare.table import columns, tables
 from redislock.load import NO_CONFLICT
-from redislock.load.metrics import RATE
+from redislock.load.metrics import RATE, SHARE
 from redislock.load.sweep import varying
 
 if TYPE_CHECKING:
@@ -111,10 +111,11 @@ def _line(name: str, report: load.Report) -> Text:
     elif report.strategy in UNSAFE:
         check += " (expected)"
     times = f", p99 latency {show_duration(report.latency.p99)}" if report.latency.count else ""
+    gave_up = f", {SHARE.show(report.gave_up)} gave up" if report.gave_up else ""
     return Text.assemble(
         f"{name}: ",
         (check, _colour(report)),
-        f", {RATE.show(report.throughput)}{times}",
+        f", {RATE.show(report.throughput)}{times}{gave_up}",
     )
 
 

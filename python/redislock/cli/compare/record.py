@@ -169,7 +169,6 @@ def _row(cell: Cell) -> dict[str, Any]:
         "throughput_min": low,
         "throughput_max": high,
         "min": report.latency.min,
-        "mean": report.latency.mean,
         **{f"service_{name}": value for name, value in vars(report.service).items() if name != "count"},
         **{name: report.statuses.get(name, 0) for name in _STATUSES},
         "errors": sum(each["count"] for each in report.errors.values()),
