@@ -202,7 +202,7 @@ class Session:
         if results["longest_queue"] > 0:
             yield (
                 f"up to {results['longest_queue']:,} of {users:,} users waited for an exclusive connection; "
-                f"raise max_connections, as in redis://host:6379/0?max_connections={users}"
+                "use fewer users, or raise max_connections or the limit of open files (ulimit -n)"
             )
         if results["missed"]:
             yield (

@@ -76,7 +76,8 @@ class LoadSettings:
     acks: int = 0
     """Replicas that must acknowledge each withdrawal. Only for Redis."""
     max_connections: int | None = None
-    """Maximum number of connections for `watch` or for SQL strategies; None: from the URL, or the default."""
+    """Maximum number of connections for `watch` or for SQL strategies; None: from the URL. Otherwise SQL has
+    64, and `watch` one for each user, up to 5,000; for this, the run raises the limit of open files."""
 
     def resolve(self) -> LoadSettings:
         """Return the settings with values instead of None, and with a unique key prefix.

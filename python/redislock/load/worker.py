@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import base64
+import contextlib
+import resource
 from typing import Any, Final
 
 from redislock import Client, _core
+from redislock._base.options import read_default
 from redislock.load.processes import connect_to_parent
 from redislock.load.settings import LoadSettings
 
 __all__ = ["main", "make_generator", "open_client"]
 
 _INTERVAL: Final = 0.05  # seconds between two snapshots
+_MAX_CONNECTIONS: Final = 5000  # of all processes: half of what Redis accepts by default
+_OTHER_FILES: Final = 128  # open files that a process needs for other purposes
 
 
 def open_client(url: str | None, settings: LoadSettings) -> Client:
@@ -21,8 +26,29 @@ def open_client(url: str | None, settings: LoadSettings) -> Client:
         prefix=settings.prefix,
         timeout=settings.timeout,
         acks=settings.acks or None,  # None: from the URL
-        max_connections=settings.max_connections,
+        max_connections=_max_connections(url, settings),
     )
+
+
+def _max_connections(url: str | None, settings: LoadSettings) -> int | None:
+    """Return a connection for each user of `watch`, unless the settings or the URL have a limit."""
+    in_url = "max_connections=" in str(url or read_default("url")[1])
+    if settings.strategy != "watch" or settings.max_connections is not None or in_url:
+        return settings.max_connections
+    # Connections are opened only when they are needed.
+    files = _allow_open_files(_MAX_CONNECTIONS // settings.processes + _OTHER_FILES)
+    return files - _OTHER_FILES if files > _OTHER_FILES else None
+
+
+def _allow_open_files(wanted: int) -> int:
+    """Raise this process's limit of open files if necessary. Return how many of `wanted` it may open."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    allowed, possible = (wanted if each == resource.RLIM_INFINITY else min(wanted, each) for each in limits)
+    if allowed < possible:
+        with contextlib.suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (possible, limits[1]))
+            return possible
+    return allowed
 
 
 def make_generator(client: Client, settings: LoadSettings) -> _core.LoadGenerator:

@@ -157,7 +157,23 @@ def test_default_balance_does_not_run_out(compare, out):
 def test_shared_connections_are_reported(compare, server):
     result = compare("--url", f"{server.url}?max_connections=4", "--strategies", "watch")
     assert "up to 12 of 16 users waited for an exclusive connection" in result.stdout
-    assert "?max_connections=16" in result.stdout
+    assert "raise max_connections" in result.stdout
+    assert "redis://host" not in result.stdout
+
+
+def test_limit_of_connections_in_the_environment_is_kept(server, monkeypatch):
+    monkeypatch.setenv("REDISLOCK_URL", f"{server.url}?max_connections=4")
+    assert "up to 12 of 16" in load.run(strategy="watch", users=16, count=16, warmup=0).notes[0]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("processes", ["1", "2"])
+def test_each_user_of_watch_gets_a_connection(server, processes):
+    arguments = ["--url", server.url, "--strategies", "watch", "--processes", processes, "--json", "-"]
+    command = redislock_command("compare", *arguments, "--users", "256", "--count", "256", "--warmup", "0")
+    program = start(["sh", "-c", 'ulimit -Sn 256 && exec "$@"', "sh", *command])  # the default of macOS
+    watch = json.loads(finish(program, 0).stdout)["strategies"]["watch"]
+    assert (watch["notes"], watch["errors"]) == ([], {})
 
 
 def test_hot_key_with_many_accounts_gets_a_hint(compare):
