@@ -7,14 +7,12 @@ import math
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redislock._base.text import show_duration
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from redislock.load.report import Report
 
-__all__ = ["CHARTS", "METRICS", "RATE", "SHARE", "Metric"]
+__all__ = ["CHARTS", "METRICS", "Metric"]
 
 
 def _three_digits(value: float) -> str:
@@ -24,8 +22,7 @@ def _three_digits(value: float) -> str:
 class Unit(NamedTuple):
     """How the values of a metric are formatted."""
 
-    show: Callable[[float], str]
-    """For a text. Tables and charts name the unit only in their headings."""
+    name: str
     factor: float = 1.0
     """From a value to the number in tables and charts."""
 
@@ -51,10 +48,10 @@ class Unit(NamedTuple):
         return show
 
 
-RATE: Final = Unit("{:,.0f} withdrawals per second".format)
-SECONDS: Final = Unit(show_duration, 1e3)
-PER_OK: Final = Unit(_three_digits)
-SHARE: Final = Unit("{:.1%}".format, 100.0)
+RATE: Final = Unit("per second")
+SECONDS: Final = Unit("seconds", 1e3)
+PER_OK: Final = Unit("per successful withdrawal")
+SHARE: Final = Unit("share", 100.0)
 
 
 @dataclasses.dataclass(frozen=True)

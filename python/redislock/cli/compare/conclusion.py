@@ -7,7 +7,6 @@ from statistics import geometric_mean
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from redislock._base.strategies import BACKEND_TITLES, STRATEGIES, UNSAFE, backend_of
-from redislock.load.metrics import SHARE
 from redislock.load.sweep import DIMENSIONS
 
 if TYPE_CHECKING:
@@ -60,7 +59,7 @@ def _name_shares_given_up(cells: Sequence[Cell]) -> Iterator[str]:
         own = [each for each in cells if each.strategy == name]
         if (share := _gave_up(own)) > _NOTABLE_SHARE:
             at_worst = "as much as " if len(own) > 1 else ""
-            yield f"{name} gave up {at_worst}{SHARE.show(share)} of its withdrawals."
+            yield f"{name} gave up {at_worst}{share:.1%} of its withdrawals."
 
 
 def _gave_up(cells: Iterable[Cell]) -> float:

@@ -15,7 +15,6 @@ from redislock.cli._common import make_console, natural_width
 from redislock.cli.compare.conclusion import conclude, notes
 from redislock.cli.compare.table import columns, tables
 from redislock.load import NO_CONFLICT
-from redislock.load.metrics import RATE, SHARE
 from redislock.load.sweep import varying
 
 if TYPE_CHECKING:
@@ -57,7 +56,7 @@ class Printer:
 
             def update(progress: load.Progress) -> None:
                 warming = progress.phase == "warming"
-                text = "warming up" if warming else RATE.show(progress.throughput)
+                text = "warming up" if warming else _show_rate(progress.throughput)
                 bar.update(task, completed=progress.fraction, text=text)
 
             yield update
@@ -104,6 +103,10 @@ class Printer:
             self.print(sentence, _LOST if is_warning else "bold")
 
 
+def _show_rate(rate: float) -> str:
+    return f"{rate:,.0f} withdrawals per second"
+
+
 def _line(name: str, report: load.Report) -> Text:
     check = report.consistency.summary
     if report.consistency.passed:
@@ -111,11 +114,11 @@ def _line(name: str, report: load.Report) -> Text:
     elif report.strategy in UNSAFE:
         check += " (expected)"
     times = f", p99 latency {show_duration(report.latency.p99)}" if report.latency.count else ""
-    gave_up = f", {SHARE.show(report.gave_up)} gave up" if report.gave_up else ""
+    gave_up = f", {report.gave_up:.1%} gave up" if report.gave_up else ""
     return Text.assemble(
         f"{name}: ",
         (check, _colour(report)),
-        f", {RATE.show(report.throughput)}{times}{gave_up}",
+        f", {_show_rate(report.throughput)}{times}{gave_up}",
     )
 
 
