@@ -3,7 +3,8 @@
     pip install '.[sql]' fastapi uvicorn
     DATABASE_URL=postgresql:///bank uvicorn --app-dir examples bank_app:app &
 
-    curl -X POST localhost:8000/reset     # the accounts of `redislock bank`
+    curl -X POST localhost:8000/reset     # the accounts of `redislock bank`, and 1, 2 and 3
+    curl localhost:8000/balance/1
     curl -g -X POST 'localhost:8000/withdraw?userId={bank}:1&amount=50'
     curl -g 'localhost:8000/balance?userId={bank}:1'
 
@@ -16,7 +17,7 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from demo_app import deposit, reset, withdraw, withdraw_naive
+from demo_app import balance_of, deposit, reset, withdraw, withdraw_naive
 from fastapi import FastAPI
 from fastapi_app import balance, handle_error, health, init
 
@@ -39,5 +40,6 @@ app.exception_handler(redislock.Error)(handle_error)
 # The clients for SQL and for Redis have the same methods, so both applications use the same functions.
 for handler in (health, balance):
     app.get(f"/{handler.__name__}")(handler)
+app.get("/balance/{user}")(balance_of)
 for handler in (init, reset, deposit, withdraw, withdraw_naive):
     app.post(f"/{handler.__name__}")(handler)

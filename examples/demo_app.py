@@ -4,7 +4,8 @@
     redislock serve &                     # or set REDISLOCK_URL=redis://...
     uvicorn --app-dir examples demo_app:app &
 
-    curl -X POST localhost:8000/reset     # the accounts of `redislock bank`
+    curl -X POST localhost:8000/reset     # the accounts of `redislock bank`, and 1, 2 and 3
+    curl localhost:8000/balance/1
     curl -g -X POST 'localhost:8000/withdraw?userId={bank}:1&amount=50'
     curl -g 'localhost:8000/balance?userId={bank}:1'
     curl -X POST 'localhost:8000/stock?sku=lamp&level=10'
@@ -17,10 +18,11 @@ they lose updates.
 import uuid
 from typing import Annotated, Literal
 
-from fastapi import HTTPException, Query
+from fastapi import HTTPException, Path, Query
 from fastapi.responses import JSONResponse
-from fastapi_app import Amount, AppClient, Key, Text, User, app, field, to_response
+from fastapi_app import Amount, AppClient, Key, Text, User, app, balance, field, to_response, withdraw_lock
 
+from redislock.demos.bank.plan import BUILT_IN
 from redislock.demos.bank.run import create_accounts
 
 MAX_LEVEL = 10**15 - 1
@@ -46,10 +48,24 @@ async def withdraw_naive(client: AppClient, user: User, amount: Amount) -> JSONR
     return to_response(await client.withdraw_naive(user, amount))
 
 
+# Other names of /withdraw_lock, which existing load scripts use.
+for path in ("/withdraw_lock_lua", "/withdraw_medallion_distributed_lock"):
+    app.post(path)(withdraw_lock)
+
+
+@app.get("/balance/{user}")
+async def balance_of(client: AppClient, user: Annotated[str, Path(max_length=200)]) -> dict[str, int]:
+    return await balance(client, user)
+
+
 @app.post("/reset")
 async def reset(client: AppClient) -> dict[str, int]:
-    """Set the accounts of `redislock bank` to their initial balances, and return these."""
-    return await create_accounts(client)
+    """Set the accounts of `redislock bank` and the accounts 1, 2 and 3. Return their balances."""
+    balances = await create_accounts(client)
+    for user in BUILT_IN.users:
+        await client.init(user.name, user.start)
+        balances[user.name] = user.start
+    return balances
 
 
 @app.post("/stock")

@@ -92,6 +92,7 @@ def test_bank_keeps_its_accounts_in_postgresql(postgres):
     ):
         assert web.get("/health").status_code == 200
         assert web.post("/reset").json()["{bank}:1"] == 1000
+        assert web.get("/balance/1").json() == {"balance": 1000}
         assert web.post("/init", json={**user, "balance": 100}).status_code == 200
         for path, amount in (("/deposit", 7), ("/withdraw", 50), ("/withdraw_naive", 3)):
             assert web.post(path, json={**user, "amount": amount}).status_code == 200

@@ -217,13 +217,17 @@ def test_fields_can_be_in_the_query_or_in_json_and_user_has_two_names(web, bank)
 @only_demo_app
 def test_reset_returns_the_accounts_of_the_bank(web, bank):
     bank.init("{bank}:1", 5)
-    expected = {"{bank}:1": 1000, "{bank}:2": 1000, "{bank}:3": 1000}
+    expected = {"{bank}:1": 1000, "{bank}:2": 1000, "{bank}:3": 1000, "1": 1000, "2": 1000, "3": 1000}
     assert web.post("/reset").json() == expected
     assert {name: bank.balance(name) for name in expected} == expected
+    assert web.get("/balance/1").json() == {"balance": 1000}
+    assert web.get("/balance/nobody").status_code == 404
 
 
 @only_demo_app
-@pytest.mark.parametrize("path", ["/withdraw", "/withdraw_naive"])
+@pytest.mark.parametrize(
+    "path", ["/withdraw", "/withdraw_naive", "/withdraw_lock_lua", "/withdraw_medallion_distributed_lock"]
+)
 def test_deposit_and_withdraw(web, bank, path):
     bank.init("kim", 5)
     assert web.post("/deposit?userId=kim&amount=2").json()["balance"] == 7
