@@ -30,7 +30,7 @@ VARIABLES: Final = {
     # For commands that can start a temporary server. Many programs and hosting services set REDIS_URL.
     "own_url": (("REDISLOCK_URL", "REDIS_CONN"), ""),
     "prefix": (("REDISLOCK_PREFIX",), "redislock"),
-    "max_retries": (("REDISLOCK_MAX_RETRIES",), "10"),
+    "max_retries": (("REDISLOCK_MAX_RETRIES",), "20"),
 }
 
 
@@ -85,7 +85,7 @@ class ClientOptions(TypedDict, total=False):
     idempotency_ttl: Seconds | None
     """How long the outcome of a request with an idempotency key is stored. Default: a day."""
     max_retries: int | None
-    """Retries of the strategy ``watch``. Default: ``REDISLOCK_MAX_RETRIES``, else 10."""
+    """Retries of the strategy ``watch``. Default: ``REDISLOCK_MAX_RETRIES``, else 20."""
     lock_wait: Seconds | None
     """How long the strategy ``lock`` waits for the lock. Default: 1 second."""
     lock_lease: Seconds | None

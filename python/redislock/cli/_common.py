@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
 _MAX_INTEGER: Final = 2**63 - 1  # for counts and seeds
 DEFAULT_TIMEOUT: Final = 5.0
-TIME_UNITS: Final = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
 # ---- reading values
@@ -129,7 +128,7 @@ Timeout = Annotated[float, duration("Total timeout of each request in seconds, i
 Json = Annotated[bool, flag("Print JSON.", "--json")]
 MaxRetries = Annotated[
     int | None,
-    number("For watch: retries after a conflict. Default: REDISLOCK_MAX_RETRIES, else 10.", 0, MAX_RETRIES),
+    number("For watch: retries after a conflict. Default: REDISLOCK_MAX_RETRIES, else 20.", 0, MAX_RETRIES),
 ]
 LockWait = Annotated[float, duration("For lock: seconds to wait for the lock.", positive=False)]
 

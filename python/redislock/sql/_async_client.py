@@ -63,7 +63,7 @@ class Client(BaseClient):
         floor: the lowest balance that withdrawals may leave, from -(10^15-1) to 0. If it is negative, it is a
             credit limit. It does not limit deposits.
         max_retries: maximum number of further attempts after a conflict with other callers. Default: the
-            environment variable ``REDISLOCK_MAX_RETRIES``, or 10.
+            environment variable ``REDISLOCK_MAX_RETRIES``, or 20.
         lock_wait: how long a statement waits for a locked row before the call returns ``lock_busy``.
         lock_lease: how long a transaction may be idle before PostgreSQL ends it, and the call returns
             ``lock_lost``.

@@ -134,6 +134,20 @@ def test_arguments_take_precedence_over_the_environment(monkeypatch):
         assert client_class(prefix="").keys(7)["balance"] == "{7}:balance"
 
 
+@pytest.mark.usefixtures("clean_environment")
+def test_default_is_20_retries():
+    with redislock.Client("memory://") as client:
+        client.init("ann", 100)
+        calls = []
+
+        def cause_conflict(_account):
+            calls.append(client.deposit("ann", 1))
+            return -1
+
+        assert client.change("ann", cause_conflict, strategy="watch").status == "conflict"
+        assert len(calls) == 1 + 20
+
+
 @pytest.mark.parametrize("retries", [0, 1])
 def test_max_retries_variable(monkeypatch, server, retries):
     async def find_attempts_of_conflicts():
