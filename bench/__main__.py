@@ -3,11 +3,13 @@
     pip install . && pip install --group bench   install redislock and the other clients
     python -m bench                              run all benchmarks, which takes half an hour
     python -m bench --only asyncio gevent        run only these
+    python -m bench --strategies                 run only those that compare strategies
     python -m bench --save                       also save the results, and update README and docs
     python -m bench --render                     only update the tables
 
-The tables are updated only if all saved results come from one commit. The benchmark `server-cost` runs last,
-because it needs Redis 8.8 or newer as the first `redis-server` on the PATH.
+The tables are updated only if the results about strategies come from one commit, and all others come from one
+commit. The benchmark `server-cost` runs last, because it needs Redis 8.8 or newer as the first
+`redis-server` on the PATH.
 
 Compare two builds, for example before and after a change:
 
@@ -23,7 +25,7 @@ import argparse
 import sys
 
 from bench import report
-from bench.rows import ROWS
+from bench.rows import OF_STRATEGIES, ROWS
 from bench.runner import check_commands, run_row
 
 
@@ -35,6 +37,7 @@ def _parse() -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--only", nargs="+", choices=ROWS, default=ROWS, metavar="NAME", help="default: all")
+    parser.add_argument("--strategies", dest="only", action="store_const", const=OF_STRATEGIES)
     parser.add_argument("--rounds", type=int, default=5, help="runs of each client (default 5)")
     parser.add_argument("--warmup", type=float, default=0.5, help="seconds (default 0.5)")
     parser.add_argument("--duration", type=float, default=1.5, help="seconds of each run (default 1.5)")

@@ -69,7 +69,13 @@ def run_pgbench(job: Job) -> Sample:
     end = max(ended for ended, _ in withdrawals)
     latencies = [latency for ended, latency in withdrawals if ended > start]
     percentiles = statistics.quantiles(latencies, n=100)
-    return {"rate": len(latencies) / (end - start), "p50": percentiles[49], "p99": percentiles[98]}
+    return {
+        "rate": len(latencies) / (end - start),
+        "mean": statistics.fmean(latencies),
+        "p50": percentiles[49],
+        "p99": percentiles[98],
+        "gave_up": 0.0,  # callers wait without a limit, and each withdrawal is in the history
+    }
 
 
 def _withdraw(job: Job) -> list[tuple[float, float]]:

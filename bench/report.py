@@ -3,14 +3,15 @@
 The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<!-- bench end -->`.
 
 - With one figure, each benchmark is a row, and each client of the first benchmark is a column. A row can
-  have another figure: `server_cpu:server`.
+  have another figure: `server_cpu:server`. If calls of a strategy gave up, its cell also has their share.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
   `asyncio/redislock` selects one client of a benchmark.
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured.
 
 README also has a sentence with the rates of PostgreSQL and Redis, which `DATABASES` finds.
 
-All saved results must come from one commit, so that the tables cannot contradict each other.
+All results about strategies must come from one commit, and so must all others, so that the tables cannot
+contradict each other.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from bench.rows import ROWS
+from bench.rows import OF_STRATEGIES, ROWS
 
 if TYPE_CHECKING:
     from bench.job import Sample
@@ -37,6 +38,7 @@ FIGURES: Final = {
     "rate": ("per second", 1, ""),
     "cpu": ("client CPU time", 1, " µs"),
     "server_cpu": ("server CPU time", 1, " µs"),
+    "mean": ("mean latency", 1e3, " ms"),
     "p50": ("median latency", 1e3, " ms"),
     "p99": ("p99 latency", 1e3, " ms"),
     "service_p99": ("p99 since start", 1e3, " ms"),
@@ -91,14 +93,18 @@ def median(cuts: list[float]) -> float:
 def load() -> dict[str, Any]:
     """Return the saved results by the names of the benchmarks. Exit if they come from different commits."""
     results = _read()
-    commits = {name: each["commit"] for name, each in results.items()}
+    _check_commits({name: each["commit"] for name, each in results.items() if name in OF_STRATEGIES})
+    _check_commits({name: each["commit"] for name, each in results.items() if name not in OF_STRATEGIES})
+    return results
+
+
+def _check_commits(commits: dict[str, str]) -> None:
     if len(set(commits.values())) > 1:
         groups = {
             commit: [name for name in commits if commits[name] == commit] for commit in commits.values()
         }
         listing = "".join(f"\n  {commit}: {' '.join(names)}" for commit, names in groups.items())
         sys.exit(f"the results come from different commits; measure the older ones again:{listing}")
-    return results
 
 
 def _read() -> dict[str, Any]:
@@ -146,6 +152,10 @@ def table(figures: list[str], names: list[str]) -> str:
         values = results[benchmark]["clients"].get(client, {})
         return [show(each, median(values[each])) if each in values else "-" for each in figures]
 
+    def cell_with_share(benchmark: str, client: str, figure: str) -> str:
+        value, share = cells(benchmark, client, figure, "gave_up")
+        return f"{value} ({share} gave up)" if benchmark in OF_STRATEGIES and share != "0%" else value
+
     titles = [FIGURES[each][0] for each in figures]
     if len(figures) == 1:
         columns = list(results[names[0]]["clients"])
@@ -154,7 +164,9 @@ def table(figures: list[str], names: list[str]) -> str:
         for name in names:
             own, _, benchmark = name.rpartition(":")
             figure = own or figures[0]
-            lines.append([ROWS[benchmark].title, *(cells(benchmark, each, figure)[0] for each in columns)])
+            lines.append(
+                [ROWS[benchmark].title, *(cell_with_share(benchmark, each, figure) for each in columns)]
+            )
     else:
         head = [ROWS[names[0].partition("/")[0]].title, *titles]
         lines = []

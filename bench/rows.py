@@ -299,3 +299,5 @@ ROWS: Final = {
     "databases-accounts": _databases("16 callers, 1,000 accounts", 1000),
     "server-cost": _server_cost(),
 }
+OF_STRATEGIES: Final = [name for name, row in ROWS.items() if row.clients[0].module == "strategies"]
+"""The benchmarks that compare strategies. They have their own tables, so they can be measured alone."""

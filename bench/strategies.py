@@ -26,10 +26,11 @@ def run_strategy(job: Job) -> Sample:
     ok = report.statuses["ok"]
     return {
         "rate": report.throughput,
+        "mean": report.latency.mean,
         "p50": report.latency.p50,
         "p99": report.latency.p99,
         "service_p99": report.service.p99,
-        "gave_up": 1 - ok / sum(report.statuses.values()),
+        "gave_up": report.gave_up or 0.0,
         "attempts": report.attempts / ok,
         "round_trips": report.round_trips / ok,
         "commands": report.statements / ok,
