@@ -120,7 +120,7 @@ USAGE_ERRORS = [
     ("REDIS_CONN=nowhere://x compare", "REDIS_CONN"),
     ("compare --colour", "--colour"),
     ("compare --strategies", "redislock compare --help"),
-    *((f"compare {each} x", "No such option") for each in ("--check", "--baseline", "--fail")),
+    *((f"compare {each} x", "no such option") for each in ("--check", "--baseline", "--fail")),
     ("compare --strategies lua,hope", "--strategies", "'hope'", "lua, lock, watch"),
     ("compare --strategies ,", "--strategies", "at least one"),
     ("compare --users 1,0", "--users", "'0'", "1 to 100,000"),

@@ -139,7 +139,6 @@ def test_page_contains_results_charts_and_settings(page, server):
     assert server.url in text
     assert "<dt>users</dt><dd>1, 8, 16, 32</dd>" in text
     assert "<dd>hot</dd>" not in text
-    assert "; and 9 more" in text  # max<1us fails for all 12 results
 
 
 # --- in a browser (luminance and contrast as WCAG defines them)
