@@ -105,10 +105,24 @@ def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
     sentence = report.DATABASES.search((TOP / "README.md").read_text(encoding="utf-8"))[0]
     assert re.findall(r"\d[\d,]*", report.render(sentence)) == ["1,200", "12,000", "5,700", "57,000"]
     report.save("sync", "def", "today", runs)
-    with pytest.raises(
-        SystemExit, match=r"different commits.*\n  def: sync\n  abc: databases databases-accounts"
-    ):
-        report.render(page.format("rate", "old"))
+    assert "Commit def" in report.render(page.format("conditions", "old"))  # strategies have their own commit
+    for name, commit, other in (("threads", "abc", "def: sync"), ("users-1", "def", "abc: databases")):
+        report.save(name, commit, "today", runs)
+        with pytest.raises(SystemExit, match=f"(?s)different commits.*{other}"):
+            report.render(page.format("rate", "old"))
+
+
+def test_tables_of_strategies_show_what_gave_up_and_no_median(bench):
+    of_strategies = set(bench("rows").OF_STRATEGIES)
+    pages = "".join(
+        each.read_text(encoding="utf-8") for each in (TOP / "README.md", *TOP.glob("docs/**/*.md"))
+    )
+    for figures, names in re.findall(r"<!-- bench: (\S+) (.*?) -->", pages):
+        if of_strategies.intersection(names.split()):
+            assert of_strategies.issuperset(names.split())  # others may come from another commit
+            assert "p50" not in figures
+            assert "gave_up" in figures or "," not in figures
+    assert "% gave up) |" in bench("report").table(["rate"], ["rtt-2"])
 
 
 def test_no_client_is_measured_twice_with_the_same_task(bench):
