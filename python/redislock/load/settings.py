@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
-from redislock._base.options import environment_prefix, environment_retries
+from redislock._base.options import environment_prefix, environment_retries, read_default
 from redislock._base.strategies import STRATEGIES
 
 if TYPE_CHECKING:
@@ -119,6 +119,10 @@ class LoadSettings:
         """The number of changes to keep in the history of each account."""
         info = STRATEGIES.get(self.strategy)  # the load generator refuses unknown ones
         return HISTORY_LIMIT if info is None or info.writes_history else 0
+
+    def limits_connections(self, url: str | None) -> bool:
+        """Return whether the settings or the URL have `max_connections`. None is the URL of `Client`."""
+        return self.max_connections is not None or "max_connections=" in str(url or read_default("url")[1])
 
     def for_generator(self) -> dict[str, Any]:
         """Return the arguments of `_core.LoadGenerator`, except for the server."""

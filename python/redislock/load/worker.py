@@ -8,7 +8,6 @@ import resource
 from typing import Any, Final
 
 from redislock import Client, _core
-from redislock._base.options import read_default
 from redislock.load.processes import connect_to_parent
 from redislock.load.settings import LoadSettings
 
@@ -32,8 +31,7 @@ def open_client(url: str | None, settings: LoadSettings) -> Client:
 
 def _max_connections(url: str | None, settings: LoadSettings) -> int | None:
     """Return a connection for each user of `watch`, unless the settings or the URL have a limit."""
-    in_url = "max_connections=" in str(url or read_default("url")[1])
-    if settings.strategy != "watch" or settings.max_connections is not None or in_url:
+    if settings.strategy != "watch" or settings.limits_connections(url):
         return settings.max_connections
     # Connections are opened only when they are needed.
     files = _allow_open_files(_MAX_CONNECTIONS // settings.processes + _OTHER_FILES)
