@@ -1,4 +1,4 @@
-"""The metrics of a comparison: one table for its terminal output, web page, charts, JSON, CSV and checks."""
+"""The metrics of a comparison: one table for its terminal output, web page, charts, JSON and CSV."""
 
 from __future__ import annotations
 
@@ -7,14 +7,12 @@ import math
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redislock._base.text import show_duration
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from redislock.load.report import Report
 
-__all__ = ["CHARTS", "METRICS", "RATE", "SECONDS", "Metric"]
+__all__ = ["CHARTS", "METRICS", "Metric"]
 
 
 def _three_digits(value: float) -> str:
@@ -24,8 +22,7 @@ def _three_digits(value: float) -> str:
 class Unit(NamedTuple):
     """How the values of a metric are formatted."""
 
-    show: Callable[[float], str]
-    """For a text. Tables and charts name the unit only in their headings."""
+    name: str
     factor: float = 1.0
     """From a value to the number in tables and charts."""
 
@@ -51,10 +48,10 @@ class Unit(NamedTuple):
         return show
 
 
-RATE: Final = Unit("{:,.0f} withdrawals per second".format)
-SECONDS: Final = Unit(show_duration, 1e3)
-PER_OK: Final = Unit(_three_digits)
-SHARE: Final = Unit("{:.2%}".format, 100.0)
+RATE: Final = Unit("per second")
+SECONDS: Final = Unit("seconds", 1e3)
+PER_OK: Final = Unit("per successful withdrawal")
+SHARE: Final = Unit("share", 100.0)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -62,12 +59,12 @@ class Metric:
     """A figure that is calculated from the report of a run."""
 
     name: str
-    """In JSON, and in the options `--check` and `--fail`."""
+    """In JSON."""
     unit: Unit
     source: str
     """The attribute of the report. If it is None, the metric does not apply to the run."""
     heading: str = ""
-    """Of its column, with the unit, in up to three lines. Empty if it is only in JSON, CSV and checks."""
+    """Of its column, with the unit, in up to three lines. Empty if it is only in JSON and CSV."""
     level: int = 0
     """Last level of the table in a terminal that has the column. Level 1 has the most columns, and
     level 5, for the narrowest terminals, the fewest. The web page has the columns of level 1."""
@@ -102,13 +99,15 @@ class Metric:
 
 _TABLE: Final = (
     Metric("throughput", RATE, "throughput", "withdrawals\nper second", 5, 5, in_charts=True),
-    Metric("p50", SECONDS, "latency.p50", "median\nlatency\n(ms)", 3),
+    # Tables show the mean, because the median is low if a few callers always win while the others wait.
+    Metric("mean", SECONDS, "latency.mean", "mean\nlatency\n(ms)", 3),
+    Metric("p50", SECONDS, "latency.p50"),
     Metric("p95", SECONDS, "latency.p95"),
     Metric("p99", SECONDS, "latency.p99", "p99\nlatency\n(ms)", 5, 4, in_charts=True),
     Metric("service_p99", SECONDS, "service.p99", "p99\nsince start\n(ms)", 4, open_loop_only=True),
     Metric("p99.9", SECONDS, "latency.p999"),
     Metric("max", SECONDS, "latency.max", "maximum\nlatency\n(ms)", 2),
-    Metric("gave_up", SHARE, "gave_up", "gave up\n(%)", 2),
+    Metric("gave_up", SHARE, "gave_up", "gave up\n(%)", 5),
     Metric("conflicts", PER_OK, "conflicts"),
     Metric("attempts", PER_OK, "attempts", "attempts\nper\nwithdrawal", 3, in_charts=True),
     Metric("round_trips", PER_OK, "round_trips", "round trips\nper\nwithdrawal", 1),

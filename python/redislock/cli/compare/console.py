@@ -15,14 +15,12 @@ from redislock.cli._common import make_console, natural_width
 from redislock.cli.compare.conclusion import conclude, notes
 from redislock.cli.compare.table import columns, tables
 from redislock.load import NO_CONFLICT
-from redislock.load.metrics import RATE
 from redislock.load.sweep import varying
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from redislock import load
-    from redislock.cli.compare.checks import CheckResult
     from redislock.cli.compare.record import Results
     from redislock.load.sweep import Cell, Run
 
@@ -58,7 +56,7 @@ class Printer:
 
             def update(progress: load.Progress) -> None:
                 warming = progress.phase == "warming"
-                text = "warming up" if warming else RATE.show(progress.throughput)
+                text = "warming up" if warming else _show_rate(progress.throughput)
                 bar.update(task, completed=progress.fraction, text=text)
 
             yield update
@@ -96,12 +94,6 @@ class Printer:
         for line, style in remarks:
             self.print(line, style)
 
-    def print_checks(self, checks: Sequence[CheckResult]) -> None:
-        """Print the results of the checks."""
-        for each in checks:
-            result, style = ("passed", "green") if each.passed else ("failed", "bold red")
-            self.print(f"check {each.check} {result}: {each.detail}", style)
-
     def print_conclusion(self, results: Results) -> None:
         """Print which strategy to use, and which ones lost money."""
         if not results.cells:
@@ -111,6 +103,10 @@ class Printer:
             self.print(sentence, _LOST if is_warning else "bold")
 
 
+def _show_rate(rate: float) -> str:
+    return f"{rate:,.0f} withdrawals per second"
+
+
 def _line(name: str, report: load.Report) -> Text:
     check = report.consistency.summary
     if report.consistency.passed:
@@ -118,10 +114,11 @@ def _line(name: str, report: load.Report) -> Text:
     elif report.strategy in UNSAFE:
         check += " (expected)"
     times = f", p99 latency {show_duration(report.latency.p99)}" if report.latency.count else ""
+    gave_up = f", {report.gave_up:.1%} gave up" if report.gave_up else ""
     return Text.assemble(
         f"{name}: ",
         (check, _colour(report)),
-        f", {RATE.show(report.throughput)}{times}",
+        f", {_show_rate(report.throughput)}{times}{gave_up}",
     )
 
 
