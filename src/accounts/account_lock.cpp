@@ -62,11 +62,12 @@ engine::task<result<account_lock::attempt>> account_lock::send_with_reads(engine
         if (request->delivery.sent_on == 0) guard_.disarm();  // a release would only fail to connect, too
         co_return std::move(replies.error());
     }
-    for (std::size_t i = 0; i <= (has_id ? stored_result : holder); ++i) {
+    // A repetition needs no lock, so it does not matter if a full server has refused the SET.
+    const bool is_repetition = has_id && (*replies)[stored_result].integer > 0;
+    for (std::size_t i = is_repetition ? holder : 0; i <= (has_id ? stored_result : holder); ++i) {
         if ((*replies)[i].is_failure()) co_return wire::to_error((*replies)[i]);
     }
     is_acquired_ = (*replies)[holder].text == token;
-    const bool is_repetition = has_id && (*replies)[stored_result].integer > 0;
     if (!is_acquired_) guard_.disarm();
     co_return attempt{is_repetition, std::move(*replies)};
 }

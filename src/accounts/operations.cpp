@@ -111,13 +111,15 @@ outcome remove(engine::context& ctx, const settings& settings, const request& re
 engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const settings& settings,
                                                     const account_keys& keys) {
     if (!settings.client->check) {  // usually, GET is enough
-        auto sent = ctx.make_request(engine::resend::read, "GET", keys.balance);
-        sent->batch.commands.add("EXISTS", keys.reservations(), foreign_keys(ctx, settings, keys));
+        // EXISTS comes first, as in `withdrawal::add_reads`.
+        auto sent = ctx.make_request(engine::resend::read, "EXISTS", keys.reservations(),
+                                     foreign_keys(ctx, settings, keys));
+        sent->batch.commands.add("GET", keys.balance);
         auto replies = co_await ctx.send(std::move(sent));
         if (!replies) co_return std::move(replies.error());
-        auto found = decode_balance((*replies)[0], keys);
+        auto found = decode_balance((*replies)[1], keys);
         if (!found) co_return found;
-        const auto other_keys = wire::to_count((*replies)[1]);
+        const auto other_keys = wire::to_count((*replies)[0]);
         if (!other_keys) co_return other_keys.error();
         if (*other_keys == 0) co_return found;
     }
