@@ -55,15 +55,20 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
     co_return reply;
 }
 
-// The options that confirm.lua and refund.lua share.
-void add_charge_options(std::string& options, const request& request, const charges& charges) {
-    if (charges.is_one_number) add_field(options, "same");
-    if (charges.floor) add_field(options, "floor", digits(*charges.floor).view());
-    std::string requested;  // only if the caller has named the request by its dict
+// If the caller has named the request by its dict, the script compares the amounts.
+void add_requested(std::string& options, const request& request) {
+    std::string requested;
     for (const auto& each : request.budgets) {
         if (each.amount) add_item(requested, std::abs(*each.amount));
     }
     if (!requested.empty()) add_field(options, "requested", requested);
+}
+
+// The options that confirm.lua and refund.lua share.
+void add_charge_options(std::string& options, const request& request, const charges& charges) {
+    if (charges.is_one_number) add_field(options, "same");
+    if (charges.floor) add_field(options, "floor", digits(*charges.floor).view());
+    add_requested(options, request);
 }
 
 // Calls a script that needs all budgets of a stored request. If the caller has not named them all, the script
@@ -161,7 +166,9 @@ budget_outcome refund(engine::context& ctx, const settings& settings, const requ
 
 budget_outcome cancel(engine::context& ctx, const settings& settings, const request& request) {
     ctx.keeps_waiting = true;
-    return call_stored(ctx, settings, request, reservation_call(scripts::cancel, settings, request));
+    call cancelling = reservation_call(scripts::cancel, settings, request);
+    if (request.token.empty()) add_requested(cancelling.options, request);  // a token names it exactly
+    return call_stored(ctx, settings, request, std::move(cancelling));
 }
 
 budget_outcome extend(engine::context& ctx, const settings& settings, const request& request) {

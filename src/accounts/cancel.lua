@@ -8,6 +8,7 @@
 local function check_record(request)
   local record, token, refusal = request.record, request.options.token, require_reservation(request)
   if refusal then return refusal end
+  if has_other_amounts(request) then return {status = 'other_amounts'} end
   if token and token ~= record.token or is_charged(record.state) then return {status = 'missing', state = record.state} end
   if record.state ~= 'cancelled' then return nil end
   if not token then forbid_reuse(request) end

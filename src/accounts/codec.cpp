@@ -61,14 +61,16 @@ struct refusal {
     const char* message;
 };
 
-constexpr std::array<refusal, 9> refusals{{
+constexpr std::array<refusal, 10> refusals{{
     {"different_amounts", errc::invalid_argument,
      "the amounts of the budgets differ, so amount must be a dict with one for each, e.g. {tokens: 900}"},
     {"more_than_reserved", errc::invalid_argument,
      "amount is more than this order has reserved; charge the difference with another request"},
     {"other_amounts", errc::invalid_argument,
      "budget is a dict, but not that of the request; pass one budget, and what to charge or refund as "
-     "amount"},
+     "amount; cancel always ends the whole request"},
+    {"several_stocks", errc::invalid_argument,
+     "this order has several stocks, so amount must be a dict, e.g. {caps: 1}; omit it to refund everything"},
     {"floor_for_order", errc::invalid_argument, no_floor_for_orders},
     {"different_sizes", errc::invalid_argument,
      "this request has added to an account, so amount must not be a dict, and may be a number only if all "

@@ -72,7 +72,7 @@ local function require_reservation(request)
 end
 
 -- The option `requested` has the amounts in a call like `confirm({"ann": 30}, id)`. They only identify the request. If it had
--- other amounts, the script refuses, because the caller may have meant them as the amounts to charge or to refund.
+-- other amounts, the script refuses, because the caller may have meant them as the amounts to charge, refund or cancel.
 local function has_other_amounts(request)
   local named, requested = request.options.requested, request.record.requested
   return named and named ~= requested and named ~= string.gsub(requested, '%-', '')
