@@ -8,6 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, MutableMapping
 
     from redislock import _core
+    from redislock._base.confirmations import BackgroundConfirmations
 
 
 class ClientParts:
@@ -15,6 +16,7 @@ class ClientParts:
 
     _options: _core.Options
     _accounts: _core.Accounts
+    _confirmations: BackgroundConfirmations
     _coordination: _core.Coordination
     _locks: _core.Locks
     _locks_without_prefix: _core.Locks  # for `redislock.Lock`, which shares its locks with redis-py

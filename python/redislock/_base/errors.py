@@ -126,7 +126,11 @@ class IdempotencyMismatchError(Error, ValueError):
 
 
 class ReservationError(Error):
-    """A `with` block was not entered, because nothing was reserved. `result` says why."""
+    """A `with` block was not entered, or has ended before `confirm`.
+
+    `result` is that of `reserve`. If it is `replayed`, another call has used the id. Otherwise its status
+    says why nothing was reserved.
+    """
 
     result: Any = None
 

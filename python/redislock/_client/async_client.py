@@ -90,6 +90,8 @@ class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, Base
         The locks count as lost first, so that loops that check `lost` end. The call waits at most one second
         for the server. It does not release locks of a `with` block that still runs, which are renewed until
         the block ends, nor locks with `auto_renew=False`.
+
+        It also waits for each `confirm` whose caller was cancelled or interrupted, within its `timeout`.
         """
         try:
             factories = {self._locks, self._locks_without_prefix}
@@ -101,6 +103,7 @@ class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, Base
             await self._waiter.cancel_tasks()  # asyncio only
         finally:
             self._waiter.close()
+        await self._confirmations.aclose()
 
     async def __aenter__(self) -> Self:
         return self

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.client_parts import ClientParts
+from redislock._base.confirmations import Confirmation
+from redislock._base.durations import to_seconds
+from redislock._base.errors import Error
+from redislock._base.text import to_name
 from redislock._client.account_types import OpenReservation, OpenReservations
 from redislock._client.budgets import read_result
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
+    from redislock import _core
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
@@ -43,6 +48,11 @@ class EarlierRequestMethods(ClientParts):
         every later `confirm` or `reserve` return ``insufficient``. Quotas pay for it only within their
         limits.
 
+        If the caller is cancelled or interrupted, it gets its exception at once, and the call is finished in
+        the background, within `timeout` from then on. Closing the client and the end of the process wait for
+        it. The logger ``redislock`` reports an error, or any status but ``ok``. To learn the result, repeat
+        `confirm` with the same amount. Do not call `cancel`, which could come first.
+
         Args:
             budget: one of the request's budgets, or the dict that was given to `reserve`.
             reservation_id: the id that was given to `reserve`.
@@ -71,7 +81,42 @@ class EarlierRequestMethods(ClientParts):
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
-        return read_result(await self._run(operation, acks), budgets)
+        try:
+            return read_result(await self._run(operation, acks), budgets)
+        except (Error, TypeError, ValueError, OverflowError):  # the call itself has failed
+            raise
+        except BaseException:
+            if operation.outcome != "PartlyAppliedError":
+                self._confirm_in_background(
+                    budget, reservation_id, amount, overrides, acks=acks, timeout=timeout
+                )
+            raise
+
+    def _confirm_in_background(
+        self,
+        budget: Any,
+        reservation_id: str | int,
+        amount: Any,
+        overrides: dict[str, Any],
+        *,
+        acks: Acks | None,
+        timeout: Seconds | None,
+    ) -> None:
+        # The caller may change its dicts.
+        budget, amount = (dict(each) if isinstance(each, Mapping) else each for each in (budget, amount))
+
+        def make_operation(time_left: float) -> _core.Operation:
+            operation, _ = self._accounts.confirm(budget, reservation_id, amount, time_left, overrides)
+            return operation.with_acks(acks)
+
+        named = list(budget) if isinstance(budget, dict) else budget
+        confirmation = Confirmation(
+            reservation_id=to_name("reservation_id", reservation_id),
+            description=f"budget {named!r}, amount {'as reserved' if amount is None else amount}",
+            make_operation=make_operation,
+            deadline=time.monotonic() + (to_seconds("timeout", timeout) or self._options.timeout),
+        )
+        self._confirmations.add(confirmation)
 
     async def cancel(
         self,
@@ -81,7 +126,10 @@ class EarlierRequestMethods(ClientParts):
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Return the money of a reservation to all its budgets. `budget` is one of them.
+        """Return the money of a reservation to all its budgets.
+
+        `budget` is one of them, or the dict that was given to `reserve`. Another dict raises `ValueError`,
+        because you cannot cancel a part; pass lower amounts to `confirm` instead.
 
         Returns:
             A result with status ``ok`` or ``missing`` (nothing is reserved any more). The result's `state`
@@ -141,8 +189,9 @@ class EarlierRequestMethods(ClientParts):
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
             id: the idempotency key of the charge, or the id of its reservation or order.
-            amount: a number for each budget, if all have paid the same. Or a dict: budgets that it does not
-                name get nothing, except that the amount of a stock also applies to the buyer's limit.
+            amount: a number for each budget, if all have paid the same, and at most one is a stock. Or a
+                dict: budgets that it does not name get nothing, except that the amount of a stock also
+                applies to the buyer's limit.
                 If the request has added to an account: only a number, if all budgets have changed by the same
                 size. Default: all that is left.
             idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import Error, PartlyAppliedError, ReservationError
 from redislock._base.pickling import OnlyCopyable
+from redislock._base.text import to_name
 from redislock._client.budgets import read_result
 
 if TYPE_CHECKING:
@@ -53,9 +54,10 @@ async def run_reserve(
 class Reservation(OnlyCopyable):
     """The outcome of reserving money or stock: true if it is reserved.
 
-    As a context manager, it raises `ReservationError` if nothing is reserved, so the block does not run. At
-    the end of the block, it returns what this call has reserved, unless `confirm` or `cancel` was called. If
-    another call has used the same id, only `cancel` or the end of `hold` returns it.
+    As a context manager, it raises `ReservationError` if nothing is reserved, or if another call has used
+    this id before. Then the block does not run. At the end of the block, it returns what this call has
+    reserved, unless `confirm` or `cancel` was called. So the block must enclose the work and `confirm`. If
+    another call has used the same id meanwhile, only `cancel` or the end of `hold` returns the money.
     """
 
     _instead_of_pickling = "pass its id, and confirm or cancel it by this id in the other process"
@@ -73,11 +75,14 @@ class Reservation(OnlyCopyable):
         acks: Acks | None,
     ) -> None:
         self._client = client
-        self._budget = budget
+        self._requested = budget
+        # Without the amounts, because the id may have been reserved again with other ones after its expiry.
+        self._budget: Any = dict.fromkeys(budget) if isinstance(budget, dict) else budget
         self._id = reservation_id
         self._undo = undo
         self._acks = acks  # for all changes of the reservation
         self._ended = False  # whether `confirm` or `cancel` was called, or the block has ended
+        self._is_cancelled_by_block = False
         self._process = os.getpid()
         self.result: Result = result
         """The result of the request, with its `status`."""
@@ -87,7 +92,7 @@ class Reservation(OnlyCopyable):
 
     @property
     def _label(self) -> str:
-        return f"{self._budget!r}, {self._id!r}"
+        return f"{self._requested!r}, {self._id!r}"
 
     @property
     def status(self) -> Any:
@@ -110,9 +115,12 @@ class Reservation(OnlyCopyable):
         return result
 
     async def _cancel_own(self) -> Result:
-        """Do what the end of the block does, but return the result and raise errors."""
+        """Cancel the reservation at the end of its block, unless another call has used its id."""
+        self._is_cancelled_by_block = True  # also if the reply is lost
         reply = await self._client._run(self._undo())
         self._ended, self._cleanup.needed = True, False
+        # Otherwise another call shares the reservation or has confirmed it, so `confirm` still works.
+        self._is_cancelled_by_block = reply.state in ("cancelled", "expired")
         return read_result(reply, [])
 
     async def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
@@ -123,9 +131,12 @@ class Reservation(OnlyCopyable):
         # Call no Python function before `needed` is set, because a signal handler could raise there.
         if self.result.status != "ok" or self.result.state != "reserved" or self._ended:
             reason = "the reservation has ended" if self._ended else self.result.state or self.status
-            error = ReservationError(f"nothing is reserved for {self._label}: {reason}")
-            error.result = self.result
-            raise error
+            raise self._error(f"nothing is reserved for {self._label}: {reason}")
+        if self.result.replayed:
+            raise self._error(
+                f"another call has reserved {self._label}, and may still be working; only one of them can be "
+                "charged, so refuse this repetition, or use a new id for new work"
+            )
         self._cleanup.needed = True
         return self
 
@@ -133,7 +144,8 @@ class Reservation(OnlyCopyable):
         if self._ended or os.getpid() != self._process:
             return
         try:
-            await self._client._run(self._undo())
+            if not self._is_being_confirmed():
+                await self._cancel_own()
         except PartlyAppliedError:
             raise
         except BaseException as failure:  # e.g. the caller was cancelled, or the client is closed
@@ -152,20 +164,38 @@ class Reservation(OnlyCopyable):
         memo: str | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`."""
+        """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`.
+
+        It is finished in the background if the caller is cancelled, so you can call it in a `finally` clause.
+
+        Raises:
+            ReservationError: the end of its `with` block has cancelled this reservation.
+        """
+        if self._is_cancelled_by_block:
+            raise self._error(
+                f"nothing was charged, because the `with` block of {self._label} has ended and has cancelled "
+                "it; the block must enclose the work and confirm(), for a stream inside the generator"
+            )
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
-        # Without the amounts, because the id may have been reserved again with other ones after its expiry.
-        budgets: Any = dict.fromkeys(self._budget) if isinstance(self._budget, dict) else self._budget
         try:
             result = await self._client.confirm(
-                budgets, self._id, amount, floor=floor, memo=memo, acks=self._acks, timeout=timeout
+                self._budget, self._id, amount, floor=floor, memo=memo, acks=self._acks, timeout=timeout
             )
         except (TypeError, ValueError, OverflowError) as error:
             if not isinstance(error, Error):  # an argument was invalid, and nothing was changed
                 self._ended, self._cleanup.needed = False, needed
             raise
         return result
+
+    def _is_being_confirmed(self) -> bool:
+        """Return whether an interrupted `client.confirm` with this id is still running."""
+        return self._client._confirmations.is_confirming(to_name("reservation_id", self._id))
+
+    def _error(self, message: str) -> ReservationError:
+        error = ReservationError(message)
+        error.result = self.result
+        return error
 
     def __repr__(self) -> str:
         return f"<{type(self).__qualname__} {self._label}: {self.result!r}>"

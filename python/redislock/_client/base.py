@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock import _core
 from redislock._base.client_parts import ClientParts
+from redislock._base.confirmations import BackgroundConfirmations
 from redislock._base.credentials import thread_for
 from redislock._base.options import add_account_defaults, make_options, split_options
 from redislock._base.pickling import OnlyCopyable
@@ -44,6 +45,7 @@ class BaseClient(OnlyCopyable, ClientParts):
         account_options = add_account_defaults(account_options)
         self._prefix: str = account_options["prefix"]
         self._accounts = _core.Accounts(self._options, **account_options)
+        self._confirmations = BackgroundConfirmations(self._options)
         self._locks = _core.Locks(self._options, warn_after, self._prefix)
         self._locks_without_prefix = (
             _core.Locks(self._options, warn_after) if self._locks.start else self._locks

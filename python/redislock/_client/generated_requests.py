@@ -77,7 +77,8 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
                 answer = model(prompt)
                 reservation.confirm(answer.usage.total_tokens)
 
-        The block runs only if the money is reserved. If it ends without `confirm`, the money returns.
+        The block runs only if this call has reserved the money, so not for a repeated id. If it ends without
+        `confirm`, the money returns.
 
         A request can reserve in several budgets, in all or in none: ``client.reserve({"key:k1": 5_000,
         "team:ml": 5_000}, "req-81")``. A budget is an account, a stock, a quota, or a tuple of accounts and
@@ -91,8 +92,9 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             reservation_id: names the request for each of its budgets, like an idempotency key. After a
                 refusal, you can use it for any request. After a cancellation or the end of `hold`, only
                 `reserve` with the same budgets can use it; for an order, only with the same amounts, and not
-                after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. It
-                does not prolong the reservation: call `extend` before you work.
+                after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. All
+                calls with one id are charged once together. So continue after a repetition only if it
+                delivers nothing new, without `with`, and call `extend` first.
             hold: seconds after which the reservation expires and its money returns.
             floor: lowest balance that may be left, also by a `confirm` without a `floor`. The members of a
                 tuple never fall below 0. Default: the client's `floor`.
@@ -104,12 +106,12 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         Returns:
             A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account, or a cancelled
             order), ``retry_later`` (see the client's `backlog`), or after a confirmation ``partial`` or
-            ``refunded``. It is true if the status is ``ok``. Without `with`, also check `result.state`: if it
-            is ``confirmed``, this request was already charged.
+            ``refunded``. It is true if the status is ``ok``. Without `with`, also check `replayed`: then
+            another call is working on this request, or has charged it (`result.state` is ``confirmed``).
 
         Raises:
             IdempotencyMismatchError: the id was used with other budgets or another amount.
-            ReservationError: `with` was used, and nothing is reserved.
+            ReservationError: `with` was used, and nothing is reserved, or the id is a repetition.
             ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
         """
         if not isinstance(budget, str) and isinstance(budget, Mapping):  # the second check is slow

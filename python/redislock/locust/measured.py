@@ -213,8 +213,8 @@ class MeasuredStock(BudgetName):
 class MeasuredReservation:
     """Reserves with `request`. The methods of the reservation are requests in Locust's statistics, too.
 
-    If nothing is reserved, a `with` block ends the current task like ``return``. The refusal or error is
-    already in the statistics. After an error, `result` is None.
+    If nothing is reserved, or the id is a repetition, a `with` block ends the current task like ``return``.
+    The result or error is already in the statistics. After an error, `result` is None.
     """
 
     _reservation: Any = None
@@ -252,14 +252,14 @@ class MeasuredReservation:
         return getattr(self._reservation, name)
 
     def __enter__(self) -> Self:
-        if self and self.result.state == "reserved":
+        if self and self.result.state == "reserved" and not self.result.replayed:
             return self
-        error = NotReservedError("nothing is reserved")
+        error = NotReservedError("this call has reserved nothing")
         error.result = self.result
         raise error
 
     def __exit__(self, *error: object) -> None:
-        if self._has_ended or self.result.replayed:
-            self._reservation.__exit__(*error)  # does not return what another call has reserved
+        if self._has_ended or self._reservation._is_being_confirmed():  # noqa: SLF001
+            self._reservation.__exit__(*error)
         else:  # not `cancel`, after which the id of an order could not be used again
             self._meter.call("cancel", self._reservation._cancel_own, _no_change)  # noqa: SLF001

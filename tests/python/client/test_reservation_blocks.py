@@ -127,8 +127,10 @@ async def test_ended_reservation_cannot_be_entered_again(rt, user, user_has_100)
 
 async def test_block_cancels_only_what_no_other_call_has_used(rt, user, user_has_100):
     async with rt.holding(rt.client.reserve(user, 30, "r")) as first:
-        async with rt.holding(rt.client.reserve(user, 30, "r")) as second:
-            assert (first.replayed, second.replayed) == (False, True)
+        with pytest.raises(redislock.ReservationError, match="another call") as caught:
+            async with rt.holding(rt.client.reserve(user, 30, "r")):
+                pytest.fail("the work would be done twice, and charged once")
+        assert (first.replayed, caught.value.result.replayed) == (False, True)
         assert await read(rt, user) == (70, 30)
     assert await read(rt, user) == (70, 30)
     assert await rt.result(first.cancel())
@@ -140,3 +142,39 @@ async def test_block_of_an_expired_reservation_keeps_the_next_one(rt, user, user
         await rt.sleep(0.06)
         assert await rt.result(rt.client.reserve(user, 30, "r"))
     assert await read(rt, user) == (70, 30)
+
+
+async def test_concurrent_requests_with_one_id_get_one_answer(rt, user, user_has_100):
+    answers, refusals = [], []
+
+    async def ask():
+        try:
+            async with rt.holding(rt.client.reserve(user, 30, "r")) as reservation:
+                answers.append(reservation)
+                await rt.wait_until(lambda: len(answers + refusals) == 20)
+                await rt.result(reservation.confirm(12))
+        except redislock.ReservationError as error:
+            refusals.append(error)
+
+    await rt.run_concurrently(*[ask] * 20)
+    assert len(answers) == 1
+    assert await read(rt, user) == (88, 0)
+
+
+@pytest.mark.parametrize("hold", [60, 0.001])
+async def test_confirm_after_the_block_raises(rt, user, user_has_100, hold):
+    async with rt.holding(rt.client.reserve(user, 30, "r", hold=hold)) as reservation:
+        await rt.sleep(0.01)
+    with pytest.raises(redislock.ReservationError, match="must enclose the work"):
+        await rt.result(reservation.confirm(12))
+    assert (await rt.result(rt.client.confirm(user, "r", 12))).status == "missing"
+
+
+async def test_confirm_works_after_a_block_that_has_cancelled_nothing(rt, user, user_has_100):
+    async with rt.holding(rt.client.reserve(user, 30, "shared")) as shared:
+        assert (await rt.result(rt.client.reserve(user, 30, "shared"))).replayed
+    async with rt.holding(rt.client.reserve(user, 30, "confirmed")) as confirmed:
+        assert await rt.result(rt.client.confirm(user, "confirmed", 12))
+    for each in (shared, confirmed):
+        assert await rt.result(each.confirm(12))
+    assert await read(rt, user) == (76, 0)

@@ -14,6 +14,7 @@ import pytest
 import redis
 from waiting import wait_until
 
+import redislock.asyncio
 from redislock.testing import Race
 from redislock.testing._race.database import Database
 
@@ -173,6 +174,17 @@ def test_check_sees_nothing_that_a_caller_has_done_after_its_crash(race, r):
 
     with pytest.raises(AssertionError, match="check returned False"):
         race(move, move, check=lambda *_: sum(map(int, r.mget("a", "b"))) == 0, order="AAA!", timeout=LONG)
+
+
+def test_confirm_of_a_crashed_caller_is_not_finished_in_the_background(race, caplog):
+    async def pay():
+        async with redislock.asyncio.Client(race.url) as client:
+            while True:
+                with contextlib.suppress(redislock.Error):
+                    return (await client.confirm("ann", "unknown")).status
+
+    race(pay, pay, check=lambda *_: True, order="A!", timeout=LONG)
+    assert "interrupted confirm" not in caplog.text
 
 
 def test_caller_that_sleeps_after_its_crash_does_not_outlive_its_run(race, r):

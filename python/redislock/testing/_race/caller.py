@@ -18,6 +18,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final
 from unittest import mock
 
+from redislock._base.confirmations import BackgroundConfirmations, Confirmation
 from redislock.testing._race.model import Outcome
 
 if TYPE_CHECKING:
@@ -126,6 +127,18 @@ def follow_thread_pools() -> contextlib.AbstractContextManager[object]:
         return job
 
     return mock.patch.object(ThreadPoolExecutor, "submit", submit)
+
+
+def drop_confirmations_after_crash() -> contextlib.AbstractContextManager[object]:
+    """Do not finish the `confirm` of a crashed caller in the background: its process would be gone."""
+    original = BackgroundConfirmations.add
+
+    def add(background: BackgroundConfirmations, confirmation: Confirmation) -> None:
+        caller = _running.get()
+        if caller is None or not caller.has_crashed:
+            original(background, confirmation)
+
+    return mock.patch.object(BackgroundConfirmations, "add", add)
 
 
 def _delete_variables(error: BaseException | None) -> None:

@@ -15,7 +15,7 @@ from redislock._base.arguments import check_integer, check_seconds
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST, TemporaryServer
 from redislock._servers.resp import connect
-from redislock.testing._race.caller import call, follow_thread_pools
+from redislock.testing._race.caller import call, drop_confirmations_after_crash, follow_thread_pools
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
 from redislock.testing._race.postgres import RacePostgres
@@ -128,7 +128,12 @@ class Race:
         names = "".join(functions)
         first = () if order is None else parse_order(order, names)
         search = Search(names, execute, _bind(self._loop, check), faults, max_runs, self._proxy.scripts)
-        with Statements(self._postgres, self._proxy) as sql, _without_collections(), follow_thread_pools():
+        with (
+            Statements(self._postgres, self._proxy) as sql,
+            _without_collections(),
+            follow_thread_pools(),
+            drop_confirmations_after_crash(),
+        ):
             return search.explore(first, depth if order is None else 0)
 
     async def search_async(self, *callers: Callable[[], object], **options: Any) -> int:
