@@ -1,4 +1,4 @@
-"""Locust users that withdraw with the client BENCH_CLIENT: redis-py, redislock or "redislock swarm".
+"""Locust users that withdraw with the client BENCH_CLIENT: redis-py or redislock.
 
 Started by `bench.locust_run`. A listener measures once all users are running, and writes the figures to the
 file BENCH_RESULT.
@@ -91,27 +91,11 @@ if os.environ.get("BENCH_CLIENT") == "redis-py":
                 RedisPyUser.shared = redis.Redis.from_url(str(self.host))
             self.client = MeasuredRedis(environment, RedisPyUser.shared)
 
-elif os.environ.get("BENCH_CLIENT") == "redislock swarm":
-    from redislock.locust import RedisLockSwarmUser, Workload
-
-    class RedisLockSwarm(RedisLockSwarmUser):
-        @classmethod
-        def workload(cls, environment: Any) -> Workload:
-            del environment
-            return Workload(user=USER, amount=AMOUNT)
-
 else:
     from redislock.locust import RedisLockUser
 
     class WithdrawingUser(RedisLockUser):
         tasks = [withdraw]  # noqa: RUF012
-
-
-def wait_for_report(total: Any) -> None:
-    """Wait for new figures: a swarm reports once per second, other users after each call."""
-    before, deadline = total.num_requests, time.monotonic() + DRAIN_TIMEOUT
-    while total.num_requests == before and time.monotonic() < deadline:
-        gevent.sleep(SLEEP)
 
 
 def measure(environment: Any) -> None:
@@ -122,11 +106,9 @@ def measure(environment: Any) -> None:
         gevent.sleep(SLEEP)
     gevent.sleep(WARMUP)
     total = environment.stats.total
-    wait_for_report(total)
     start, cpu, done = time.perf_counter(), cpu_seconds(), total.num_requests - total.num_failures
     for _ in range(MAX_WINDOWS):
         gevent.sleep(DURATION)
-        wait_for_report(total)
         if total.num_requests - total.num_failures > done:
             break
     seconds, cpu = time.perf_counter() - start, cpu_seconds() - cpu

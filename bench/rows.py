@@ -226,7 +226,6 @@ ROWS: Final = {
     ),
     "gevent": Row("64 greenlets", _clients("gevent", "redislock", "redis-py")),
     "locust": _locust("64 Locust users", {"redislock": "redislock", "redis-py": "redis-py"}),
-    "swarm": _locust("64 Locust users, `RedisLockSwarmUser`", {"redislock": "redislock swarm"}),
     "server": Row(
         "a withdrawal",
         (

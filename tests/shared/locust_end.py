@@ -7,10 +7,8 @@ import gevent
 import locust.runners
 from locust import events
 
-from redislock.locust import swarm
-
 # So that the counts are known early.
-locust.runners.WORKER_REPORT_INTERVAL = swarm._INTERVAL = 0.05
+locust.runners.WORKER_REPORT_INTERVAL = 0.05
 
 workers = set()
 

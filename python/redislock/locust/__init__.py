@@ -11,9 +11,6 @@
 All users of a process share one client, so concurrent requests are sent together. No connection is opened
 before the first user is created, so Locust can fork (``--processes``) after it has imported the locustfile.
 
-For more load, use `RedisLockSwarmUser`: native code makes its withdrawals and reports them to the same
-statistics.
-
 At the end, a run prints the results and latencies of its requests. During the run, the web UI shows them in
 the tab "Withdrawals". If a user class defines `accounts`, a consistency check of these accounts follows.
 """
@@ -23,13 +20,11 @@ from __future__ import annotations
 from redislock.locust import events
 from redislock.locust.measured import MeasuredClient
 from redislock.locust.meter import RefusedError, StoppedError
-from redislock.locust.swarm import RedisLockSwarmUser
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload, add_arguments
 
 __all__ = [
     "MeasuredClient",
-    "RedisLockSwarmUser",
     "RedisLockUser",
     "RefusedError",
     "StoppedError",

@@ -94,17 +94,14 @@ class Recorder:
         self._money: defaultdict[str, defaultdict[str, Money]] = defaultdict(lambda: defaultdict(Money))
         self._empty: dict[str, float] = {}
         self._started_at = time.monotonic()
-        self.reset_at = 0.0
-        """The value of `time.monotonic` when the statistics were last reset."""
 
     def restart_clock(self) -> None:
         """Count times from now."""
         self._started_at = time.monotonic()
 
-    def add_empty(self, user: str, at: float | None = None) -> None:
-        """Record that the balance of an account was too low for a withdrawal, now or `at` this time."""
-        seconds = (time.monotonic() if at is None else at) - self._started_at
-        self._empty.setdefault(user, max(0.0, seconds))
+    def add_empty(self, user: str) -> None:
+        """Record that the balance of an account is too low for a withdrawal."""
+        self._empty.setdefault(user, time.monotonic() - self._started_at)
 
     def count(self, name: str, status: str, seconds: float | None) -> None:
         """Count one request; `seconds` is None if its duration has no meaning."""
@@ -114,10 +111,6 @@ class Recorder:
         counted.counts[status] += 1
         if seconds is not None:
             counted.latency.record(seconds)
-
-    def add(self, name: str, counts: dict[str, int], encoded: bytes) -> None:
-        """Count many requests; `encoded` is the histogram of their latencies."""
-        self._counts.setdefault(name, _Counts()).add(counts, encoded)
 
     def money(self, owner: str, user: str) -> Money:
         """Return the object that records the changes of an account by a class."""

@@ -141,7 +141,7 @@ class Run:
         runner = self._environment.runner
         if isinstance(runner, WorkerRunner):
             return  # the master sends it a message
-        self._counted_since = self.recorder.reset_at = time.monotonic()
+        self._counted_since = time.monotonic()
         self.totals.merge(self.recorder.take(), before_reset=True)
         self.totals.reset(self._counted_since - self._started_at)
         if self.running and isinstance(runner, MasterRunner):
@@ -203,7 +203,6 @@ class Run:
 
     def _on_reset(self, **_: object) -> None:
         """Send the counts from before the reset. All later ones belong in the master's table."""
-        self.recorder.reset_at = time.monotonic()
         self._send_counts(reset=True)
 
     def _close_workers(self, runner: MasterRunner) -> None:

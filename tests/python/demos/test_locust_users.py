@@ -63,12 +63,11 @@ def test_other_commands_find_the_accounts_and_orders(start_server, tmp_path):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("deployment", ["cluster", "sentinel"])
-@pytest.mark.parametrize("arguments", ["bank.py", "flash_sale.py", "locustfile.py", "swarm.py LuaSwarm"])
-def test_cluster_and_sentinel(request, run_locust, deployment, arguments):
-    locustfile, *user_classes = arguments.split()
+@pytest.mark.parametrize("locustfile", ["bank.py", "flash_sale.py", "locustfile.py"])
+def test_cluster_and_sentinel(request, run_locust, deployment, locustfile):
     url = request.getfixturevalue(deployment).url
-    until = locustfile in ("locustfile.py", "swarm.py") and {"requests": 200}
-    log = run_locust(*user_classes, file=locustfile, REDIS_CONN=url, until=until)
+    until = locustfile == "locustfile.py" and {"requests": 200}
+    log = run_locust(file=locustfile, REDIS_CONN=url, until=until)
     assert "consistency check: passed" in log or "SUCCESS" in log
 
 

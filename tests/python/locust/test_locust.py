@@ -96,14 +96,10 @@ def test_slow_calls_at_the_end_do_not_fail_the_run(start_server, user, arguments
     assert START - withdrawn - 3 * users <= balance_of(server, user) <= START - withdrawn
 
 
-@pytest.mark.parametrize(
-    ("file", "arguments", "names"),
-    [("locustfile.py", (), 5), ("locustfile.py", ("--processes", "2"), 5), ("swarm.py", (), 3)],
-    ids=["one process", "two", "swarm"],
-)
-def test_each_strategy_has_its_own_users_and_account(server, user, file, arguments, names):
-    until = {"successful_names": names}
-    run = run_locust(*arguments, file=file, users=16, until=until, REDIS_CONN=server.url, KEY_PREFIX=user)
+@in_one_and_two_processes
+def test_each_strategy_has_its_own_account(server, user, processes):
+    until = {"successful_names": 5}
+    run = run_locust(*processes, users=16, until=until, REDIS_CONN=server.url, KEY_PREFIX=user)
     assert "consistency check: passed\n" in run.log
     for strategy in ("lua", "lock", "watch"):
         balance = balance_of(server, f"load-test-{strategy}", prefix=user)
@@ -123,10 +119,9 @@ def test_command_in_the_docstring_reaches_its_users_and_shows_their_rates(server
 
 
 @pytest.mark.timing
-@pytest.mark.parametrize(("file", "user_class"), [("locustfile.py", "LuaUser"), ("swarm.py", "LuaSwarm")])
-def test_reset_stats_resets_the_table_but_not_the_consistency_check(server, user, file, user_class):
-    arguments = (user_class, "--reset-stats", "-r", "1")  # the second user starts after one second
-    run = run_locust(*arguments, file=file, users=2, REDIS_CONN=server.url, USER_ID=user)
+def test_reset_stats_resets_the_table_but_not_the_consistency_check(server, user):
+    arguments = ("LuaUser", "--reset-stats", "-r", "1")  # the second user starts after one second
+    run = run_locust(*arguments, users=2, REDIS_CONN=server.url, USER_ID=user)
     row = run.table()["withdraw_lua"]
     assert 0 < row["ok"] == run.ok("withdraw_lua") < (10**9 - balance_of(server, user)) / 3
     assert row["ok"] / row["rate"] < 0.8  # seconds since the reset
@@ -183,11 +178,11 @@ def test_advised_balance_grows_with_the_withdrawals(server, user):
 
 @in_one_and_two_processes
 def test_prefix_amount_and_jitter_are_used(server, user, processes):
-    variables = {"USER_ID": user, "KEY_PREFIX": "swarm", "WITHDRAW_AMOUNT": 2, "AMOUNT_JITTER": 4}
+    variables = {"USER_ID": user, "KEY_PREFIX": "shop", "WITHDRAW_AMOUNT": 2, "AMOUNT_JITTER": 4}
     run = run_locust("LuaUser", *processes, until={"requests": 300}, REDIS_CONN=server.url, **variables)
     assert "was too low" not in run.log
     assert balance_of(server, user) is None
-    with redislock.Client(server.url, prefix="swarm") as client:
+    with redislock.Client(server.url, prefix="shop") as client:
         withdrawn = {-entry.amount for entry in client.history(user, limit=200)}
     assert withdrawn == {1, 2, 3, 4, 5, 6}  # 2 ± 4, at least 1
 
@@ -248,11 +243,10 @@ def test_unreachable_server_fails_the_run():
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("file", "user_class"), [("locustfile.py", "LuaUser"), ("swarm.py", "LuaSwarm")])
-def test_server_that_dies_fails_the_run(own_server, user, file, user_class):
+def test_server_that_dies_fails_the_run(own_server, user):
     killed = after_first_withdrawals(own_server, user, START, own_server.kill)
     variables = {"REDIS_CONN": f"{own_server.url}?timeout=2", "USER_ID": user, "INIT_BALANCE": START}
-    run = run_locust(user_class, file=file, until={"failures": 1}, code=1, **variables)
+    run = run_locust("LuaUser", until={"failures": 1}, code=1, **variables)
     killed.result()
     assert run.ok("withdraw_lua") > 0
     assert run.without_time == run.failures

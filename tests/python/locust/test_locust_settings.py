@@ -72,23 +72,20 @@ def test_invalid_argument_is_reported(command, expected):
 
 
 @pytest.mark.parametrize(
-    ("base", "body", "expected"),
+    ("body", "expected"),
     [
-        ("User", 'accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
-        ("User", 'accounts = lambda *_: {"a": "5"}', "not '5'"),
-        ("User", 'accounts = lambda *_: {"": 5}', "user must not be empty"),
-        ("User", 'accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
-        ("User", 'failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
-        ("SwarmUser", 'strategy = "sql"', "strategy must be one of"),
-        ("SwarmUser", 'keys = "cold"', "keys must be one of"),
-        ("SwarmUser", "accounts = lambda *_: {}", "accounts .* at least 1"),
+        ('accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
+        ('accounts = lambda *_: {"a": "5"}', "not '5'"),
+        ('accounts = lambda *_: {"": 5}', "user must not be empty"),
+        ('accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
+        ('failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
     ],
 )
-def test_invalid_user_class_is_reported_before_anything_starts(base, body, expected):
+def test_invalid_user_class_is_reported_before_anything_starts(body, expected):
     source = f"""
-        from redislock.locust import RedisLock{base}
+        from redislock.locust import RedisLockUser
 
-        class Wrong(RedisLock{base}):
+        class Wrong(RedisLockUser):
             tasks = [print]
             {body}
     """

@@ -36,7 +36,6 @@ CLOSED_LOOPS = [
     "order-refused",
     "order-limit",
     "locust",
-    "swarm",
 ]
 CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-16", "recovery"]
 
