@@ -48,8 +48,7 @@ py::list to_python(const std::vector<load::account_money>& money) {
     py::list accounts;
     for (const auto& each : money) {
         accounts.append(py::dict("taken"_a = to_python(each.taken), "unknown"_a = to_python(each.unknown),
-                                 "taken_count"_a = each.taken_count, "unknown_count"_a = each.unknown_count,
-                                 "refused_count"_a = each.refused_count));
+                                 "taken_count"_a = each.taken_count, "unknown_count"_a = each.unknown_count));
     }
     return accounts;
 }
@@ -87,20 +86,6 @@ public:
         }
         emit_log(log);
         return more;
-    }
-
-    void set_users(const py::object& users) {
-        const std::uint32_t count = to_count(users, "users", {0, max_users});
-        const without_gil released;
-        const std::scoped_lock guard(mutex_);
-        if (generator_) generator_->set_users(count);
-    }
-
-    object_dict take() {
-        const auto lock = lock_running();
-        const load::tally tally = generator_->take_counts();
-        return py::dict("statuses"_a = to_python(tally.statuses), "faults"_a = to_python(tally.faults),
-                        "latency"_a = py::bytes(tally.ok.encode()), "accounts"_a = to_python(tally.money));
     }
 
     void stop() {
@@ -236,10 +221,6 @@ void register_load(py::module_& m) {
              "rtt"_a = 0.0, "rate"_a = py::none())
         .def("step", &load_generator::step, "seconds"_a,
              "Continue the run for about this long, without the GIL. Return False if the run is over.")
-        .def("set_users", &load_generator::set_users, "users"_a,
-             "Change the number of concurrent users. 0 pauses the run.")
-        .def("take", &load_generator::take,
-             "Return and reset the results since the last call; only for runs without `count`.")
         .def("stop", &load_generator::stop,
              "Start no more withdrawals. Call `step` until it returns False to finish those in flight.")
         .def("abort", &load_generator::abort,

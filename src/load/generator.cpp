@@ -58,15 +58,12 @@ std::string_view to_string(phase value) noexcept {
 /// A virtual user with its random numbers and its current withdrawal.
 class generator::virtual_user final : public engine::operation_of<done> {
 public:
-    virtual_user(generator& run, std::uint32_t user_number, std::uint64_t seed)
+    virtual_user(generator& run, std::uint64_t seed)
         : operation_of(never),
-          number(user_number),
           random(seed),
           withdrawal_ctx(run.reactor_->loop(), run.reactor_->server(), run.reactor_->connections()),
           run_(run) {}
 
-    const std::uint32_t number;
-    bool stopped = false;
     random_source random;
     engine::context withdrawal_ctx;  // of the current withdrawal
     accounts::change change;
@@ -108,7 +105,7 @@ generator::~generator() = default;
 
 engine::task<result<done>> generator::run_user(engine::context& ctx, generator& run, virtual_user& user) {
     user.withdrawal_ctx.add_latency(run.settings_.rtt);
-    while (run.is_active(user)) {
+    while (true) {
         if (run.settings_.rate > 0) {
             user.due = run.take_due_time();
             const nanos early = user.due - ctx.loop().now();
@@ -135,7 +132,6 @@ engine::task<result<done>> generator::run_user(engine::context& ctx, generator& 
             if (!slept) break;
         }
     }
-    user.stopped = true;
     co_return done{};
 }
 
@@ -158,8 +154,6 @@ std::uint64_t generator::missed() const noexcept {
     return missed_ + backlog(is_measuring ? reactor_->loop().now() : measured_until_);
 }
 
-bool generator::is_active(const virtual_user& user) const noexcept { return user.number < settings_.users; }
-
 bool generator::may_start(const virtual_user& user) const noexcept {
     if (phase_ == phase::warming || phase_ == phase::measuring) return true;
     return phase_ == phase::draining && user.due < measured_until_ &&
@@ -167,7 +161,6 @@ bool generator::may_start(const virtual_user& user) const noexcept {
 }
 
 bool generator::begin_withdrawal(virtual_user& user) {
-    if (!is_active(user)) return false;
     if (!may_start(user)) {
         if (settings_.rate > 0 && user.due < measured_until_) ++missed_;
         return false;
@@ -216,8 +209,6 @@ nanos generator::end_withdrawal(virtual_user& user, const result<accounts::recei
         money.taken.add(user.change.amount);
         ++money.taken_count;
         if (phase_ == phase::measuring) ++counts_.ok_in_window;
-    } else if (outcome->status == status::insufficient) {
-        ++counts_.money[*user.account].refused_count;
     }
     return 0;
 }
@@ -244,28 +235,10 @@ void generator::start() {
     phase_ends_at_ = phase_started_at_ + settings_.warmup;
     advance(phase_started_at_);
     users_.reserve(settings_.users);
-    for (std::uint32_t i = 0; i < settings_.users; ++i) start_user(i);
-}
-
-void generator::start_user(std::uint32_t number) {
-    if (number == users_.size()) users_.emplace_back();
-    auto& slot = users_[number];
-    if (slot && !slot->stopped) return;  // the user has not stopped yet, so it just continues
-    slot = std::make_shared<virtual_user>(*this, number, seeds_.next());
-    reactor_->submit(slot);
-}
-
-void generator::set_users(std::uint32_t users) {
-    const std::uint32_t before = std::exchange(settings_.users, std::min(users, max_users));
-    if (phase_ != phase::warming && phase_ != phase::measuring) return;
-    reactor_->take_finished();  // releases users that have stopped
-    for (std::uint32_t i = before; i < settings_.users; ++i) start_user(i);
-}
-
-tally generator::take_counts() {
-    tally empty_tally;
-    empty_tally.money.resize(settings_.accounts.size());
-    return std::exchange(counts_, std::move(empty_tally));
+    for (std::uint32_t i = 0; i < settings_.users; ++i) {
+        users_.push_back(std::make_shared<virtual_user>(*this, seeds_.next()));
+        reactor_->submit(users_.back());
+    }
 }
 
 bool generator::step(nanos budget) {

@@ -55,12 +55,6 @@ public:
 
     /// Runs for about `budget`. The first call starts the users. Returns false when the run is over.
     bool step(nanos budget);
-    /// Changes the number of users; 0 pauses the run. Surplus users finish their current withdrawal and
-    /// stop.
-    void set_users(std::uint32_t users);
-    /// Returns what has been counted since the last call. Do not use it with `count`, which depends on these
-    /// numbers.
-    tally take_counts();
     /// Starts no more withdrawals. Call `step` until the run is over.
     void stop();
     /// Ends the run immediately. Withdrawals in flight have an unknown outcome.
@@ -97,8 +91,6 @@ private:
     std::uint64_t backlog(nanos time) const noexcept;
     bool may_start(const virtual_user& user) const noexcept;
     bool begin_withdrawal(virtual_user& user);
-    bool is_active(const virtual_user& user) const noexcept;
-    void start_user(std::uint32_t number);
     /// Counts the result. Returns how long the user should pause.
     nanos end_withdrawal(virtual_user& user, const result<accounts::receipt>& outcome);
     void count_fault(virtual_user& user, const error& error);
@@ -123,7 +115,7 @@ private:
     nanos late_start_limit_ = 0;  // open loop: when late withdrawals may no longer start
     std::optional<error> fatal_;
     random_source seeds_;
-    std::vector<std::shared_ptr<virtual_user>> users_;  // may include stopped ones
+    std::vector<std::shared_ptr<virtual_user>> users_;
     std::unique_ptr<engine::reactor> reactor_;  // last, because its coroutines refer to the members above
 };
 

@@ -31,7 +31,6 @@ struct account_money {
     exact_sum unknown;  ///< by withdrawals with an unknown outcome
     std::uint64_t taken_count = 0;
     std::uint64_t unknown_count = 0;
-    std::uint64_t refused_count = 0;  ///< the balance was too low
 };
 
 /// The number of errors of one kind, and the first message.

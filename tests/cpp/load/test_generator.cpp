@@ -62,71 +62,6 @@ TEST_F(load_generator, run_is_measured_for_its_duration) {
     EXPECT_EQ(taken(*generator), 3U * static_cast<std::uint64_t>(server.calls));
 }
 
-TEST_F(load_generator, surplus_users_finish_their_withdrawal) {
-    auto settings = make_settings();
-    settings.count = 0;
-    auto generator = make(settings, [](const withdraw_call&) { return std::string(); });
-    generator->step(0);
-    EXPECT_EQ(generator->in_flight(), 4U);
-    generator->set_users(7);
-    generator->step(0);
-    EXPECT_EQ(generator->in_flight(), 7U);
-    generator->set_users(2);
-    generator->step(0);
-    EXPECT_EQ(generator->in_flight(), 7U);
-    generator->set_users(3);  // a user that was about to stop continues
-    generator->step(0);
-    EXPECT_EQ(generator->in_flight(), 7U);
-}
-
-TEST_F(load_generator, number_of_users_can_change_during_a_run) {
-    recording_server server;
-    auto settings = make_settings();
-    settings.count = 0;
-    settings.duration = 100 * second;
-    auto generator = make(settings, std::ref(server));
-    const auto run_steps = [&] {
-        const auto before = generator->counts().operations;
-        for (int i = 0; i < 20; ++i) generator->step(0);
-        return generator->counts().operations - before;
-    };
-    EXPECT_GT(run_steps(), 0U);
-    generator->set_users(0);
-    run_steps();
-    EXPECT_EQ(generator->in_flight(), 0U);
-    EXPECT_EQ(run_steps(), 0U);
-    EXPECT_EQ(generator->phase(), phase::measuring) << "a pause does not end the run";
-    generator->set_users(5);
-    EXPECT_GT(run_steps(), 0U);
-    EXPECT_LE(generator->in_flight(), 5U);
-    generator->stop();
-    run(*generator);
-    EXPECT_EQ(taken(*generator), 3U * static_cast<std::uint64_t>(server.calls));
-}
-
-TEST_F(load_generator, counts_can_be_taken_in_parts) {
-    recording_server server;
-    auto settings = make_settings(3);
-    settings.keys = distribution::uniform;
-    settings.count = 0;
-    settings.duration = 20 * millisecond;
-    auto generator = make(settings, std::ref(server));
-    std::uint64_t operations = 0;
-    std::uint64_t money = 0;
-    const auto take = [&] {
-        const tally seen = generator->take_counts();
-        EXPECT_EQ(seen.ok.count(), seen.operations);
-        EXPECT_EQ(seen.money.size(), 3U);
-        operations += seen.operations;
-        for (const auto& each : seen.money) money += each.taken.low;
-    };
-    while (generator->step(0)) take();
-    take();
-    EXPECT_EQ(static_cast<int>(operations), server.calls);
-    EXPECT_EQ(money, 3U * operations);
-    EXPECT_EQ(generator->counts().operations, 0U);
-}
-
 TEST_F(load_generator, rtt_is_added_to_each_round_trip) {
     recording_server server;
     auto settings = make_settings();
@@ -179,7 +114,6 @@ TEST_F(load_generator, statuses_and_errors_are_counted) {
     EXPECT_EQ(seen.faults.at(errc::server_refused).count, 25U);
     EXPECT_NE(seen.faults.at(errc::server_refused).first.find("not now 4"), std::string::npos);
     EXPECT_EQ(seen.money[0].taken.low, 75U);
-    EXPECT_EQ(seen.money[0].refused_count, 25U);
     EXPECT_EQ(unknown(*generator), 0U);
     EXPECT_EQ(seen.ok.count(), 25U);
     EXPECT_EQ(seen.all.count(), 100U);
