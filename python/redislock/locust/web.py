@@ -6,6 +6,7 @@ import json
 from http import HTTPStatus
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
 
 import flask
 
@@ -45,12 +46,13 @@ def extend(
     run: Run,
     find_error: Callable[[Mapping[str, str]], str | None],
 ) -> None:
-    """Add the tab and a check of the form."""
+    """Add the tab and a check of the form, and refuse requests from other sites."""
     ui = environment.web_ui
     if ui is None or ui.app is None:
         return
     options = environment.parsed_options
     page = flask.Blueprint("redislock", __name__, url_prefix=(options and options.web_base_path) or None)
+    page.before_app_request(_refuse_other_sites)
 
     @page.route("/withdrawals")
     @ui.auth_required_if_enabled  # type: ignore[untyped-decorator]
@@ -82,6 +84,17 @@ def extend(
     accept_shown_hosts(environment)
     ui.app.register_blueprint(page)
     ui.template_args.setdefault("extended_tabs", []).append({"title": "Withdrawals", "key": "withdrawals"})
+
+
+def _refuse_other_sites() -> flask.Response | None:
+    """Refuse what a browser sends for the page of another site. It could start a run that sets any balance."""
+    request = flask.request
+    if request.origin is None or urlsplit(request.origin).netloc == request.host:
+        return None
+    if request.headers.get("Sec-Fetch-Site") == "same-origin":  # a proxy has changed the header Host
+        return None
+    message = "Requests from other sites are refused. A proxy must pass on the header Host.\n"
+    return flask.Response(message, HTTPStatus.FORBIDDEN, mimetype="text/plain")
 
 
 def _page() -> str:

@@ -367,3 +367,23 @@ def test_load_on_a_web_service(start, server):
         assert "was too low after" in data["warning"]
         assert site.ok("/withdraw_lua") == 10
         assert site.stop()[0] == 0
+
+
+def test_requests_from_other_sites_are_refused(start, blocking_client, user):
+    def status(path, headers, body=b"user_count=1&spawn_rate=1&init_balance=1"):
+        try:
+            response = urllib.request.urlopen(urllib.request.Request(site.url + path, body, headers))
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            return response.status
+
+    site = start()
+    for origin in ("https://other.example", "null", "http://127.0.0.1:1", f"{site.url}.other.example"):
+        for path in ("/swarm", "/stop", "/user"):
+            assert status(path, {"Origin": origin}) == 403
+        assert status("/", {"Origin": origin}, None) == 403
+    assert blocking_client.balance(user) is None
+    assert status("/stats/reset", {"Origin": "https://proxy.example", "Sec-Fetch-Site": "same-origin"}) == 200
+    assert status("/swarm", {"Origin": site.url}) == 200
+    wait_until(lambda: blocking_client.balance(user) == 1)
