@@ -16,7 +16,7 @@ from redislock.locust import web
 from redislock.locust.checked_accounts import DEFAULT_HISTORY, AccountSet
 from redislock.locust.hosts import check_host, default_url
 from redislock.locust.ramp_up import start_no_users_after_stop
-from redislock.locust.report import extend_reports, update_report_file
+from redislock.locust.report import extend_reports, keep_two_digits, update_report_file
 from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload
@@ -31,6 +31,7 @@ def listen() -> None:
     """Add the listeners of this package. Called once, when the package is imported."""
     locust.events.init.add_listener(_on_init)  # type: ignore[no-untyped-call]
     extend_reports()
+    keep_two_digits()
 
 
 def _on_init(environment: Environment, **_: object) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import locust.html
+import locust.stats
 import locust.web
 
 from redislock.locust.hosts import hide_passwords
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
     from redislock.locust.run import Run
 
+_TWO_DIGITS: Final = 10  # milliseconds
 _ROOT: Final = '<div id="root">'  # Locust's script draws the report in this element
 _STYLE: Final = "max-width: 1152px; margin: 16px auto 0; padding: 8px 16px; border-left: 6px solid"
 
@@ -35,6 +37,20 @@ def extend_reports() -> None:
     for module in (locust.html, locust.web, sys.modules.get("locust.main")):
         if getattr(module, "get_html_report", None) is create:
             module.get_html_report = get_html_report  # type: ignore[union-attr]
+
+
+def keep_two_digits() -> None:
+    """Let Locust round short latencies to two digits, unless a locustfile has set this hook.
+
+    Locust rounds to whole milliseconds, so its median of faster requests would be the minimum or the maximum.
+    """
+    original = locust.stats.bucket_response_time
+
+    def bucket(milliseconds: float) -> float:
+        return float(f"{milliseconds:.2g}") if milliseconds < _TWO_DIGITS else original(milliseconds)
+
+    if getattr(original, "__module__", None) == "locust.stats":
+        locust.stats.bucket_response_time = bucket  # type: ignore[assignment]
 
 
 def update_report_file(environment: Environment) -> None:
