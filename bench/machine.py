@@ -72,13 +72,13 @@ def wait_until_idle(timeout: float, max_load: float = 0.1) -> None:
             return
 
 
-def describe() -> str:
-    """Return the processor, its cores, and the Python version."""
+def describe(*, pins: bool = True) -> str:
+    """Return the processor, its cores, and the Python version. `pins`: the benchmark uses `choose_cores`."""
     processor = platform.processor()
     with contextlib.suppress(OSError):
         lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
         processor = next(line.partition(": ")[2] for line in lines if line.startswith("model name"))
-    pinned = ", one for the server and one for the client" if choose_cores()[0] is not None else ""
+    pinned = ", one for the server and one for the client" if pins and choose_cores()[0] is not None else ""
     return f"{processor}, {os.cpu_count()} cores{pinned}; Python {platform.python_version()}"
 
 

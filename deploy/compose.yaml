@@ -121,7 +121,7 @@ services:
   locust-master:
     <<: *redislock
     profiles: [locust]
-    command: [locust, -f, /srv/locust/locustfile.py, --master, --class-picker]
+    command: [locust, -f, /srv/locust/locustfile.py, --master]
     ports: ["127.0.0.1:8089:8089"]
     depends_on:
       valkey: {condition: service_healthy}

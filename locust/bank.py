@@ -7,7 +7,7 @@ The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or REDIS_U
     --strategy     STRATEGY     lua (the default), lock, watch or naive
     --plan         PLAN         a plan in TOML, as for `redislock bank`
     --key-prefix   KEY_PREFIX   prefix of all keys; default: REDISLOCK_PREFIX, else redislock
-    --max-retries  MAX_RETRIES  watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES, else 10
+    --max-retries  MAX_RETRIES  watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES, else 20
 
 Afterwards, `redislock balance '{bank}:1'` prints the balance of user 1.
 """

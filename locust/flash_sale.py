@@ -10,7 +10,7 @@ The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or REDIS_U
     --per-user-limit  PER_USER_LIMIT  lua: maximum units per customer, default no limit
     --sku             SKU             name of the item, default flash-sale
     --key-prefix      KEY_PREFIX      prefix of all keys; default: REDISLOCK_PREFIX, else redislock
-    --max-retries     MAX_RETRIES     watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES, else 10
+    --max-retries     MAX_RETRIES     watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES, else 20
 
 The orders remain in the change stream with the name of the item. This command moves them into a database:
 

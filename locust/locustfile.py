@@ -1,11 +1,11 @@
 """Compare the strategies: `locust -f locust/locustfile.py --headless -u 64 -r 64 -t 30s`.
 
-Each strategy has its own class of users, which withdraw from their own account. To run only some classes,
-name them: `locust -f locust/locustfile.py LuaUser WatchUser`. With `--class-picker`, you choose them in the
-web UI. The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or REDIS_URL. The other settings
-are arguments, environment variables or fields of the web UI:
+The strategies take turns: all users withdraw with one of them for a second, then with the next. So the
+strategies do not compete for the CPU. The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or
+REDIS_URL. The other settings are arguments, environment variables or fields of the web UI:
 
-    --user-id          USER_ID          one account for all classes; default: load-test-lua,
+    --strategies       STRATEGIES       default: lua,lock,watch; there are also increx and naive
+    --user-id          USER_ID          one account for everything; default: load-test-lua,
                                         load-test-lock, load-test-watch and load-test-reads
     --withdraw-amount  WITHDRAW_AMOUNT  amount of each withdrawal, default 3
     --amount-jitter    AMOUNT_JITTER    vary the amounts by up to this much, default 0
@@ -13,74 +13,60 @@ are arguments, environment variables or fields of the web UI:
                                         1,000,000,000 for a new account
     --key-prefix       KEY_PREFIX       prefix of all keys; default: REDISLOCK_PREFIX, else redislock
     --max-retries      MAX_RETRIES      watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES,
-                                        else 10
+                                        else 20
 
 The run ends with a consistency check, and with exit code 1 if money was lost. service.py puts load on a web
 service instead.
 """
 
 from collections.abc import Mapping
-from typing import ClassVar
 
 from locust import constant, events, task
 from locust.env import Environment
 
 from redislock.locust import RedisLockUser, Workload, add_arguments
+from redislock.locust.workload import STRATEGIES
 
 events.init_command_line_parser.add_listener(add_arguments)
+events.init_command_line_parser.add_listener(STRATEGIES.add_to)
 
 
-class AccountUser(RedisLockUser):
-    """Uses the account of its class, unless --user-id names another one."""
+def workload(environment: Environment, name: str) -> Workload:
+    """Return the settings with the account load-test-<name>, unless --user-id names another one."""
+    return Workload.of(environment, default_user=f"load-test-{name}")
 
-    abstract = True
-    weight = 5
-    account: ClassVar[str]
+
+class WithdrawingUser(RedisLockUser):
+    """Withdraws without a pause, with the strategy whose turn it is."""
+
+    weight = 15
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
-        return Workload.of(environment, default_user=cls.account).accounts()
+        work = Workload.of(environment)
+        return {workload(environment, each).user: work.balance for each in work.strategies}
 
     def on_start(self) -> None:
-        self.work = Workload.of(self.environment, default_user=self.account)
-
-
-class LuaUser(AccountUser):
-    """Withdraws with a Lua script, without a pause."""
-
-    account = "load-test-lua"
+        self.work = Workload.of(self.environment)
+        self.account_of = {each: workload(self.environment, each).user for each in self.work.strategies}
 
     @task
     def withdraw(self) -> None:
-        self.client.withdraw_lua(self.work.user, self.work.draw())
+        strategy = self.take_turns(self.work.strategies)
+        self.client.withdraw(self.account_of[strategy], self.work.draw(), strategy=strategy)
 
 
-class LockUser(AccountUser):
-    """Withdraws while it holds a lock, without a pause."""
-
-    account = "load-test-lock"
-
-    @task
-    def withdraw(self) -> None:
-        self.client.withdraw_lock(self.work.user, self.work.draw())
-
-
-class WatchUser(AccountUser):
-    """Withdraws with WATCH and MULTI, without a pause."""
-
-    account = "load-test-watch"
-
-    @task
-    def withdraw(self) -> None:
-        self.client.withdraw_watch(self.work.user, self.work.draw())
-
-
-class ReadingUser(AccountUser):
+class ReadingUser(RedisLockUser):
     """Shows how long reads take under this load. It pauses, so that it does not slow the others down."""
 
-    account = "load-test-reads"
-    weight = 1
     wait_time = constant(0.1)
+
+    @classmethod
+    def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
+        return workload(environment, "reads").accounts()
+
+    def on_start(self) -> None:
+        self.work = workload(self.environment, "reads")
 
     @task
     def read(self) -> None:

@@ -1,6 +1,7 @@
 """Run Locust in other processes: importing it would patch this one. Keywords in capitals are variables."""
 
 import json
+import re
 import tempfile
 from importlib.util import find_spec
 from pathlib import Path
@@ -13,6 +14,7 @@ from waiting import in_background, wait_until
 import redislock
 
 LOCUSTFILES = Path(__file__).parents[2] / "locust"
+ONLY_LUA = ("WithdrawingUser", "--strategies", "lua")  # arguments for locustfile.py
 
 needs_locust = pytest.mark.skipif(find_spec("locust") is None, reason="locust is not installed")
 in_one_and_two_processes = pytest.mark.parametrize(
@@ -57,14 +59,14 @@ class Run:
         """Return the table at the end of the log, by request name."""
         lines = self.log.splitlines()
         header_line = next(index for index, line in enumerate(lines) if line.startswith("request  "))
-        header = lines[header_line].split()
+        header = re.split("  +", lines[header_line].strip())
         rows = {}
         for line in lines[header_line + 1 :]:
             if line.startswith("rate: successful requests"):
                 return rows
             name, *cells = line.replace(",", "").split()
             # A row without successful requests has no latencies.
-            values = [0.0 if cell == "-" else float(cell) for cell in cells]
+            values = [0.0 if cell == "-" else float(cell.removesuffix("%")) for cell in cells]
             rows[name] = dict(zip(header[1:], values, strict=True))
         raise AssertionError(self.log)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 import redislock
 from redislock import BudgetName, Error, Result
 from redislock.locust.call_gate import CallGate
-from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, UNKNOWN
+from redislock.locust.outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SUCCESSFUL, TIMED_OUT, UNKNOWN
 
 if TYPE_CHECKING:
     from locust import User
@@ -46,6 +46,12 @@ def _key_of(name: str, options: Mapping[str, Any]) -> str | None:
     if name == "refund":  # its key belongs to the charge, and it is repeatable without one
         return f"refund\0{options['id']}\0{'' if key is None else key}"
     return None if key is None else str(key)
+
+
+def _is_timeout(error: Exception) -> bool:
+    if isinstance(error, redislock.OutcomeUnknownError):  # only its message names the cause
+        return "timed out after" in str(error)
+    return isinstance(error, redislock.TimeoutError)
 
 
 class RefusedError(Exception):
@@ -185,6 +191,8 @@ class Meter:
         """
         duration = seconds if status in SUCCESSFUL else None
         self._recorder.count(name, status, duration)
+        if error is not None and _is_timeout(error):
+            self._recorder.count(name, TIMED_OUT, None)
         self._fire(
             request_type=REQUEST_TYPE,
             name=name,

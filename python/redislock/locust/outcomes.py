@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redislock import Status, _core
 from redislock.load.report import Latency
+from redislock.locust.turns import Turns
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
 
 UNKNOWN: Final = "unknown"
@@ -25,6 +26,8 @@ ERROR: Final = "error"
 EXPECTED: Final = tuple(each.value for each in Status)
 SUCCESSFUL: Final = ("ok", "partial")
 STATUSES: Final = (*EXPECTED, UNKNOWN, STOPPED, ERROR)
+TIMED_OUT: Final = "timed_out"
+"""Counted in addition to the status, which is `ERROR` or `UNKNOWN`."""
 ANY_ACCOUNT: Final = ""
 """Stands for the account if it is not known which ones a request may have changed."""
 
@@ -94,6 +97,8 @@ class Recorder:
         self._money: defaultdict[str, defaultdict[str, Money]] = defaultdict(lambda: defaultdict(Money))
         self._empty: dict[str, float] = {}
         self._started_at = time.monotonic()
+        self.turns: Sequence[str] = ()
+        """The strategies that take turns."""
 
     def restart_clock(self) -> None:
         """Count times from now."""
@@ -155,13 +160,15 @@ class Recorder:
         ]
         self._money.clear()
         empty, self._empty = self._empty, {}
-        return {"names": names, "money": money, "empty": empty}
+        turns, self.turns = [f"withdraw_{each}" for each in self.turns], ()
+        return {"names": names, "money": money, "empty": empty, "turns": turns}
 
 
 class _Total(_Counts):
-    def __init__(self) -> None:
+    def __init__(self, sampled_at: float) -> None:
         super().__init__()
         self.sampled_ok = 0
+        self.sampled_at = sampled_at
         self.recent = _core.Histogram()  # since the last sample
 
 
@@ -183,6 +190,7 @@ class Totals:
         self._totals: dict[str, _Total] = {}
         self._money: dict[tuple[str, str], Money] = {}
         self._sampled_at = 0.0
+        self.turns = Turns()
         self.has_successes = False
         """Whether any request succeeded, also before a reset."""
         self.empty: dict[str, float] = {}
@@ -197,11 +205,12 @@ class Totals:
 
     def merge(self, delta: dict[str, Any], *, before_reset: bool = False) -> None:
         """Add the counts of a `Recorder`. Those from before a reset only count for the consistency check."""
+        self.turns.names = delta["turns"] or self.turns.names
         for name, (counts, encoded) in delta["names"].items():
             self.has_successes |= bool(counts.get("ok"))
             if before_reset:
                 continue
-            total = self._totals.setdefault(name, _Total())
+            total = self._totals.setdefault(name, _Total(self._sampled_at))
             total.add(counts, encoded)
             total.recent.merge(encoded)
         for owner, user, *numbers in delta["money"]:
@@ -210,16 +219,19 @@ class Totals:
             self.empty[user] = min(seconds, self.empty.get(user, seconds))
 
     def sample(self, at: float) -> None:
-        """Add a point to the charts."""
-        span = at - self._sampled_at
-        if span < _MIN_SPAN:
+        """Add a point to the charts. If requests take turns, only the turn that has just ended gets one."""
+        totals = self._totals
+        if len(self.turns.names) > 1:
+            ended, at = self.turns.last_ended(at)
+            totals = {name: total for name, total in totals.items() if name == ended}
+        if at - self._sampled_at < _MIN_SPAN:
             return
         ok_rates: dict[str, float] = {}
         p99: dict[str, float] = {}
-        for name, total in self._totals.items():
+        for name, total in totals.items():
             ok = total.counts["ok"]
-            ok_rates[name] = (ok - total.sampled_ok) / span
-            total.sampled_ok = ok
+            ok_rates[name] = (ok - total.sampled_ok) / self.turns.seconds(name, total.sampled_at, at)
+            total.sampled_ok, total.sampled_at = ok, at
             recent = Latency(**total.recent.summary())
             if recent.count:
                 p99[name] = recent.p99

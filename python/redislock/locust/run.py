@@ -85,9 +85,10 @@ class Run:
     @property
     def table(self) -> list[tuple[str, ...]]:
         """The results so far, with a header. Empty if there are none."""
-        rows = self.totals.rows()
-        seconds = (self._stopped_at or time.monotonic()) - self._counted_since
-        return tabulate(rows, seconds) if rows and seconds > 0 else []
+        begin = self._counted_since - self._started_at
+        end = (self._stopped_at or time.monotonic()) - self._started_at
+        rows, turns = self.totals.rows(), self.totals.turns
+        return tabulate(rows, lambda name: turns.seconds(name, begin, end)) if rows and end > begin else []
 
     @property
     def warning(self) -> str:
@@ -170,9 +171,11 @@ class Run:
             self._print()
 
     def _tick(self) -> None:
+        # Turns end at whole seconds. Then their last calls end, the workers send, and the master adds up.
+        offset = 0.8 if isinstance(self._environment.runner, MasterRunner) else 0.4
         while True:
             self._send_counts()
-            gevent.sleep(1)
+            gevent.sleep(1 - (time.time() - offset) % 1)
 
     def _stop_ticker(self) -> None:
         if self._ticker is not None:

@@ -4,27 +4,41 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from redislock.locust.outcomes import ERROR, STATUSES
+from redislock.locust.meter import CONTENTION
+from redislock.locust.outcomes import ERROR, STATUSES, TIMED_OUT
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from redislock.load.report import Latency
 
 
-NOTE: Final = "rate: successful requests per second. p50, p99, max: their latencies in milliseconds."
+NOTE: Final = (
+    "rate: successful requests per second; if strategies take turns, of their own turns.\n"
+    "mean, p99, max: their latencies in milliseconds. gave up: after conflicts or a timeout."
+)
+_ALWAYS_SHOWN: Final = (ERROR, "gave up")
 
 
-def tabulate(rows: list[tuple[str, dict[str, int], Latency]], seconds: float) -> list[tuple[str, ...]]:
-    """Return the rows as text, after a header. `seconds` is the duration of the run.
+def tabulate(
+    rows: list[tuple[str, dict[str, int], Latency]], seconds_of: Callable[[str], float]
+) -> list[tuple[str, ...]]:
+    """Return the rows as text, after a header. `seconds_of` returns how long a kind of request was sent.
 
-    Columns that contain only zeros are omitted, except the errors.
+    Most columns are omitted if they contain only zeros.
     """
-    lines = [["request", *STATUSES, "rate", "p50", "p99", "max"]]
+    lines = [["request", *STATUSES, "gave up", "rate", "mean", "p99", "max"]]
     for name, counts, latency in rows:
-        numbers = [*(counts.get(each, 0) for each in STATUSES), counts.get("ok", 0) / seconds]
-        times = [latency.p50, latency.p99, latency.max]
+        numbers = [counts.get(each, 0) for each in STATUSES]
+        gave_up = sum(counts.get(each, 0) for each in (*CONTENTION, TIMED_OUT)) / max(1, sum(numbers))
+        seconds = seconds_of(name)
+        rate = f"{counts.get('ok', 0) / seconds:,.0f}" if seconds > 0 else "-"
+        times = [latency.mean, latency.p99, latency.max]
         shown = map(_milliseconds, times) if latency.count else ["-"] * len(times)
-        lines.append([name, *(f"{each:,.0f}" for each in numbers), *shown])
-    columns = [each for each in zip(*lines, strict=True) if each[0] == ERROR or {*each[1:]} - {"0", "-"}]
+        lines.append([name, *(f"{each:,}" for each in numbers), f"{gave_up:.1%}", rate, *shown])
+    columns = [
+        each for each in zip(*lines, strict=True) if each[0] in _ALWAYS_SHOWN or {*each[1:]} - {"0", "-"}
+    ]
     return list(zip(*columns, strict=True))
 
 

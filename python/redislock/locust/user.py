@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections.abc
+import time
 import weakref
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -18,12 +19,15 @@ from redislock.locust.measured import MeasuredClient
 from redislock.locust.meter import CONTENTION, Meter
 from redislock.locust.outcomes import EXPECTED
 from redislock.locust.run import run_of
+from redislock.locust.turns import whose_turn
 from redislock.locust.workload import client_options
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Mapping, Sequence
 
     from locust.env import Environment
+
+    from redislock._base.strategies import Strategy
 
 
 class RedisLockUser(locust.User):
@@ -73,6 +77,18 @@ class RedisLockUser(locust.User):
             return super().stop()  # the user ends after its current task
         with self._meter.gate.closed():
             return super().stop(force)
+
+    def take_turns(self, strategies: Sequence[Strategy]) -> Strategy:
+        """Return the strategy whose turn it is. Each has one second, by the system's clock.
+
+        All users must pass the same strategies, and withdraw only with the returned one. redislock's table
+        and charts then divide the withdrawals of a strategy by the time of its turns. Raises ValueError if
+        there are no strategies, or if one occurs twice.
+        """
+        if not strategies or isinstance(strategies, str) or len(set(strategies)) < len(strategies):
+            raise ValueError(f"strategies must be different names like ['lua', 'lock'], not {strategies!r}")
+        run_of(self.environment).recorder.turns = strategies
+        return whose_turn(strategies, time.time())
 
     @classmethod
     def make_client(cls, environment: Environment | None = None, **more: Any) -> redislock.Client:

@@ -87,7 +87,7 @@ def extend(
 
 
 def _refuse_other_sites() -> flask.Response | None:
-    """Refuse what a browser sends for the page of another site. It could start a run that sets any balance."""
+    """Refuse what a browser sends for another site. It could start a run that sets any balance."""
     request = flask.request
     if request.origin is None or urlsplit(request.origin).netloc == request.host:
         return None

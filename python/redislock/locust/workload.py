@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import dataclasses
 import random
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 from redislock import ConfigurationError
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE, MAX_RETRIES
 from redislock._base.options import VARIABLES, read_default
+from redislock._base.strategies import Strategy
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -93,6 +94,8 @@ KEY_PREFIX: Final = Argument("key_prefix", "", "Prefix of all keys", option="pre
 RETRIES: Final = Argument(
     "max_retries", "", "watch: retries after a conflict", largest=MAX_RETRIES, option="max_retries"
 )
+# Only a locustfile whose users take turns declares this one.
+STRATEGIES: Final = Argument("strategies", "lua,lock,watch", "The strategies that take turns, with commas")
 _ARGUMENTS: Final = (USER_ID, WITHDRAW_AMOUNT, AMOUNT_JITTER, INIT_BALANCE, KEY_PREFIX, RETRIES)
 
 
@@ -104,13 +107,15 @@ def add_arguments(parser: LocustArgumentParser, **_: object) -> None:
 
 @dataclasses.dataclass(frozen=True)
 class Workload:
-    """The account that users withdraw from, and the amounts."""
+    """The account that users withdraw from, the amounts and the strategies."""
 
     user: str = _DEFAULT_USER
     amount: int = 3
     jitter: int = 0
     balance: int | None = None
     """The initial balance of each run; None leaves it unchanged."""
+    strategies: tuple[Strategy, ...] = ("lua", "lock", "watch")
+    """For `RedisLockUser.take_turns`: the argument ``--strategies``, if the locustfile declares it."""
 
     @classmethod
     def of(
@@ -133,6 +138,7 @@ class Workload:
             amount=WITHDRAW_AMOUNT.integer(environment, form) or cls.amount,
             jitter=AMOUNT_JITTER.integer(environment, form) or cls.jitter,
             balance=INIT_BALANCE.integer(environment, form),
+            strategies=_parse_strategies(STRATEGIES.text(environment, form)),
         )
 
     def draw(self) -> int:
@@ -145,6 +151,15 @@ class Workload:
     def accounts(self) -> dict[str, int | None]:
         """Return the account and its initial balance, for `RedisLockUser.accounts`."""
         return {self.user: self.balance}
+
+
+def _parse_strategies(text: str) -> tuple[Any, ...]:
+    names, known = tuple(each.strip() for each in text.split(",")), get_args(Strategy)
+    if len(set(names) & set(known)) < len(names):
+        raise ConfigurationError(
+            f"{STRATEGIES.shown} must be some of {','.join(known)}, each at most once, not {text!r}"
+        )
+    return names
 
 
 def client_options(environment: Environment | None) -> dict[str, Any]:

@@ -66,7 +66,7 @@ def test_other_commands_find_the_accounts_and_orders(start_server, tmp_path):
 @pytest.mark.parametrize("locustfile", ["bank.py", "flash_sale.py", "locustfile.py"])
 def test_cluster_and_sentinel(request, run_locust, deployment, locustfile):
     url = request.getfixturevalue(deployment).url
-    until = locustfile == "locustfile.py" and {"requests": 200}
+    until = locustfile == "locustfile.py" and {"requests": 200, "successful_names": 5}
     log = run_locust(file=locustfile, REDIS_CONN=url, until=until)
     assert "consistency check: passed" in log or "SUCCESS" in log
 

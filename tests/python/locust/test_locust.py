@@ -6,6 +6,7 @@ import shlex
 import pytest
 from locust_runs import (
     LOCUSTFILES,
+    ONLY_LUA,
     after_first_withdrawals,
     balance_of,
     in_one_and_two_processes,
@@ -50,7 +51,8 @@ def test_run_ends_with_0_and_every_call_finishes(server, user, tmp_path, process
     table = run.table()
     assert {name: row["ok"] for name, row in table.items()} == {name: run.ok(name) for name in run.requests}
     for row in table.values():
-        assert 0 < row["p50"] <= row["p99"] <= row["max"]
+        assert 0 < row["mean"] <= row["max"]
+        assert 0 < row["p99"] <= row["max"]
         assert row["error"] == 0
         assert "insufficient" not in row  # contains only zeros
     assert run.without_time == run.failures  # conflicts
@@ -96,6 +98,7 @@ def test_slow_calls_at_the_end_do_not_fail_the_run(start_server, user, arguments
     assert START - withdrawn - 3 * users <= balance_of(server, user) <= START - withdrawn
 
 
+@pytest.mark.ci
 @in_one_and_two_processes
 def test_each_strategy_has_its_own_account(server, user, processes):
     until = {"successful_names": 5}
@@ -110,17 +113,18 @@ def test_each_strategy_has_its_own_account(server, user, processes):
 def test_command_in_the_docstring_reaches_its_users_and_shows_their_rates(server, user):
     text = (LOCUSTFILES / "locustfile.py").read_text(encoding="utf-8")
     arguments = shlex.split(re.search(r"locust -f \S+ ([^`\n]+)", text)[1])
-    run = run_locust(*arguments, "-t", "2s", users=None, until=False, REDIS_CONN=server.url, KEY_PREFIX=user)
+    run = run_locust(*arguments, "-t", "3s", users=None, until=False, REDIS_CONN=server.url, KEY_PREFIX=user)
     assert re.search(r"All users spawned: .*\(64 total users\)", run.log)
     assert run.ok("withdraw_lua") > 2 * max(run.ok("withdraw_lock"), run.ok("withdraw_watch"))
-    for row in run.table().values():
-        assert row["ok"] / 3 < row["rate"] <= row["ok"] / 1.9  # the run takes 2 s
-    assert any(row["p50"] % 1 for row in run.table().values())  # Locust itself rounds to milliseconds
+    for name, row in run.table().items():
+        seconds = 1 if name in STRATEGIES else 3
+        assert 0.9 * seconds < row["ok"] / row["rate"] < 1.5 * seconds
+    assert any(row["mean"] % 1 for row in run.table().values())  # Locust itself rounds to milliseconds
 
 
 @pytest.mark.timing
 def test_reset_stats_resets_the_table_but_not_the_consistency_check(server, user):
-    arguments = ("LuaUser", "--reset-stats", "-r", "1")  # the second user starts after one second
+    arguments = (*ONLY_LUA, "--reset-stats", "-r", "1")  # the second user starts after one second
     run = run_locust(*arguments, users=2, REDIS_CONN=server.url, USER_ID=user)
     row = run.table()["withdraw_lua"]
     assert 0 < row["ok"] == run.ok("withdraw_lua") < (10**9 - balance_of(server, user)) / 3
@@ -131,10 +135,14 @@ def test_reset_stats_resets_the_table_but_not_the_consistency_check(server, user
 @pytest.mark.parametrize("variable", ["MAX_RETRIES", "REDISLOCK_MAX_RETRIES"])
 def test_conflicts_fail_requests_but_not_the_run(server, user, variable):
     variables = {"REDISLOCK_MAX_RETRIES": 1000, variable: 0}
-    run = run_locust("WatchUser", REDIS_CONN=server.url, USER_ID=user, **variables)
+    run = run_locust(
+        "WithdrawingUser", "--strategies", "watch", REDIS_CONN=server.url, USER_ID=user, **variables
+    )
     assert set(run.requests) == {"withdraw_watch"}
     assert run.failures["withdraw_watch"] > 0  # requires that greenlets run concurrently
     assert run.ok("withdraw_watch") > 0
+    share = run.failures["withdraw_watch"] / run.requests["withdraw_watch"]
+    assert run.table()["withdraw_watch"]["gave up"] == pytest.approx(100 * share, abs=0.1)
 
 
 @pytest.mark.parametrize(
@@ -147,7 +155,7 @@ def test_conflicts_fail_requests_but_not_the_run(server, user, variable):
     ],
 )
 def test_prefix_is_that_of_all_clients_and_printed(own_server, variables, expected):
-    run = run_locust("LuaUser", REDIS_CONN=own_server.url, **variables)
+    run = run_locust(*ONLY_LUA, REDIS_CONN=own_server.url, **variables)
     assert f"server {own_server.url}/0, key prefix {expected}\n" in run.log
     assert balance_of(own_server, "load-test-lua", prefix=expected) == 10**9 - 3 * run.ok("withdraw_lua")
 
@@ -161,9 +169,10 @@ def test_user_class_without_arguments_has_the_same_prefix(server, user):
 @in_one_and_two_processes
 def test_empty_account_is_reported_and_refusals_have_no_latency(server, user, processes):
     variables = {"REDIS_CONN": server.url, "USER_ID": user, "INIT_BALANCE": 100}
-    run = run_locust("LuaUser", *processes, **variables)
+    run = run_locust(*ONLY_LUA, *processes, **variables)
     (row,) = run.table().values()
     assert row["ok"] == 33
+    assert row["gave up"] == 0
     assert run.without_time["withdraw_lua"] == row["insufficient"] > 0
     warning = re.search(rf"^warning: .* {user} was too low after \d\d?\.\d s, .*$", run.log, re.MULTILINE)
     assert warning[0].endswith("initial balance of 1,000,000,000")
@@ -172,14 +181,14 @@ def test_empty_account_is_reported_and_refusals_have_no_latency(server, user, pr
 
 def test_advised_balance_grows_with_the_withdrawals(server, user):
     variables = {"REDIS_CONN": server.url, "USER_ID": user, "INIT_BALANCE": 3 * 10**9}
-    run = run_locust("LuaUser", WITHDRAW_AMOUNT=10**9, **variables)
+    run = run_locust(*ONLY_LUA, WITHDRAW_AMOUNT=10**9, **variables)
     assert "initial balance of 30,000,000,000\n" in run.log
 
 
 @in_one_and_two_processes
 def test_prefix_amount_and_jitter_are_used(server, user, processes):
     variables = {"USER_ID": user, "KEY_PREFIX": "shop", "WITHDRAW_AMOUNT": 2, "AMOUNT_JITTER": 4}
-    run = run_locust("LuaUser", *processes, until={"requests": 300}, REDIS_CONN=server.url, **variables)
+    run = run_locust(*ONLY_LUA, *processes, until={"requests": 300}, REDIS_CONN=server.url, **variables)
     assert "was too low" not in run.log
     assert balance_of(server, user) is None
     with redislock.Client(server.url, prefix="shop") as client:
@@ -203,7 +212,7 @@ def test_accounts_can_have_a_negative_balance(server, user):
 
 def test_without_init_balance_the_balance_is_kept_and_may_be_insufficient(server, user, blocking_client):
     blocking_client.init(user, 2)
-    run = run_locust("LuaUser", code=1, REDIS_CONN=server.url, USER_ID=user)
+    run = run_locust(*ONLY_LUA, code=1, REDIS_CONN=server.url, USER_ID=user)
     assert "no withdrawal succeeded" in run.log
     assert run.ok("withdraw_lua") > 0  # for Locust, a refusal is not an error
     assert balance_of(server, user) == 2  # less than a withdrawal of 3
@@ -215,7 +224,7 @@ def test_report_names_the_server_without_its_password(start_server, tmp_path, pr
     server, report = start_server(port=0, config={"requirepass": "s3same"}), tmp_path / "report.html"
     url = server.url.replace("redis://", "redis://:s3same@")
     host = ("--host", url) if as_argument else ()
-    run = run_locust(*processes, *host, "--html", report, "LuaUser", REDIS_CONN=None if as_argument else url)
+    run = run_locust(*processes, *host, "--html", report, *ONLY_LUA, REDIS_CONN=None if as_argument else url)
     assert "consistency check: passed\n" in run.log
     text = report.read_text(encoding="utf-8")
     assert f'"host": "redis://:***@127.0.0.1:{server.port}/0"' in text
@@ -226,7 +235,7 @@ def test_report_names_the_server_without_its_password(start_server, tmp_path, pr
 def test_report_does_not_contain_the_password_of_the_sentinels(sentinel, user, tmp_path):
     report = tmp_path / "report.html"
     url = f"{sentinel.url}?sentinel_username=default&sentinel_password=s3same"  # any password is accepted
-    run = run_locust("--host", url, "--html", report, "LuaUser", USER_ID=user)
+    run = run_locust("--host", url, "--html", report, *ONLY_LUA, USER_ID=user)
     text = report.read_text(encoding="utf-8")
     assert f'"host": "{sentinel.url}/0"' in text
     assert "s3same" not in run.log + text
@@ -246,7 +255,7 @@ def test_unreachable_server_fails_the_run():
 def test_server_that_dies_fails_the_run(own_server, user):
     killed = after_first_withdrawals(own_server, user, START, own_server.kill)
     variables = {"REDIS_CONN": f"{own_server.url}?timeout=2", "USER_ID": user, "INIT_BALANCE": START}
-    run = run_locust("LuaUser", until={"failures": 1}, code=1, **variables)
+    run = run_locust(*ONLY_LUA, until={"failures": 1}, code=1, **variables)
     killed.result()
     assert run.ok("withdraw_lua") > 0
     assert run.without_time == run.failures

@@ -202,7 +202,7 @@ for index, each in enumerate(seconds):
             merged.merge(worker.take())
 for worker in workers:
     merged.merge(worker.take())
-    assert worker.take() == {"names": {}, "money": [], "empty": {}}
+    assert worker.take() == {"names": {}, "money": [], "empty": {}, "turns": []}
 expected = Totals()
 expected.merge(single.take())
 assert merged.rows() == expected.rows(), (merged.rows(), expected.rows())

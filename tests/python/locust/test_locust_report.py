@@ -4,7 +4,7 @@ import csv
 import signal
 
 import pytest
-from locust_runs import in_one_and_two_processes, needs_locust, run_locust
+from locust_runs import ONLY_LUA, in_one_and_two_processes, needs_locust, run_locust
 from locust_site import wait_until
 
 pytestmark = needs_locust
@@ -14,7 +14,7 @@ pytestmark = needs_locust
 @pytest.mark.parametrize("workers", [0, 2])
 def test_file_has_the_check_after_ctrl_c(start, tmp_path, workers):
     report = tmp_path / "report.html"
-    site = start("LuaUser", "--html", report, workers=workers)
+    site = start(*ONLY_LUA, "--html", report, workers=workers)
     site.post("/swarm", user_count=2, spawn_rate=2)
     wait_until(lambda: site.ok("withdraw_lua"))
     code, log = site.stop(signal.SIGINT)

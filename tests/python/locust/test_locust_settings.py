@@ -4,6 +4,7 @@ import re
 
 import pytest
 from locust_runs import (
+    ONLY_LUA,
     balance_of,
     needs_locust,
     run_locust,
@@ -24,7 +25,7 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         "100000",
     )
     variables = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody", "WITHDRAW_AMOUNT": 1}
-    run = run_locust("LuaUser", *arguments, INIT_BALANCE=1, **variables)
+    run = run_locust(*ONLY_LUA, *arguments, INIT_BALANCE=1, **variables)
     assert balance_of(server, user) == 100_000 - 7 * run.ok("withdraw_lua") < 100_000
     assert balance_of(server, "nobody") is None
 
@@ -38,6 +39,8 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         ("WITHDRAW_AMOUNT", "0"),
         ("WITHDRAW_AMOUNT", "2.5"),
         ("WITHDRAW_AMOUNT", str(10**15)),
+        ("STRATEGIES", "lua,sql"),
+        ("STRATEGIES", "lua,lua"),
         ("AMOUNT_JITTER", "±1"),
         ("MAX_RETRIES", "often"),
         ("MAX_RETRIES", "0" * 20 + "2000000"),

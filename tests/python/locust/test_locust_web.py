@@ -12,7 +12,7 @@ from itertools import pairwise
 
 import pytest
 import redis
-from locust_runs import LOCUSTFILES, needs_locust
+from locust_runs import LOCUSTFILES, ONLY_LUA, needs_locust
 from locust_site import START, TIMEOUT, wait_for_workers, wait_until
 from web_application import serve
 
@@ -125,7 +125,7 @@ def test_downloaded_report_shows_the_check_in_a_browser(start, browser, user, bl
         assert check.location["y"] < table.location["y"]
         return check.text
 
-    site = start("LuaUser")
+    site = start(*ONLY_LUA)
     site.post("/swarm", user_count=2, spawn_rate=2)
     wait_until(lambda: site.ok("withdraw_lua"))
     assert read_report() == "Consistency check: at the end of the run"
@@ -136,12 +136,12 @@ def test_downloaded_report_shows_the_check_in_a_browser(start, browser, user, bl
 
 @pytest.mark.ci
 @pytest.mark.parametrize("workers", [0, 2])
-def test_class_picker_selects_strategies(start, server, user, workers):
+def test_form_selects_strategies(start, server, user, workers):
     arguments = ("--class-picker", "--user-id", "", "--key-prefix", user)
     site = start(*arguments, workers=workers)
     for strategy in ("lock", "lua"):
         name = f"withdraw_{strategy}"
-        form = {"user_count": 2, "spawn_rate": 2, "user_classes": f"{strategy.title()}User"}
+        form = {"user_count": 2, "spawn_rate": 2, "user_classes": "WithdrawingUser", "strategies": strategy}
         assert site.post("/swarm", **form)["success"]
         wait_until(lambda name=name: site.ok(name))
         site.post("/stop")
@@ -209,7 +209,7 @@ def test_button_resets_the_table_but_not_the_consistency_check(start, server, us
 @pytest.mark.ci
 @pytest.mark.parametrize("workers", [0, 2])
 def test_every_start_counts_from_zero(start, server, user, workers):
-    site = start("LuaUser", workers=workers)
+    site = start(*ONLY_LUA, workers=workers)
     for amount in (3, 5):
         assert site.post("/swarm", user_count=4, spawn_rate=4, withdraw_amount=amount)["success"]
         wait_until(lambda: site.ok("withdraw_lua") > 50)
@@ -235,6 +235,7 @@ def test_invalid_form_input_starts_nothing(start):
     for field, value, expected in [
         ("withdraw_amount", "0", "--withdraw-amount .* integer from 1"),
         ("init_balance", "lots", "--init-balance .* integer from 0"),
+        ("strategies", "sql", "--strategies .* lua,lock"),
         ("key_prefix", "{a}", "--key-prefix .* braces"),
         ("host", "http://localhost", "--host: "),
     ]:
@@ -248,7 +249,7 @@ def test_invalid_form_input_starts_nothing(start):
 
 @pytest.mark.ci
 def test_lost_money_fails_the_run(start, user, blocking_client):
-    site = start("LuaUser")
+    site = start(*ONLY_LUA)
     assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
     wait_until(lambda: site.ok("withdraw_lua") > 10)
     blocking_client.deposit(user, 1_000_000)  # money that the run does not know about

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 import waiting
-from locust_runs import LATE_INIT, LOCUSTFILES, needs_locust
+from locust_runs import LATE_INIT, LOCUSTFILES, ONLY_LUA, needs_locust
 from locust_site import START, wait_until
 
 pytestmark = needs_locust
@@ -33,7 +33,7 @@ def locustfile_with(tmp_path):
 
 @pytest.mark.ci
 def test_worker_that_misses_the_start_is_counted(start, locustfile_with, blocking_client, user):
-    site = start("LuaUser", workers=1, locustfile=locustfile_with(LATE_INIT))
+    site = start(*ONLY_LUA, workers=1, locustfile=locustfile_with(LATE_INIT))
     site.post("/swarm", user_count=2, spawn_rate=2)
     stop_and_check(site, blocking_client, user)
 
@@ -41,7 +41,7 @@ def test_worker_that_misses_the_start_is_counted(start, locustfile_with, blockin
 @pytest.mark.ci
 def test_stop_during_the_ramp_up(start):
     """Locust continues the ramp-up of --autostart after a stop."""
-    site = start("LuaUser", "--autostart", "-u", "4", "-r", "1", "--reset-stats", workers=1)
+    site = start(*ONLY_LUA, "--autostart", "-u", "4", "-r", "1", "--reset-stats", workers=1)
     wait_until(lambda: site.ok("withdraw_lua"))
     site.post("/stop")
     wait_until(lambda: re.search("Spawning is complete|All users spawned", site.log.read_text()))
@@ -54,7 +54,7 @@ def test_stop_during_the_ramp_up(start):
 
 @pytest.mark.ci
 def test_worker_that_reads_start_and_stop_together(start, blocking_client, user):
-    site = start("LuaUser", "--loglevel", "DEBUG", workers=1)
+    site = start(*ONLY_LUA, "--loglevel", "DEBUG", workers=1)
     site.post("/swarm", user_count=2, spawn_rate=2)
     stop_and_check(site, blocking_client, user)
     os.kill(site.workers[0].pid, signal.SIGSTOP)
@@ -87,7 +87,7 @@ def send_all_messages_before_exit(runner, **_):  # children of the fork server e
 
 @pytest.mark.ci
 def test_worker_that_quits_during_the_ramp_up(start, locustfile_with, blocking_client, user):
-    site = start("LuaUser", workers=1, locustfile=locustfile_with(SLOW_STOP))
+    site = start(*ONLY_LUA, workers=1, locustfile=locustfile_with(SLOW_STOP))
     site.post("/swarm", user_count=1000, spawn_rate=8)
     wait_until(lambda: site.ok("withdraw_lua"))
     os.kill(site.workers[0].pid, signal.SIGTERM)
@@ -99,7 +99,7 @@ def test_worker_that_quits_during_the_ramp_up(start, locustfile_with, blocking_c
 
 @pytest.mark.ci
 def test_dead_worker_makes_the_check_impossible(start):
-    site = start("LuaUser", workers=2)
+    site = start(*ONLY_LUA, workers=2)
     assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
     wait_until(lambda: site.ok("withdraw_lua") > 50)
     os.kill(site.workers[0].pid, signal.SIGKILL)

@@ -119,7 +119,7 @@ def test_locustfile_exists_and_can_be_loaded(service):
     locustfile = command[command.index("-f") + 1]
     assert locustfile.startswith("/srv/locust/")  # the path in the image
     process = start(["locust", "-f", locustfile.removeprefix("/srv/"), "--list"])
-    assert "LuaUser" in programs.finish(process).stdout
+    assert "WithdrawingUser" in programs.finish(process).stdout
 
 
 def test_readme_names_existing_services_and_files():

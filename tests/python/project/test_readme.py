@@ -107,7 +107,7 @@ def test_readme_command_compares_the_three_functions_with_locust(shell):
     skip_without("locust")
     (command,) = re.findall(r"`(locust -f locust/.+?)`", README)
     arguments = shlex.split(command.replace(" locust/", f" {shlex.quote(str(TOP))}/locust/"))
-    output = run([*arguments, "-t", "2s", "--autoquit", "0", "--web-port", "0"], **shell).stdout
+    output = run([*arguments, "-t", "4s", "--autoquit", "0", "--web-port", "0"], **shell).stdout
     for name in ("lua", "lock", "watch"):
         assert re.search(rf"withdraw_{name} +[1-9]", output), output
 

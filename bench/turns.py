@@ -1,0 +1,73 @@
+"""Compare each strategy's rate in README's Locust run, where they take turns, with its rate alone.
+
+    python -m bench.turns    measure for about three minutes, and write turns.json
+
+The exit code is 1 if two rates differ by more than 20 %. As in README, no process is bound to a core.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from bench import machine, report
+from redislock.testing import TemporaryServer
+
+RESULT: Final = Path(__file__).with_suffix(".json")
+TOP: Final = Path(__file__).parents[1]
+SECONDS_ALONE: Final = 5
+TOLERANCE: Final = 0.2
+
+
+def _rates(*arguments: str) -> dict[str, int]:
+    """Run README's command with more arguments. Return the rates in redislock's table, by strategy."""
+    (readme,) = re.findall(r"`(locust -f locust/.+?)`", (TOP / "README.md").read_text(encoding="utf-8"))
+    command = [sys.executable, "-m", *shlex.split(readme), "--autoquit", "0", "--web-port", "0", *arguments]
+    done = subprocess.run(command, cwd=TOP, capture_output=True, text=True, timeout=120, check=False)
+    if done.returncode != 0:
+        raise RuntimeError(f"locust ended with {done.returncode}: {done.stderr[-2000:]}")
+    lines = [line for line in done.stderr.splitlines() if line.startswith(("request  ", "withdraw_"))]
+    header, *rows = (re.split("  +", line.replace(",", "")) for line in lines)
+    return {row[0].removeprefix("withdraw_"): int(row[header.index("rate")]) for row in rows}
+
+
+def measure(url: str, users: int, processes: int) -> list[dict[str, Any]]:
+    """Return the successful withdrawals per second of each strategy, in turns and alone."""
+    arguments = ["--host", url, "-u", str(users), "-r", str(users)]
+    if processes > 1:
+        arguments += ["--processes", str(processes)]
+    in_turns, rows = _rates(*arguments), []
+    for strategy in ("lua", "lock", "watch"):
+        alone = _rates(*arguments, "--strategies", strategy, "-t", f"{SECONDS_ALONE}s")
+        rates = {"in_turns": in_turns[strategy], "alone": alone[strategy]}
+        rows.append({"users": users, "processes": processes, "strategy": strategy, **rates})
+        print(rows[-1], flush=True)
+    return rows
+
+
+def main() -> None:
+    commit, rows = report.current_commit(), []
+    with TemporaryServer(port=0) as server:
+        for users, processes in itertools.product((16, 64), (1, 2)):
+            rows += measure(server.url, users, processes)
+        conditions = f"{server.name.partition(' (')[0]} over TCP; {machine.describe(pins=False)}"
+    largest = max(abs(row["in_turns"] / row["alone"] - 1) for row in rows)
+    result = {
+        "commit": commit,
+        "conditions": conditions,
+        "largest_difference": round(largest, 3),
+        "rates": rows,
+    }
+    RESULT.write_text(f"{json.dumps(result, indent=1)}\n", encoding="utf-8")
+    print(f"largest difference: {largest:.1%}")
+    sys.exit(int(largest > TOLERANCE))
+
+
+if __name__ == "__main__":
+    main()
