@@ -4,7 +4,7 @@ import csv
 import signal
 
 import pytest
-from locust_runs import ONLY_LUA, in_one_and_two_processes, needs_locust, run_locust
+from locust_runs import ONLY_LUA, needs_locust, run_locust
 from locust_site import wait_until
 
 pytestmark = needs_locust
@@ -31,24 +31,31 @@ def test_file_has_the_check_of_a_run_that_ends_by_itself(server, user, tmp_path,
     assert f"Consistency check: {check}" in report.read_text(encoding="utf-8")
 
 
-@in_one_and_two_processes
-def test_median_has_two_digits(server, tmp_path, processes):
-    source = """
-        from locust import constant, events, stats, task
-        from redislock.locust import RedisLockUser
+THREE_LATENCIES = """
+from locust import constant, events, task
+from redislock.locust import RedisLockUser, add_arguments
 
-        stats.CSV_STATS_INTERVAL_SEC = 0.01
+events.init_command_line_parser.add_listener(add_arguments)
 
-        class Buyer(RedisLockUser):
-            wait_time = constant(0.05)
+class Buyer(RedisLockUser):
+    wait_time = constant(1)
 
-            @task
-            def report(self):
-                for each in (0.09, 0.372, 12.3):
-                    events.request.fire(request_type="x", name="x", response_time=each, response_length=0)
-    """
-    files = ("--csv", tmp_path / "run", "--html", tmp_path / "run.html")
-    run_locust(*processes, *files, file=None, source=source, until={"requests": 200}, REDIS_CONN=server.url)
-    row = next(csv.DictReader((tmp_path / "run_stats.csv").read_text(encoding="utf-8").splitlines()))
-    assert (row["Median Response Time"], row["50%"], row["99%"]) == ("0.37", "0", "12")
-    assert '"median_response_time": 0.37,' in (tmp_path / "run.html").read_text(encoding="utf-8")
+    @task
+    def report(self):
+        for each in (0.09, 0.372, 12.3):
+            events.request.fire(request_type="x", name="x", response_time=each, response_length=0)
+"""
+
+
+@pytest.mark.parametrize("workers", [0, pytest.param(2, marks=pytest.mark.ci)])
+def test_median_has_two_digits(start, tmp_path, workers):
+    def total():
+        text = site.fetch("/stats/requests/csv").partition("\n\n")[2]
+        return list(csv.DictReader(text.splitlines()))[-1]
+
+    (tmp_path / "file.py").write_text(THREE_LATENCIES, encoding="utf-8")
+    site = start(workers=workers, locustfile=tmp_path / "file.py")
+    site.post("/swarm", user_count=2, spawn_rate=2)
+    wait_until(lambda: int(total()["Request Count"]))
+    assert [total()[each] for each in ("Median Response Time", "50%", "99%")] == ["0.37", "0", "12"]
+    assert '"median_response_time": 0.37,' in site.fetch("/stats/report")
