@@ -89,7 +89,7 @@ def extend(
 def _refuse_other_sites() -> flask.Response | None:
     """Refuse what a browser sends for another site. It could start a run that sets any balance."""
     request = flask.request
-    if request.origin is None or urlsplit(request.origin).netloc == request.host:
+    if "Origin" not in request.headers or urlsplit(request.origin).netloc == request.host:
         return None
     if request.headers.get("Sec-Fetch-Site") == "same-origin":  # a proxy has changed the header Host
         return None
