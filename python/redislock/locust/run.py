@@ -85,9 +85,10 @@ class Run:
     @property
     def table(self) -> list[tuple[str, ...]]:
         """The results so far, with a header. Empty if there are none."""
-        rows = self.totals.rows()
-        seconds = (self._stopped_at or time.monotonic()) - self._counted_since
-        return tabulate(rows, seconds) if rows and seconds > 0 else []
+        begin = self._counted_since - self._started_at
+        end = (self._stopped_at or time.monotonic()) - self._started_at
+        rows, turns = self.totals.rows(), self.totals.turns
+        return tabulate(rows, lambda name: turns.seconds(name, begin, end)) if rows and end > begin else []
 
     @property
     def warning(self) -> str:
@@ -141,7 +142,7 @@ class Run:
         runner = self._environment.runner
         if isinstance(runner, WorkerRunner):
             return  # the master sends it a message
-        self._counted_since = self.recorder.reset_at = time.monotonic()
+        self._counted_since = time.monotonic()
         self.totals.merge(self.recorder.take(), before_reset=True)
         self.totals.reset(self._counted_since - self._started_at)
         if self.running and isinstance(runner, MasterRunner):
@@ -170,9 +171,11 @@ class Run:
             self._print()
 
     def _tick(self) -> None:
+        # Turns end at whole seconds. Then their last calls end, the workers send, and the master adds up.
+        offset = 0.8 if isinstance(self._environment.runner, MasterRunner) else 0.4
         while True:
             self._send_counts()
-            gevent.sleep(1)
+            gevent.sleep(1 - (time.time() - offset) % 1)
 
     def _stop_ticker(self) -> None:
         if self._ticker is not None:
@@ -203,7 +206,6 @@ class Run:
 
     def _on_reset(self, **_: object) -> None:
         """Send the counts from before the reset. All later ones belong in the master's table."""
-        self.recorder.reset_at = time.monotonic()
         self._send_counts(reset=True)
 
     def _close_workers(self, runner: MasterRunner) -> None:

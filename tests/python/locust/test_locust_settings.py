@@ -4,6 +4,7 @@ import re
 
 import pytest
 from locust_runs import (
+    ONLY_LUA,
     balance_of,
     needs_locust,
     run_locust,
@@ -24,7 +25,7 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         "100000",
     )
     variables = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody", "WITHDRAW_AMOUNT": 1}
-    run = run_locust("LuaUser", *arguments, INIT_BALANCE=1, **variables)
+    run = run_locust(*ONLY_LUA, *arguments, INIT_BALANCE=1, **variables)
     assert balance_of(server, user) == 100_000 - 7 * run.ok("withdraw_lua") < 100_000
     assert balance_of(server, "nobody") is None
 
@@ -38,6 +39,8 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         ("WITHDRAW_AMOUNT", "0"),
         ("WITHDRAW_AMOUNT", "2.5"),
         ("WITHDRAW_AMOUNT", str(10**15)),
+        ("STRATEGIES", "lua,sql"),
+        ("STRATEGIES", "lua,lua"),
         ("AMOUNT_JITTER", "±1"),
         ("MAX_RETRIES", "often"),
         ("MAX_RETRIES", "0" * 20 + "2000000"),
@@ -72,23 +75,20 @@ def test_invalid_argument_is_reported(command, expected):
 
 
 @pytest.mark.parametrize(
-    ("base", "body", "expected"),
+    ("body", "expected"),
     [
-        ("User", 'accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
-        ("User", 'accounts = lambda *_: {"a": "5"}', "not '5'"),
-        ("User", 'accounts = lambda *_: {"": 5}', "user must not be empty"),
-        ("User", 'accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
-        ("User", 'failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
-        ("SwarmUser", 'strategy = "sql"', "strategy must be one of"),
-        ("SwarmUser", 'keys = "cold"', "keys must be one of"),
-        ("SwarmUser", "accounts = lambda *_: {}", "accounts .* at least 1"),
+        ('accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
+        ('accounts = lambda *_: {"a": "5"}', "not '5'"),
+        ('accounts = lambda *_: {"": 5}', "user must not be empty"),
+        ('accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
+        ('failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
     ],
 )
-def test_invalid_user_class_is_reported_before_anything_starts(base, body, expected):
+def test_invalid_user_class_is_reported_before_anything_starts(body, expected):
     source = f"""
-        from redislock.locust import RedisLock{base}
+        from redislock.locust import RedisLockUser
 
-        class Wrong(RedisLock{base}):
+        class Wrong(RedisLockUser):
             tasks = [print]
             {body}
     """
