@@ -61,6 +61,19 @@ def delete_keys(client: redislock.Client, keys: Sequence[str]) -> None:
     client._run(_core.Probe(client._options).command(["DEL", *keys]))
 
 
+def identify_database(client: redislock.Client, key: str) -> str:
+    """Return the `run_id` of the server that stores `key`, with the number of the client's database.
+
+    The result is empty if the server cannot be reached or does not tell. This writes nothing.
+    """
+    script = "return string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')"
+    try:
+        run_id = client._run(_core.Probe(client._options).command(["EVAL", script, "1", key]))
+    except redislock.Error:
+        return ""
+    return f"{run_id}/{client._options.db}" if run_id else ""
+
+
 class Probe:
     """Tries what features need, each thing once. `health` is a result of `client.health()`.
 

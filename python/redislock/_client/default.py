@@ -7,6 +7,7 @@ import functools
 import inspect
 import os
 import threading
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Concatenate, ParamSpec, TypeVar
 
 from redislock._base.options import url_in_environment
@@ -20,6 +21,9 @@ R = TypeVar("R")
 
 _lock = threading.RLock()  # reentrant: a finalizer may call `default_client` while it is held
 _client: Client | None = None
+
+user_client: ContextVar[object] = ContextVar("user_client", default=None)
+"""In the greenlet of a Locust user: the client whose methods the module-level functions call."""
 
 
 def default_client() -> Client:
@@ -66,6 +70,9 @@ os.register_at_fork(after_in_child=_after_fork_in_child)
 def _on_default(method: Callable[Concatenate[Client, P], R]) -> Callable[P, R]:
     @functools.wraps(method)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
+        if (client := user_client.get()) is not None:
+            result: R = getattr(client, method.__name__)(*args, **kwargs)
+            return result
         return method(default_client(), *args, **kwargs)
 
     signature = inspect.signature(method)

@@ -20,6 +20,7 @@ from __future__ import annotations
 from redislock.locust import events
 from redislock.locust.measured import MeasuredClient
 from redislock.locust.meter import RefusedError, StoppedError
+from redislock.locust.run import consistency_check
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload, add_arguments
 
@@ -30,6 +31,7 @@ __all__ = [
     "StoppedError",
     "Workload",
     "add_arguments",
+    "consistency_check",
 ]
 
 events.listen()

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import redislock
 from redislock import Client, CorruptBalanceError, WrongTypeError
 from redislock.load.consistency import AccountRecord, Consistency, check_account, combine
+from redislock.locust.places import Place
 from redislock.locust.workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
@@ -53,12 +54,12 @@ class AccountSet:
 
 @dataclasses.dataclass
 class _Account:
-    """One account, and the names of all classes whose users withdraw from it."""
+    """One account, and all classes whose users can change it."""
 
     user: str
     start: int
     is_new: bool
-    owners: set[str]
+    owners: list[AccountSet]
     account_set: AccountSet
     floor: int
     had_reservations: bool
@@ -71,6 +72,10 @@ class CheckedAccounts:
         self._accounts: dict[tuple[str, str], _Account] = {}
         self.error = ""
         """Why an account could not be created; empty if there was no error."""
+        self.places: dict[str, Place] = {}
+        """The place of each class whose users can change these accounts."""
+        self.skipped: list[str] = []
+        """The accounts that `check` could not check."""
 
     @property
     def is_open(self) -> bool:
@@ -83,16 +88,19 @@ class CheckedAccounts:
 
     def open(self, account_sets: Iterable[AccountSet]) -> None:
         """Create the accounts. If several classes use the same account, it is created once."""
-        for account_set in account_sets:
-            if not account_set.accounts:
-                continue
+        account_sets = list(account_sets)
+        declaring = [each for each in account_sets if each.accounts]
+        places = {each.owner: _place_of(each) for each in account_sets} if declaring else {}
+        for account_set in declaring:
+            place = places[account_set.owner]
+            owners = [each for each in account_sets if place.same_in_process(places[each.owner])]
+            self.places |= {each.owner: places[each.owner] for each in owners}
             with account_set.make_client() as client:
-                for user, balance in account_set.accounts.items():
+                for user in account_set.accounts:
                     try:
-                        self._create(client, account_set, user, balance)
+                        self._create(client, account_set, user, owners)
                     except redislock.Error as error:
                         self.error = f"could not create the account {user}: {error}"
-                        logger.error("%s", self.error)  # noqa: TRY400 - a traceback would not help
 
     def check(self, totals: Totals) -> Consistency | None:
         """Compare the balances with the withdrawn amounts. Return None if there is nothing to check.
@@ -101,11 +109,12 @@ class CheckedAccounts:
         """
         findings = []
         for account in self._accounts.values():
-            money = totals.money(iter(account.owners), account.user)
+            money = totals.money((each.owner for each in account.owners), account.user)
             if money.reset:
                 logger.warning(
                     "the account %s was reset or changed by an unknown amount; not checked", account.user
                 )
+                self.skipped.append(account.user)
                 continue
             record = AccountRecord(
                 user=account.user,
@@ -119,28 +128,33 @@ class CheckedAccounts:
             limit = account.account_set.history_limit if account.is_new else None
             if money.reservations or account.had_reservations:
                 limit = 0  # they change the balance, but are not in the history
+            if len({each.history_limit for each in account.owners}) > 1:
+                limit = 0  # one class removes or omits entries that another one expects
             with account.account_set.make_client() as client:
                 findings.append(check_account(_complete(record, client, limit)))
         return combine(findings) if findings else None
 
-    def _create(self, client: Balances, account_set: AccountSet, user: str, balance: int | None) -> None:
-        key = (client.url, client.keys(user)["balance"]) if isinstance(client, Client) else ("", user)
+    def _create(self, client: Balances, account_set: AccountSet, user: str, owners: list[AccountSet]) -> None:
+        key = (owners[0].owner, user)  # the same for all classes with this place
         if key in self._accounts:
-            known = self._accounts[key]
-            known.owners.add(account_set.owner)
-            known.floor = min(known.floor, account_set.floor)
             return
+        balance = account_set.accounts[user]
         client.init(user, DEFAULT_BALANCE if balance is None else balance, if_missing=balance is None)
         start = (_read_money(client, user) if balance is None else balance) or 0
         self._accounts[key] = _Account(
             user=user,
             start=start,
             is_new=balance is not None,
-            owners={account_set.owner},
+            owners=owners,
             account_set=account_set,
-            floor=min(start, account_set.floor),  # a negative balance may also be older than the run
+            floor=min(start, *(each.floor for each in owners)),  # a debt may be older than the run
             had_reservations=_read_reserved(client, user) > 0,
         )
+
+
+def _place_of(account_set: AccountSet) -> Place:
+    with account_set.make_client() as client:
+        return Place.of(client)
 
 
 def _complete(record: AccountRecord, client: Balances, history_limit: int | None) -> AccountRecord:

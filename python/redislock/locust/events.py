@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import sys
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import gevent
 import locust
+from locust.env import Environment
 from locust.runners import MasterRunner, WorkerRunner
 from locust.stats import console_logger
 
@@ -24,19 +25,34 @@ from redislock.locust.workload import Workload
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from locust.env import Environment
-
 
 def listen() -> None:
     """Add the listeners of this package. Called once, when the package is imported."""
     locust.events.init.add_listener(_on_init)  # type: ignore[no-untyped-call]
+    _follow_runners()
     extend_reports()
 
 
-def _on_init(environment: Environment, **_: object) -> None:
-    if not any(_redislock_classes(environment)):
+def _follow_runners() -> None:
+    """Also follow the runs of programs that use Locust as a library. They need not fire the event `init`."""
+    create = Environment._create_runner  # noqa: SLF001  # Locust has no event for this
+
+    def create_runner(environment: Environment, *args: Any, **kwargs: Any) -> Any:
+        runner = create(environment, *args, **kwargs)
+        environment.events.test_start.add_listener(partial(_on_init, started=True))  # type: ignore[no-untyped-call]
+        if missed_start(environment):
+            _on_init(environment)
+        return runner
+
+    Environment._create_runner = create_runner  # type: ignore[method-assign,assignment]  # noqa: SLF001
+
+
+def _on_init(environment: Environment, *, started: bool = False, **_: object) -> None:
+    if run_of(environment).registered or not any(_redislock_classes(environment)):
         return
-    follow_runs(environment, _make_account_sets, find_error)
+    follow_runs(environment, _make_account_sets, find_error, started=started)
+    if started:
+        return
     for user_class in _redislock_classes(environment):
         user_class.host = user_class.host or default_url()  # so that Locust shows it
 
@@ -45,10 +61,13 @@ def follow_runs(
     environment: Environment,
     make_account_sets: Callable[[Environment], Iterable[AccountSet]],
     find_error: Callable[[Environment, Mapping[str, str] | None], str | None],
+    *,
+    started: bool = False,
 ) -> None:
     """Record each run of an environment, and check the accounts at its end.
 
     If `find_error` returns a message, the process ends. It is also called with each form of the web UI.
+    `started` says that Locust is already firing `test_start`.
     """
     # gevent's clock is outdated after the imports, and Locust uses it for --run-time.
     gevent.get_hub().loop.update_now()
@@ -57,35 +76,38 @@ def follow_runs(
         sys.exit(2)
     run, events = run_of(environment), environment.events
     run.register()
+    # Without the web UI, the command `locust` prints its own tables at its end. Ours must follow them.
+    print_at_exit = not started and getattr(environment.parsed_options, "headless", False)
 
-    def begin(**_: object) -> None:
+    def begin() -> None:
         run.begin(make_account_sets(environment))
 
-    def reset(**_: object) -> None:
-        run.reset()
-
-    def reset_after_ramp_up(**_: object) -> None:
+    def reset_after_ramp_up() -> None:
         # Locust fires its event reset_stats only for the button.
         if environment.reset_stats and not run.stopped:
             run.reset()
 
-    def stop(**_: object) -> None:
-        run.stop()
-
-    def end(**_: object) -> None:
-        run.end()
-
-    events.test_start.add_listener(begin)  # type: ignore[no-untyped-call]
-    events.reset_stats.add_listener(reset)  # type: ignore[no-untyped-call]
-    events.spawning_complete.add_listener(reset_after_ramp_up)  # type: ignore[no-untyped-call]
-    events.test_stopping.add_listener(stop)  # type: ignore[no-untyped-call]
-    events.test_stop.add_listener(end)  # type: ignore[no-untyped-call]
+    on = partial(_add_listener, environment)
+    on(events.test_start, begin)
+    on(events.reset_stats, run.reset)
+    on(events.spawning_complete, reset_after_ramp_up)
+    on(events.test_stopping, run.stop)
+    on(events.test_stop, run.end)
+    on(events.quit if print_at_exit else events.test_stop, run.print_results)
     events.quitting.add_listener(_on_quitting)  # type: ignore[no-untyped-call]
     start_no_users_after_stop(environment, run)  # last, because Locust fires `quitting` in reverse order
-    if missed_start(environment):
+    if started or missed_start(environment):
         begin()
-    if environment.web_ui is not None:
+    if environment.web_ui is not None and not started:  # Flask accepts no routes after its first request
         web.extend(environment, run, partial(find_error, environment))
+
+
+def _add_listener(own: Environment, event: Any, action: Callable[[], None]) -> None:
+    def listener(environment: Environment = own, **_: object) -> None:
+        if environment is own:  # several environments may share their events
+            action()
+
+    event.add_listener(listener)
 
 
 def find_error(environment: Environment, form: Mapping[str, str] | None = None) -> str | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from time import perf_counter
@@ -70,7 +71,14 @@ class Meter:
         self._failure_statuses = failure_statuses
         self._recorder = recorder
         self._fire: Callable[..., None] = user.environment.events.request.fire
+        self._raises = False
         self.gate = CallGate()
+
+    def raising(self) -> Meter:
+        """Return a meter for the same user that raises each `redislock.Error` after recording it."""
+        meter = copy.copy(self)
+        meter._raises = True  # noqa: SLF001  # of the same class
+        return meter
 
     def call(
         self, name: str, request: Callable[[], R], changes: Callable[[], Changes] | None, /, **options: Any
@@ -89,6 +97,8 @@ class Meter:
                 self._report(name, UNKNOWN if unknown else ERROR, perf_counter() - begin, error=error)
                 if changes is not None and unknown:
                     self._add_money(name, changes(), options, None)
+                if self._raises:
+                    raise
                 return None
             except Exception:  # a wrong argument
                 raise
@@ -101,9 +111,7 @@ class Meter:
             if changes is not None and found.status in SUCCESSFUL:
                 self._add_money(name, changes(), options, found)
             elif changes is not None and found.status == "insufficient" and name != "refund":
-                for user in _by_source({found.refused_by: 0}):
-                    if isinstance(user, str):
-                        self._recorder.add_empty(user)
+                self._add_empty(found.refused_by)
             self._report_result(name, perf_counter() - begin, found)
             return result
 
@@ -138,6 +146,11 @@ class Meter:
         elif amount is not None:
             amounts = {source: amount if paid > 0 else -amount for source, paid in amounts.items()}
         return {source: sign * each for source, each in amounts.items()}
+
+    def _add_empty(self, budget: Any) -> None:
+        for user in _by_source({budget: 0}):
+            if isinstance(user, str):
+                self._recorder.add_empty(user)
 
     def _add_money(self, name: str, changes: Changes, options: Mapping[str, Any], result: Any) -> None:
         """Record changes of accounts. If `result` is None, it is unknown whether they were applied."""

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 import gevent
 import locust.log
+from locust.exception import StopTest
 from locust.runners import STATE_RUNNING, STATE_SPAWNING, MasterRunner, WorkerRunner
 from locust.stats import StatsError, console_logger
 
@@ -24,6 +25,7 @@ from redislock._base.text import align
 from redislock.locust.checked_accounts import CheckedAccounts
 from redislock.locust.meter import CONTENTION, REFUSED_ERRORS, REQUEST_TYPE, StoppedError
 from redislock.locust.outcomes import ERROR, UNKNOWN, Recorder, Totals
+from redislock.locust.places import MASTER_PLACES, Place
 from redislock.locust.summary import NOTE, tabulate
 from redislock.locust.workload import DEFAULT_BALANCE
 
@@ -33,12 +35,14 @@ if TYPE_CHECKING:
     from locust.env import Environment
     from locust.rpc import Message
 
+    from redislock.load.consistency import Consistency
     from redislock.locust.checked_accounts import AccountSet
 
 
 logger = logging.getLogger("redislock.locust")
 
 _COUNTS: Final = "redislock_counts"  # from a worker
+_PLACE: Final = "redislock_place"  # from a worker that may use another server
 _CLOSE: Final = "redislock_close"  # from the master
 _RESET: Final = "redislock_reset"  # from the master
 _WORKER_TIMEOUT: Final = 10.0  # seconds for the last counts of a worker, after --stop-timeout
@@ -57,6 +61,11 @@ class Run:
         self._closed_workers: set[str] = set()
         self._workers: set[str] = set()
         self._failed = False  # any run of this process
+        self._has_new_results = False
+        self.registered = False
+        """Whether this object gets Locust's events."""
+        self.check: Consistency | None = None
+        """The consistency check of the run. None until it has ended, and if the check was not possible."""
         self.recorder = Recorder()
         self.totals = Totals()
         self.accounts = CheckedAccounts()
@@ -107,12 +116,15 @@ class Run:
 
     def register(self) -> None:
         """Listen to the messages of the other processes."""
+        self.registered = True
         runner = self._environment.runner
         if isinstance(runner, WorkerRunner):
             runner.register_message(_CLOSE, self._on_close)
             runner.register_message(_RESET, self._on_reset)
         elif isinstance(runner, MasterRunner):
             runner.register_message(_COUNTS, self._on_counts)
+            runner.register_message(_PLACE, self._on_place)
+            self._send_places_with_users(runner)
 
     def begin(self, account_sets: Iterable[AccountSet]) -> None:
         """Start a run, and delete the results of the previous one.
@@ -123,7 +135,7 @@ class Run:
         if self._started_at:
             self.recorder.take()  # discards what the previous run has left
         self.totals, self.accounts = Totals(), CheckedAccounts()
-        self.passed, self.conclusion = False, ""
+        self.passed, self.conclusion, self.check = False, "", None
         self._closed_workers.clear()
         self._workers.clear()
         self._open_resets.clear()
@@ -131,7 +143,7 @@ class Run:
         if not isinstance(self._environment.runner, WorkerRunner):
             self.accounts.open(account_sets)
             if self.accounts.error:
-                self._environment.process_exit_code = 1
+                self.fail(self.accounts.error)
         self._stopped_at = None
         self.recorder.restart_clock()
         self._ticker = gevent.spawn(self._tick)
@@ -155,7 +167,7 @@ class Run:
         self._stopped_at = time.monotonic()
 
     def end(self) -> None:
-        """End the run. Wait for the workers, check the accounts and print the results."""
+        """End the run. Wait for the workers, and check the accounts."""
         if not self.running:
             return
         runner = self._environment.runner
@@ -167,7 +179,12 @@ class Run:
         self._send_counts(last=True)
         if not isinstance(runner, WorkerRunner):
             self._check()
-            self._print()
+            self._has_new_results = True
+
+    def fail(self, reason: str) -> None:
+        """Log why the consistency check is not possible, and set the exit code."""
+        logger.error("%s", reason)
+        self._conclude(f"not possible: {reason}")
 
     def _tick(self) -> None:
         while True:
@@ -189,6 +206,42 @@ class Run:
                 self.totals.sample(time.monotonic() - self._started_at)
 
     # ---- between master and workers
+
+    def _send_places_with_users(self, runner: MasterRunner) -> None:
+        """Add the places to each message that starts users, so that workers that join later get them, too."""
+        send = runner.server.send_to_client
+
+        def send_with_places(message: Message) -> None:
+            if message.type == "spawn":
+                options = {**message.data["parsed_options"], MASTER_PLACES: self.accounts.places}
+                message.data["parsed_options"] = options
+            send(message)
+
+        runner.server.send_to_client = send_with_places
+
+    def compare_with_master(self, own: Place, master: Place) -> None:
+        """In a worker: raise StopTest if the master checks other accounts. Warn if this is unknown."""
+        same, runner = own.same_as(master), self._environment.runner
+        if same or runner is None:
+            return
+        problem = "the servers do not tell whether this is the same" if same is None else "these differ"
+        variable = "REDISLOCK_URL" if own.key == master.key else "REDISLOCK_URL and REDISLOCK_PREFIX"
+        text = (
+            f"a worker uses {own}, and the master checks {master}; {problem}. Set {variable} on each worker"
+        )
+        runner.send_message(_PLACE, {"text": text, "differs": same is False})
+        if same is False:
+            self._environment.process_exit_code = 1
+            raise StopTest(text)
+
+    def _on_place(self, msg: Message, **_: object) -> None:
+        runner = self._environment.runner
+        if not msg.data["differs"]:
+            logger.warning("%s", msg.data["text"])
+        elif runner is not None and not self.conclusion:
+            self.fail(msg.data["text"])
+            # In a greenlet, because the end of a run waits for further messages.
+            gevent.spawn(runner.quit if self._environment.web_ui is None else runner.stop)
 
     def _on_counts(self, msg: Message, **_: object) -> None:
         if not self.running:
@@ -232,35 +285,44 @@ class Run:
     # ---- the end
 
     def _check(self) -> None:
-        missing = self._workers - self._closed_workers
+        if self.conclusion:
+            return  # the run has failed already
         try:
             check = self.accounts.check(self.totals)
         except redislock.Error as error:
-            self.conclusion = f"not possible: the balances cannot be read: {error}"
+            self._conclude(f"not possible: the balances cannot be read: {error}")
+            return
+        if check is None:
+            return
+        if missing := self._workers - self._closed_workers:
+            workers = f"{len(missing)} of {len(self._workers)} workers"
+            self._conclude(f"not possible: {workers} ended without sending their counts")
+        elif not check:
+            lost = f"{check.summary}: "  # the detail repeats it if only one account is wrong
+            self._conclude(lost + check.detail.replace(lost, ""), check)
+        elif not self.totals.has_changes and (self.totals.empty or not self.totals.has_successes):
+            self._conclude("not possible: no withdrawal succeeded")
         else:
-            if check is None:
-                return
-            if missing:
-                workers = f"{len(missing)} of {len(self._workers)} workers"
-                self.conclusion = f"not possible: {workers} ended without sending their counts"
-            elif not check:
-                lost = f"{check.summary}: "  # the detail repeats it if only one account is wrong
-                self.conclusion = lost + check.detail.replace(lost, "")
-            elif not self.totals.has_changes and (self.totals.empty or not self.totals.has_successes):
-                self.conclusion = "not possible: no withdrawal succeeded"
-            else:
-                self.passed, self.conclusion = True, check.summary
-        self._failed |= not self.passed
+            self._conclude(check.summary, check)
 
-    def _print(self) -> None:
-        if self.conclusion:
-            console_logger.info("consistency check: %s", self.conclusion)
+    def _conclude(self, conclusion: str, check: Consistency | None = None) -> None:
+        self.passed, self.conclusion, self.check = bool(check), conclusion, check
+        if not self.passed:
+            self._failed = True
+            self._environment.process_exit_code = 1
+
+    def print_results(self) -> None:
+        """Print the table, and then the consistency check, once for each run that has ended."""
+        if not self._has_new_results:
+            return
+        self._has_new_results = False
+        if table := self.table:
+            for line in (*align(table), NOTE, ""):
+                console_logger.info(line)
         if self.warning:
             console_logger.warning("warning: %s", self.warning)
-        if table := self.table:
-            for line in (*align(table), NOTE):
-                console_logger.info(line)
-        console_logger.info("")
+        if self.conclusion:
+            console_logger.info("consistency check: %s", self.conclusion)
 
     def choose_exit_code(self) -> None:
         """Set exit code 1 if the consistency check failed, or 0 if requests failed only because of conflicts.
@@ -279,6 +341,22 @@ class Run:
             return  # Locust then uses the value of --exit-code-on-error
         if runner.errors and all(map(_is_benign, runner.errors.values())):
             environment.process_exit_code = 0
+
+
+def consistency_check(environment: Environment) -> Consistency:
+    """Return the consistency check of the last run. It is false if money was lost or created.
+
+    Call it after the runner has stopped, in the master or the only process. It sends nothing. Raises
+    RuntimeError, with the reason, if the `accounts` of the user classes were not checked.
+    """
+    run = run_of(environment)
+    if run.check is not None and not (run.passed and run.accounts.skipped):
+        return run.check
+    if run.accounts.skipped:
+        reason = f"the account {run.accounts.skipped[0]} was reset or changed by an unknown amount"
+    else:
+        reason = run.conclusion or "give a user class `accounts`, and stop the runner first"
+    raise RuntimeError(f"no consistency check: {reason}")
 
 
 def missed_start(environment: Environment) -> bool:

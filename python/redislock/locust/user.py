@@ -13,10 +13,12 @@ from locust.user.task import LOCUST_STATE_RUNNING
 import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix
+from redislock._client.default import user_client
 from redislock.locust.hosts import check_host
 from redislock.locust.measured import MeasuredClient
 from redislock.locust.meter import CONTENTION, Meter
 from redislock.locust.outcomes import EXPECTED
+from redislock.locust.places import MASTER_PLACES, Place
 from redislock.locust.run import run_of
 from redislock.locust.workload import client_options
 
@@ -31,6 +33,9 @@ class RedisLockUser(locust.User):
 
     If `host` is not set, the server is the default of `redislock.Client`. If a subclass has its own
     `on_stop`, it must call ``super().on_stop()``, which closes the client after the last user of the process.
+
+    In the user's greenlet, functions like `redislock.withdraw` use the server and options of `self.client`.
+    They are measured and checked, too, but they raise their errors.
 
     The command ``locust`` ends with exit code 1 if money was lost. Conflicts (`conflict`, `lock_busy`,
     `lock_lost`) and requests that were interrupted by the end of the run do not change the exit code 0.
@@ -55,6 +60,7 @@ class RedisLockUser(locust.User):
         try:
             key = (type(self), environment.host or self.host, *client_options(environment).items())
             if key not in _shared:
+                self._ensure_check_is_possible()
                 _shared[key] = _Shared(self.make_client(environment))
         except redislock.ConfigurationError as error:
             raise StopTest(str(error)) from None  # the host was entered in the web UI
@@ -62,6 +68,27 @@ class RedisLockUser(locust.User):
         self._shared.users.add(self)
         self._meter = Meter(self, self.failure_statuses, run_of(environment).recorder)
         self.client = MeasuredClient(self._shared.client, self._meter)
+
+    def _ensure_check_is_possible(self) -> None:
+        """Fail the run if the consistency check would not see the changes of this user."""
+        environment, name = self.environment, type(self).__name__
+        run = run_of(environment)
+        if master := getattr(environment.parsed_options, MASTER_PLACES, {}).get(name):
+            with self.make_client(environment) as client:
+                run.compare_with_master(Place.of(client), Place(*master))
+        elif not run.registered and self.accounts(environment):
+            run.fail(
+                f"{name}.accounts are neither created nor checked; import redislock.locust first, "
+                "then create a runner with a method like Environment.create_local_runner"
+            )
+
+    def run(self) -> None:  # type: ignore[misc]  # `on_start` would not do: subclasses replace it
+        """Run the tasks, and measure the functions of the module `redislock` that they call."""
+        token = user_client.set(MeasuredClient(self._shared.client, self._meter.raising()))
+        try:
+            super().run()
+        finally:
+            user_client.reset(token)
 
     def on_stop(self) -> None:
         """Release the client."""
@@ -116,8 +143,9 @@ class RedisLockUser(locust.User):
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
         """Return the accounts to check at the end of a run, with their initial balances. Default: none.
 
-        They are created once for all processes. Other programs must not change them during the run. If the
-        balance is None, an existing account keeps its balance, and a new one gets 1,000,000,000.
+        They are created once for all processes. The changes of all user classes count. Other programs must
+        not change them during the run. If the balance is None, an existing account keeps its balance, and a
+        new one gets 1,000,000,000.
         """
         del environment
         return {}

@@ -2,7 +2,9 @@
 
 import re
 import shlex
+import sys
 
+import programs
 import pytest
 from command_line import invoke
 from locust_runs import (
@@ -30,9 +32,14 @@ def test_example_in_the_docstring_works(server, user):
     assert run.ok("withdraw_lua") > 0
 
 
+def snippet_with(text):
+    (code,) = (each for each in re.findall(r"(?ms)^```python\n(.*?)^```$", GUIDE) if text in each)
+    return code
+
+
 def run_user_of_the_guide(name, **options):
     """Run a user class of the guide with the guide's first command."""
-    (code,) = (each for each in re.findall(r"(?ms)^```python\n(.*?)^```$", GUIDE) if f"class {name}(" in each)
+    code = snippet_with(f"class {name}(")
     arguments = shlex.split(re.search(r"(?m)^locust -f buyer\.py (.*)$", GUIDE)[1])
     return run_locust(*arguments, file=None, source=code, users=None, **options)
 
@@ -50,3 +57,12 @@ def test_first_example_of_the_guide_works(server, user):
 def test_careless_user_of_the_guide_loses_money(server, user):
     run = run_user_of_the_guide("CarelessBuyer", code=1, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
     assert "consistency check: lost " in run.log
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("strategy", "code", "check"), [("lua", 0, "passed"), ("naive", 1, "lost ")])
+def test_pytest_example_of_the_guide(tmp_path, strategy, code, check):
+    (tmp_path / "buyer.py").write_text(snippet_with("class CarelessBuyer(").replace("naive", strategy))
+    (tmp_path / "test_load.py").write_text(snippet_with("def test_load_"))
+    done = programs.run([sys.executable, "-m", "pytest", "-s"], code, cwd=tmp_path)
+    assert f"consistency check: {check}" in done.stderr
