@@ -17,7 +17,7 @@ from redislock.locust import web
 from redislock.locust.checked_accounts import DEFAULT_HISTORY, AccountSet
 from redislock.locust.hosts import check_host, default_url
 from redislock.locust.ramp_up import start_no_users_after_stop
-from redislock.locust.report import extend_reports, update_report_file
+from redislock.locust.report import extend_reports, keep_two_digits, update_report_file
 from redislock.locust.run import missed_start, run_of
 from redislock.locust.user import RedisLockUser
 from redislock.locust.workload import Workload
@@ -31,6 +31,7 @@ def listen() -> None:
     locust.events.init.add_listener(_on_init)  # type: ignore[no-untyped-call]
     _follow_runners()
     extend_reports()
+    keep_two_digits()
 
 
 def _follow_runners() -> None:

@@ -49,6 +49,7 @@ def call_all(user):
     raise StopUser
 
 Buyer.host, Buyer.tasks = "redis://127.0.0.1:1", [call_all]
+Buyer.client_options = dict(history_limit=0)  # for increx
 environment.catch_exceptions = False
 Buyer(environment).run()
 assert redislock.health()
