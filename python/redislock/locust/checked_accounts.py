@@ -101,6 +101,7 @@ class CheckedAccounts:
                         self._create(client, account_set, user, owners)
                     except redislock.Error as error:
                         self.error = f"could not create the account {user}: {error}"
+                        logger.error("%s", self.error)  # noqa: TRY400 - a traceback would not help
 
     def check(self, totals: Totals) -> Consistency | None:
         """Compare the balances with the withdrawn amounts. Return None if there is nothing to check.

@@ -144,7 +144,7 @@ class Run:
         if not isinstance(self._environment.runner, WorkerRunner):
             self.accounts.open(account_sets)
             if self.accounts.error:
-                self.fail(self.accounts.error)
+                self._conclude(f"not possible: {self.accounts.error}")
         self._stopped_at = None
         self.recorder.restart_clock()
         self._ticker = gevent.spawn(self._tick)
@@ -319,11 +319,11 @@ class Run:
         if not self._has_new_results:
             return
         self._has_new_results = False
+        if self.warning:
+            console_logger.warning("warning: %s", self.warning)
         if table := self.table:
             for line in (*align(table), NOTE, ""):
                 console_logger.info(line)
-        if self.warning:
-            console_logger.warning("warning: %s", self.warning)
         if self.conclusion:
             console_logger.info("consistency check: %s", self.conclusion)
 
