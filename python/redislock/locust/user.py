@@ -90,7 +90,7 @@ class RedisLockUser(locust.User):
         """Run the tasks, and measure the functions of the module `redislock` that they call."""
         token = user_client.set(MeasuredClient(self._shared.client, self._meter.raising()))
         try:
-            super().run()
+            super().run()  # type: ignore[no-untyped-call]
         finally:
             user_client.reset(token)
 

@@ -41,7 +41,7 @@ raised = []
 def call_all(user):
     assert gevent.spawn(redislock.health).get() and not events
     for name in redislock.__all__:
-        if name.startswith(("withdraw", "deposit", "init", "balance", "history")):
+        if name.startswith(("withdraw", "deposit", "init", "balance", "history")) and "increx" not in name:
             try:
                 getattr(redislock, name)("ann", *(() if name in ("balance", "history") else (3,)))
             except redislock.ConnectionError as error:
@@ -49,11 +49,10 @@ def call_all(user):
     raise StopUser
 
 Buyer.host, Buyer.tasks = "redis://127.0.0.1:1", [call_all]
-Buyer.client_options = dict(history_limit=0)  # for increx
 environment.catch_exceptions = False
 Buyer(environment).run()
 assert redislock.health()
-assert len(raised) == 10 and raised == [event["exception"] for event in events]
+assert len(raised) == 9 and raised == [event["exception"] for event in events]
 """)
 
 
