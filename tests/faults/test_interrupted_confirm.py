@@ -6,7 +6,7 @@ import contextlib
 import pytest
 from programs import run_python
 from runtimes import make_runtime
-from waiting import at_most, wait_until
+from waiting import at_most, in_background, wait_until
 
 import redislock
 import redislock.asyncio
@@ -22,7 +22,11 @@ def runtime(request, proxy):
 def read(blocking_client, user):
     """Give the user 100. Return a function that reads the balance and the reserved money."""
     blocking_client.init(user, 100)
-    return lambda: (blocking_client.balance(user), blocking_client.reservations(user).total)
+
+    def read_both():
+        return blocking_client.balance(user), blocking_client.reservations(user).total
+
+    return lambda: in_background(read_both).result()  # outside the test's event loop
 
 
 async def close(rt):

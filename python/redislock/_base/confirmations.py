@@ -9,11 +9,10 @@ from __future__ import annotations
 import atexit
 import collections
 import contextlib
-import dataclasses
 import os
 import time
 import weakref
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redislock import _core
 from redislock._base import errors
@@ -32,8 +31,7 @@ _IDLE_TIME: Final = 1.0  # until the thread ends; otherwise a busy service would
 _TIME_TO_LOG: Final = 1.0  # after a timeout
 
 
-@dataclasses.dataclass(eq=False)
-class Confirmation:
+class Confirmation(NamedTuple):
     """A call of `confirm`. Its times are those of `time.monotonic`."""
 
     reservation_id: str
@@ -136,9 +134,9 @@ class BackgroundConfirmations:
 
     def _on_outcome(self, confirmation: Confirmation, outcome: Any) -> None:
         # A driver that has never reached the server does not try again by itself.
-        confirmation.send_at = time.monotonic() + _RECONNECT_PAUSE
-        if type(outcome) is errors.ConnectionError and confirmation.send_at < confirmation.deadline:
-            self._unsent.append(confirmation)
+        retry_at = time.monotonic() + _RECONNECT_PAUSE
+        if type(outcome) is errors.ConnectionError and retry_at < confirmation.deadline:
+            self._unsent.append(confirmation._replace(send_at=retry_at))
             return
         if isinstance(outcome, Exception):
             _log(confirmation, f"failed with {type(outcome).__name__}: {outcome}")

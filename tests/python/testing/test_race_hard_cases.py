@@ -183,7 +183,7 @@ def test_confirm_of_a_crashed_caller_is_not_finished_in_the_background(race, cap
                 with contextlib.suppress(redislock.Error):
                     return (await client.confirm("ann", "unknown")).status
 
-    race(pay, pay, check=lambda *_: True, order="A!", timeout=LONG)
+    race(pay, pay, check=lambda *_: True, order="AA!", timeout=LONG)
     assert "interrupted confirm" not in caplog.text
 
 
