@@ -1,54 +1,67 @@
 -- Deposits, moves and orders, and completes the withdrawals that `lock` and `watch` leave to the ledger.
 --
--- The short path below handles the usual case: one account or stock, no lock, no reservations, no change stream, and a new
--- idempotency key, if any. It has the same steps as strategies/withdraw_lua.lua, which explains them.
--- include ledger/formats
-
--- Returns nil if the ledger must refuse: it stores a refusal that has an id, except that of an order.
-local function refuse_briefly(action, account, balance, has_id)
-  local is_order = action ~= 'add' and string.find(account, '~stock$')
-  if has_id and not is_order then return nil end
-  return 'status=insufficient balances=' .. balance .. (is_order and ' unstored=yes' or '')
-end
-
--- Returns whether the entry was added, and whether Redis has allowed all commands.
-local function add_to_history(history_key, entry, max_entries)
-  if not entry then return false, true end
-  local length = redis.pcall('LPUSH', history_key, entry)
-  if type(length) ~= 'number' then return false, false end
-  return true, length <= 1.1 * max_entries or not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err
-end
-
-local balance_key, history_key, _, result_key = unpack(KEYS)
-local action_name, account_name, signed_amount, lowest_balance, max_entries, request_id, result_ttl, memo_text, token_of_lock,
-    ledger_options = unpack(ARGV)
-local has_id = (request_id or '') ~= ''
-local is_added, is_in_history, is_allowed  -- how far the writes have come
+-- This file handles the usual case: one account or stock, no lock, no expired reservations, no change stream, and a new
+-- idempotency key, if any. It has the same steps as strategies/withdraw_lua.lua. All other cases continue to the ledger.
+-- include ledger/short_path
 
 -- Only the action `move` can have several budgets, tuples or quotas. The only usual option is the buyer of an order.
-local is_usual = action_name ~= 'move' and (token_of_lock or '') == '' and
-    (not ledger_options or string.find(ledger_options, '^buyer=[^ ]*$')) and redis.pcall('EXISTS', unpack(KEYS, 3)) == 0
-local stored_balance = is_usual and redis.pcall('GET', balance_key)
-local old_balance = to_balance(stored_balance)
+local function is_usual_request(action, lock_token, options)
+  if action == 'move' or (lock_token or '') ~= '' then return false end
+  return not options or string.find(options, '^buyer=[^ ]*$')
+end
 
-if old_balance and tonumber(signed_amount) < 0 and old_balance + signed_amount < tonumber(lowest_balance) then
-  local refusal = refuse_briefly(action_name, account_name, stored_balance, has_id)
-  if refusal then return refusal end
+-- A deposit is allowed even if the balance stays below the floor.
+local function is_sufficient(balance, amount, floor)
+  return tonumber(amount) >= 0 or balance + amount >= tonumber(floor)
+end
+
+-- Returns false if Redis refuses the command.
+local function add_to_balance(balance_key, amount)
+  return type(redis.pcall('INCRBY', balance_key, amount)) == 'number'
+end
+
+local function with_buyer(result, options)
+  local has_buyer = options and options ~= 'buyer='
+  return has_buyer and result .. ' ' .. options or result
+end
+
+-- The request. KEYS and ARGV are those of withdraw_lua.lua, but the amount is positive for a deposit.
+local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]
+local label, account_name, signed_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
+local token_of_lock, ledger_options = ARGV[9], ARGV[10]
+local needs_ledger = not is_usual_request(label, token_of_lock, ledger_options)
+local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
+local is_added, history_length  -- how far the writes have come
+
+-- Step 1: read.
+local is_usual = not needs_ledger and is_usual_account(redis.pcall('EXISTS', unpack(KEYS, 3)), KEYS[3])
+local old_balance = is_usual and to_balance(redis.pcall('GET', balance_key))
+
+-- Step 2: check.
+if old_balance and not is_sufficient(old_balance, signed_amount, lowest_balance) then
+  -- The refusal of an order is never stored. Others with an idempotency key continue to the ledger, which stores them.
+  local refusal = 'status=insufficient balances=' .. string.format('%.0f', old_balance)
+  local is_order = label ~= 'add' and string.find(account_name, '~stock$')
+  if is_order then return refusal .. ' unstored=yes' end
+  if not has_id then return refusal end
 elseif old_balance then
   local new_balance = string.format('%.0f', old_balance + signed_amount)
-  local entry = max_entries ~= '0' and make_entry(signed_amount, new_balance, action_name, memo_text, request_id)
-  local result = has_id and make_result(account_name, signed_amount, new_balance, memo_text)
-  if result and ledger_options and ledger_options ~= 'buyer=' then result = result .. ' ' .. ledger_options end
+  local entry = has_history and make_entry(signed_amount, new_balance, label, memo_text, idempotency_key)
+  local result = has_id and with_buyer(make_result(account_name, signed_amount, new_balance, memo_text), ledger_options)
 
-  is_added = type(redis.pcall('INCRBY', balance_key, signed_amount)) == 'number'
-  if is_added then is_in_history, is_allowed = add_to_history(history_key, entry, max_entries) end
-  if is_allowed and result then is_allowed = not redis.pcall('SET', result_key, result, 'PX', result_ttl).err end
-  if is_allowed then return 'status=ok balances=' .. new_balance .. ' amounts=' .. signed_amount end
+  -- Step 3: add. Step 4: record. Each write runs only if the one before it has succeeded.
+  is_added = add_to_balance(balance_key, signed_amount)
+  history_length = is_added and record_in_history(history_key, entry)
+  local is_trimmed = history_length and trim_history(history_key, history_length, max_entries)
+  if is_trimmed and record_result(result_key, result, result_ttl) then
+    return 'status=ok balances=' .. new_balance .. ' amounts=' .. signed_amount
+  end
 end
 
 -- include ledger/undo
 -- include ledger/change
 
-if is_in_history then undo_write('LPUSH', history_key) end
+-- If a write was refused, undo the earlier ones. The ledger then fails at the same write, and reports the error.
+if history_length and has_history then undo_write('LPUSH', history_key) end
 local undo_error = is_added and undo_write('INCRBY', balance_key, signed_amount)
 return undo_error or change_in_ledger()

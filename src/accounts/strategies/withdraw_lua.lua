@@ -3,7 +3,7 @@
 --
 -- This file handles the usual case, and then returns. All other cases continue to its last line, which passes the same request
 -- to the ledger, our general code for balances. The build replaces each line "-- include" with that file.
--- include ledger/formats
+-- include ledger/short_path
 
 -- Returns nil unless the key holds an integer with at most 15 digits. Lua's numbers are exact for sums of such integers.
 local function read_balance(balance_key)
@@ -14,30 +14,10 @@ local function is_sufficient(balance, negative_amount, lowest_balance)
   return balance + negative_amount >= tonumber(lowest_balance)
 end
 
--- The next four functions write. Each returns false if Redis refuses its command, for example because of an ACL.
--- A write that is not needed counts as a success.
-
+-- Returns false if Redis refuses the command, for example because of an ACL. So do the writes of step 4, which are in
+-- ../ledger/short_path.lua.
 local function subtract(balance_key, negative_amount)
   return type(redis.pcall('INCRBY', balance_key, negative_amount)) == 'number'
-end
-
--- The history is a list of the account's latest changes. Returns its new length, or false.
-local function record_in_history(history_key, entry)
-  if not entry then return 0 end  -- a success: in Lua, 0 counts as true
-  local length = redis.pcall('LPUSH', history_key, entry)
-  return type(length) == 'number' and length
-end
-
--- Trims only if the history is a tenth too long, which saves most calls of LTRIM.
-local function trim_history(history_key, length, max_entries)
-  if length <= 1.1 * max_entries then return true end
-  return not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err
-end
-
--- If the request is repeated with the same idempotency key, the ledger returns this result, and withdraws nothing.
-local function record_result(result_key, result, ttl)
-  if not result then return true end
-  return not redis.pcall('SET', result_key, result, 'PX', ttl).err
 end
 
 -- The request. KEYS are the balance, the history, and then keys that usually do not exist:
@@ -51,8 +31,8 @@ local needs_ledger = #ARGV > 8  -- further arguments ask for features of the led
 local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
 local is_subtracted, history_length  -- how far the writes have come
 
--- Step 1: read. In the usual case, none of the keys from the third on exists.
-local is_usual = not needs_ledger and redis.pcall('EXISTS', unpack(KEYS, 3)) == 0
+-- Step 1: read. In the usual case, none of the keys from the third on exists, except for reservations that are still open.
+local is_usual = not needs_ledger and is_usual_account(redis.pcall('EXISTS', unpack(KEYS, 3)), KEYS[3])
 local old_balance = is_usual and read_balance(balance_key)
 
 -- Step 2: check.

@@ -155,6 +155,31 @@ def test_orders_of_one_item_take_the_short_path_even_if_they_are_refused(own_ser
         assert count_general_calls(raw) == before
 
 
+@pytest.mark.parametrize(
+    ("call", "change"),
+    [
+        (lambda client, key: client.withdraw_lua(NAME, 1, idempotency_key=key), -1),
+        (lambda client, key: client.deposit(NAME, 1, idempotency_key=key), 1),
+        (lambda client, key: client.stock(NAME).order(1, key), -1),
+    ],
+    ids=["withdrawal", "deposit", "order"],
+)
+def test_short_path_runs_until_a_reservation_has_expired(own_server, own_raw, call, change):
+    with redislock.Client(own_server.url, timeout=60) as client:
+        budgets = NAME, client.stock(NAME)
+        for budget in budgets:
+            client.init(budget, 100)
+            assert client.reserve(budget, 10, "stays", hold=600)
+            assert client.reserve(budget, 20, "expires", hold=900)
+        before = count_general_calls(own_raw)
+        assert call(client, "first").balance == 70 + change
+        assert count_general_calls(own_raw) == before
+        assert call(client, "first").replayed
+        for budget in budgets:
+            own_raw.zadd(client.keys(budget)["reservations"], {"20 expires": 1})
+        assert call(client, "second").balance == 90 + 2 * change
+
+
 def test_short_path_of_quotas_agrees_with_the_general_code(own_server):
     seed = random.randrange(2**32)
     rng = random.Random(seed)
