@@ -1,6 +1,7 @@
 #include "locks/lease_registry.hpp"
 
 #include <algorithm>
+#include <map>
 #include <span>
 
 #include "locks/calls.hpp"
@@ -180,10 +181,15 @@ void lease_registry::on_timer() {
     }
     // Even the locks of one slot can be on two nodes, while this slot is being moved.
     if (reactor_.server().has_slots()) renewals_per_call_ = 1;
-    for (std::size_t from = 0; from < to_renew.size(); from += renewals_per_call_) {
-        const auto part =
-            std::span(to_renew).subspan(from, std::min(renewals_per_call_, to_renew.size() - from));
-        reactor_.submit(std::make_shared<renew_request>(std::vector(part.begin(), part.end())));
+    // A lock must not be lost because another one waits for more replicas.
+    std::map<std::uint32_t, std::vector<std::shared_ptr<held_lock>>> by_acks;
+    for (const auto& each : to_renew) by_acks[each->acks].push_back(each);
+    for (const auto& [acks, locks] : by_acks) {
+        for (std::size_t from = 0; from < locks.size(); from += renewals_per_call_) {
+            const auto part =
+                std::span(locks).subspan(from, std::min(renewals_per_call_, locks.size() - from));
+            reactor_.submit(std::make_shared<renew_request>(std::vector(part.begin(), part.end())));
+        }
     }
     arm_timer();
 }

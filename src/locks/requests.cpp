@@ -53,8 +53,7 @@ engine::task<result<std::vector<wire::reply>>> refresh_request::body(engine::con
 
 lease_request::lease_request(std::vector<std::shared_ptr<held_lock>> locks)
     : operation_of(timeout_of(locks)), locks_(std::move(locks)) {
-    acks = 0;
-    for (const auto& each : locks_) acks = std::max(*acks, each->acks);
+    acks = locks_.front()->acks;  // the same for all
 }
 
 std::optional<bool> lease_request::granted(std::size_t index) {

@@ -1,6 +1,7 @@
 """Acknowledged writes (`acks`) while the only replica is stopped."""
 
 import contextlib
+import time
 
 import pytest
 from client_adapters import ADAPTERS
@@ -178,6 +179,18 @@ def test_extension_of_a_lock_needs_its_acks(servers, name):
         held = client.lock(name, acks=1).acquire()
         with stopped_replica(servers), pytest.raises(redislock.NotReplicatedError):
             held.extend(60)
+
+
+@pytest.mark.timing
+def test_lock_without_acks_is_renewed_while_another_one_waits_for_a_replica(servers, name):
+    with redislock.Client(servers[0].url, acks_timeout=2) as client:
+        replicated = client.lock(f"{name}:replicated", acks=1, lease=1.5).acquire()
+        plain = client.lock(name, lease=1.5).acquire()
+        with stopped_replica(servers):
+            wait_until(lambda: replicated.lost)
+            time.sleep(0.3)
+            assert not plain.lost
+            plain.release()
 
 
 def test_error_of_lock_means_applied_although_its_commit_has_changed_nothing(servers, name):
