@@ -3,7 +3,7 @@
 -- KEYS  the seven keys of each lock (queue.lua)
 -- ARGV  1 token, 2 kind, 3 for a mutex whose token other callers may use, too: its fencing token, else '',
 --       4 prefix of the waits (owner.lua), 5 for a semaphore or read-write lock: how long (ms) its last fencing token is
---       stored once it has no holder, or 0 for as long as usual
+--       stored once it has no holder, or 0 for `fence_after_release`
 -- reply 1 if this token held all of them, else 0
 --
 -- The first write is one that Redis allows even if it is out of memory. Then it allows those after it, too.
@@ -18,8 +18,7 @@ if kind == 'm' and #KEYS == 7 then
   local first = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
   if not first then
     if not held then return 0 end
-    -- After a lock without a lease, the fencing token's key has no expiry.
-    if redis.call('PTTL', KEYS[5]) == -1 then redis.call('PEXPIRE', KEYS[5], fence_lifetime) end
+    redis.call('PEXPIRE', KEYS[5], fence_after_release)
     return redis.call('DEL', KEYS[1])
   end
   if held and not redis.call('ZSCORE', KEYS[2], token) then
@@ -44,13 +43,13 @@ local waits_prefix = ARGV[4]
 -- include owner
 -- include queue
 
-local keep_fence = tonumber(ARGV[5])
+local keep_fence = ARGV[5] == '0' and fence_after_release or math.min(ARGV[5], fence_lifetime)
 local released = 1
 for first = 1, #KEYS, keys_per_lock do
   local lock = keys_at(first)
   if holds(lock, kind, token) then
     remove_holder(lock, kind, token)
-    if keep_fence > 0 and not held_kind(lock) then redis.call('PEXPIRE', lock.fence, math.min(keep_fence, fence_lifetime)) end
+    if not held_kind(lock) then redis.call('PEXPIRE', lock.fence, keep_fence) end
   else
     released = 0
   end

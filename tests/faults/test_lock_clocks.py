@@ -43,7 +43,7 @@ def test_waiter_gets_the_lock_alone_when_the_servers_clock_changes(
 def test_fences_grow_when_the_servers_clock_is_changed(set_clock, server, locker, name):
     client = locker(server.url)
     last = 0
-    # A fence is at least the server's time in µs, and greater than the last one, which is kept for a day.
+    # A fence is at least the server's time in µs, and greater than the last one, if that is still stored.
     for seconds in (0, 3600, -3600, 86400, 0, -86400):
         set_clock(seconds)
         held = client.acquire(name, wait=10)

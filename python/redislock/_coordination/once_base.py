@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_DAY = 86_400.0  # seconds; the server stores no fencing token for longer
+
 
 @functools.cache
 def _result_codec() -> ModuleType:
@@ -165,7 +167,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
             renew=kind == "w",
             max_hold=self._max_hold,
             # At least a second, because the result of an interrupted caller can arrive after its release.
-            keep_fence=None if self._expiry is None else max(self._expiry, 1.0),
+            keep_fence=_DAY if self._expiry is None else max(self._expiry, 1.0),
         ).continuing()
 
     def _start_timer(self) -> Callable[[], float | None]:

@@ -89,6 +89,32 @@ def test_last_fence_is_kept_while_a_lock_with_a_long_lease_is_renewed(scripts, b
     assert bytes_client.pttl(side_key(names[0], b"fence")) > 4 * day
 
 
+@pytest.mark.parametrize("kind", "mprw")
+@pytest.mark.parametrize("lease", [LEASE, 0])
+def test_fence_expires_a_minute_after_the_last_release(scripts, bytes_client, names, kind, lease):
+    def expires_soon():
+        return 30 < bytes_client.ttl(side_key(names[0], b"fence")) <= 60
+
+    scripts.acquire(names[0], A, kind, limit=2, lease=lease)
+    assert not scripts.release(names[0], B, kind)
+    assert not expires_soon()
+    scripts.acquire(names[0], B, kind, limit=2, waiter=1)
+    assert scripts.release(names[0], A, kind)
+    assert not expires_soon()
+    assert scripts.claim(names[0], B, kind)[0] == b"held"
+    assert scripts.release(names[0], B, kind)
+    assert expires_soon()
+    scripts.acquire(names[0], A, kind, limit=2, lease=lease)
+    assert not expires_soon()
+
+
+@pytest.mark.parametrize(("ttl", "kept"), [(None, 86_400), (3600, 3600)])
+def test_once_keeps_its_fence_as_long_as_its_result(blocking_client, raw, user, ttl, kept):
+    blocking_client.once(user, ttl=ttl).run(lambda: 1)
+    [key] = raw.keys(f"*{user}*fence")
+    assert kept - 60 < raw.ttl(key) <= kept
+
+
 def test_side_keys_expire(scripts, bytes_client, names):
     for kind in "mpw":
         scripts.acquire(names[0], A, kind)

@@ -17,7 +17,7 @@ from redislock import _core
 
 _numbers = itertools.count(1)
 
-DAY = 86_400_000  # milliseconds; the key of the fencing token lives at least this long
+DAY = 86_400_000  # milliseconds; the key of the fencing token lives at least this long, until a release
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_held_lock_has_a_key_and_leaves_its_fencing_token(client, execute, optio
     fence = ("string", pytest.approx(max(lease, DAY), abs=2000) if lease else -1)
     assert stored_keys(execute) == {b"x": token, b"{x}:redislock:fence": fence}
     lock.release()
-    expiry = pytest.approx(max(lease, DAY), abs=2000)
+    expiry = pytest.approx(60_000, abs=2000)
     assert stored_keys(execute) == {b"{x}:redislock:fence": ("string", expiry)}
 
 
@@ -113,7 +113,7 @@ def test_watch_detects_changes_of_locks(client, execute):
     assert conflict("x", lock.acquire)
     assert conflict("x", lock.release)
     assert conflict("{x}:redislock:fence", lock.acquire)
-    assert not conflict("{x}:redislock:fence", lock.release)
+    assert conflict("{x}:redislock:fence", lock.release)  # it shortens the expiry
 
 
 # ---- Holding
