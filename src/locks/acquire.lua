@@ -72,7 +72,7 @@ local function reply_not_held(reply)
 end
 
 -- An owner that already reads may read again although a writer waits. The writer waits for this owner, so queueing
--- behind it would be a deadlock.
+-- behind it would be a deadlock. This reads all holders, so call it only if others wait.
 local function reads_already()
   local owner = owner_of(token)
   if kind ~= 'r' or not owner or not is_free(locks[1], 'r', 0) then return false end
@@ -91,7 +91,7 @@ local function take_all()
   return table.concat(fences, ',')
 end
 
-local may_take = barging or reads_already()
+local may_take = barging
 if not may_take then
   may_take = true
   for _, lock in ipairs(locks) do
@@ -103,7 +103,7 @@ if not may_take then
     may_take = may_take and not queued
   end
 end
-if may_take then
+if may_take or reads_already() then
   local taken = take_all()
   if taken then return reply_held(taken) end
 end
@@ -129,7 +129,8 @@ if handed_over then return reply_held(handed_over) end
 
 if request.detects then
   remember_wait(locks, token, ticket)
-  local cycle = find_cycle(token)
+  local may_be_stuck = kind ~= 'p' or not gets_permit(locks[1], limit)
+  local cycle = may_be_stuck and find_cycle(token)
   if cycle then
     for _, lock in ipairs(locks) do dequeue(lock, token) end
     for _, lock in ipairs(locks) do hand_over(lock) end

@@ -11,6 +11,7 @@
 -- (E. W. Dijkstra's banker's algorithm; R. C. Holt, "Some deadlock properties of computer systems", 1972).
 -- In a cluster, only cycles of locks with the same hash tag are found.
 local max_blockers = 1000  -- holders to check; the search assumes that all others can continue
+local sampled_holders = 8  -- see `gets_permit`
 local max_waits = 32       -- stored per owner; the oldest are dropped
 
 -- A wait is stored as "SINCE_MS TOKEN NAMES", with token and names packed (owner.lua), because they can contain any
@@ -58,12 +59,27 @@ local function read_waits(owner, only)
   return waits
 end
 
-local function holders_of(lock)
-  local kind = redis.pcall('TYPE', lock.name)
-  kind = kind.ok or kind.err
-  if kind == 'string' then return {redis.call('GET', lock.name)} end
-  if kind == 'zset' then return redis.call('ZRANGEBYSCORE', lock.name, '(' .. integer(now), 'inf') end
-  return {}
+-- Returns at most `most` holders, and the number of all holders.
+local function holders_of(lock, most)
+  local kind = redis.pcall('TYPE', lock.name).ok
+  if kind == 'string' then return {redis.call('GET', lock.name)}, 1 end
+  if kind ~= 'zset' then return {}, 0 end
+  local holders = redis.call('ZRANGEBYSCORE', lock.name, '(' .. integer(now), 'inf', 'LIMIT', 0, most)
+  if #holders < most then return holders, #holders end
+  local expired = redis.call('ZRANK', lock.name, holders[1])
+  return holders, redis.call('ZCARD', lock.name) - expired
+end
+
+-- Whether one release is enough for a waiter of this semaphore, and one of its first holders waits for nothing. Then the
+-- waiter is not stuck, and the search is not needed.
+local function gets_permit(lock, limit)
+  local holders, count = holders_of(lock, sampled_holders)
+  if count > limit then return false end
+  for _, holder in ipairs(holders) do
+    local owner = owner_of(holder)
+    if not owner or #read_waits(owner) == 0 then return true end
+  end
+  return false
 end
 
 -- A reader waits only if a writer holds the lock or is before it.
@@ -83,11 +99,11 @@ local function find_blockers(owner, wait)
   local count = 0
   for i, lock in ipairs(wait.locks) do
     if wait.request.kind ~= 'r' or writer_before(lock, wait.positions[i]) then
-      local holders = holders_of(lock)
-      count = count + #holders
-      wait.unseen = wait.unseen + math.max(#holders - max_blockers, 0)
-      for at = 1, math.min(#holders, max_blockers) do
-        local holder = owner_of(holders[at])
+      local holders, all = holders_of(lock, max_blockers)
+      count = count + all
+      wait.unseen = wait.unseen + all - #holders
+      for _, token in ipairs(holders) do
+        local holder = owner_of(token)
         if holder ~= owner then
           wait.blockers[#wait.blockers + 1] = {owner = holder, name = lock.name, since = wait.since}
         end

@@ -15,6 +15,7 @@
 --
 -- Kinds: m mutex, p permit of a semaphore, r reader, w writer.
 local keys_per_lock = 7
+local waiters_per_page = 8
 local forgotten_after = 3000  -- ms without a refresh until a process's waiters are removed; they may return
                               -- with their old tickets
 local waits_lifetime = 3500   -- ms until the waits of a silent process expire (deadlock.lua). Its waiters are
@@ -269,6 +270,23 @@ local function remove_unresponsive(lock, token, request, refreshed_at)
   notify(request, 'again')
 end
 
+-- Waiters stay in the queue until they claim their permit or read lock, and there can be thousands of these. Returns the
+-- first position from `offset` on that is behind them, by exponential search. It can skip a waiter that was silent or
+-- slow when its turn came. That waiter gets its turn when those before it have left the queue.
+local function skip_unclaimed(lock, offset)
+  local function holds_at(position)
+    local token = redis.call('ZRANGE', lock.queue, position, position)[1]
+    return token and holds(lock, 'p', token)
+  end
+  local step = 1
+  while holds_at(offset + step - 1) do offset, step = offset + step, step * 2 end
+  while step > 1 do
+    step = step / 2
+    if holds_at(offset + step - 1) then offset = offset + step end
+  end
+  return offset
+end
+
 -- Hands a free lock over to the first waiters, for a short time in which they must claim it. Waiters whose process
 -- is silent are skipped and keep their positions. `caller` is the token of the script's caller, which needs no
 -- message. Returns two values: the caller's fencing token if it got the lock, and false if no living waiter is left in
@@ -278,9 +296,10 @@ local function hand_over(lock, caller)
   local offset = 0
   if redis.call('TYPE', lock.name).ok == 'string' then return nil, true end  -- a mutex that is held
   while true do
-    local tokens = redis.call('ZRANGE', lock.queue, offset, offset + 63)
+    if offset >= waiters_per_page then offset = skip_unclaimed(lock, offset) end
+    local tokens = redis.call('ZRANGE', lock.queue, offset, offset + waiters_per_page - 1)
     if #tokens == 0 then return caller_fence, false end
-    offset = offset + 64
+    offset = offset + #tokens
     for _, token in ipairs(tokens) do
       local request = request_of(lock, token)
       if not request then

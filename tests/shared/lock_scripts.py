@@ -6,15 +6,17 @@ instead. The scripts' own times are made longer, so that no result depends on ho
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
+from unittest import mock
 
 from redislock import _core
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     import redis
 
@@ -38,6 +40,19 @@ for i = 1, #KEYS, 7 do
       redis.call('GET', KEYS[i + 4]) or '0', leases, redis.call('HKEYS', KEYS[i + 5])}
 end
 return states
+"""
+COUNTING = """
+local work = 0
+local function counted(call)
+  return function(...)
+    local reply = call(...)
+    work = work + 1 + (type(reply) == 'table' and #reply or 0)
+    return reply
+  end
+end
+local redis = {call = counted(redis.call), pcall = counted(redis.pcall)}
+local reply = (function() %s end)()
+return {work, reply}
 """
 SLOWER = 100  # the scripts' own times are multiplied by this: a waiter has 30 s to claim its lock, not 300 ms
 # What precedes each of these times. The last one is the interval in `reserves`.
@@ -108,6 +123,21 @@ class LockScripts:
     def run(self, script: str, names: Sequence[bytes], *arguments: Any) -> Any:
         """Run a script with all keys of some locks."""
         return self._scripts[script](keys=[key for name in names for key in keys(name)], args=arguments)
+
+    @contextlib.contextmanager
+    def counting(self) -> Iterator[list[int]]:
+        """Yield a list with the work of each script in the block: commands, and elements of replies."""
+        work: list[int] = []
+
+        def run(script: str, keys: list[bytes], args: Sequence[Any]) -> Any:
+            count, reply = self.client.eval(
+                COUNTING % slow_down(read_script(script)), len(keys), *keys, *args
+            )
+            work.append(count)
+            return reply
+
+        with mock.patch.dict(self._scripts, {each: functools.partial(run, each) for each in self._scripts}):
+            yield work
 
     def acquire(
         self,
