@@ -63,9 +63,15 @@ class TimeoutError(Error, builtins.TimeoutError):  # noqa: A001  # caught as red
 class OutcomeUnknownError(Error):
     """The request was sent, but its reply was lost: the change may or may not have been applied.
 
-    With an ``idempotency_key`` it is safe to call again, or to read the result with
-    ``client.outcome(user, key)``. Without a key, check the balance or the history first. But never repeat a
-    call that has raised the subclass `PartlyAppliedError`.
+    If the call had an ``idempotency_key``, or the id of a reservation or order, repeat it with the same
+    arguments, or read the result with ``client.outcome(user, key)``. This is safe while the server remembers
+    the key: for ``idempotency_ttl`` seconds, by default one day.
+
+    Otherwise, first read the present state, such as the balance or the history. A repeated withdrawal can
+    charge twice. A repeated ``init``, ``set``, ``reset``, ``forget`` or ``delete`` discards what others have
+    changed meanwhile.
+
+    Never repeat a call that has raised the subclass `PartlyAppliedError`, so catch that one first.
     """
 
     outcome_unknown = True

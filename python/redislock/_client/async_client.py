@@ -45,6 +45,9 @@ class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, Base
     `timeout` of the client. `acks` is the number of replicas that must acknowledge the change. Default: the
     `acks` of the client. If fewer acknowledge it, the call raises `NotReplicatedError`.
 
+    All durations are in seconds, or a `timedelta`. After `OutcomeUnknownError`, a change may have been
+    applied; that class says when you may repeat the call.
+
     Where a method takes an account as `user`, it also accepts a `Stock`.
 
     Invalid arguments raise `ValueError`, `TypeError` or `OverflowError` before anything is sent. All other

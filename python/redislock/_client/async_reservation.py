@@ -105,7 +105,14 @@ class Reservation(OnlyCopyable):
         return self.result.replayed
 
     async def cancel(self, *, timeout: Seconds | None = None) -> Result:
-        """Return what is reserved. The id of an order cannot be used again."""
+        """Return what is reserved. The id of an order cannot be used again.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
+        """
         try:
             result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
         except PartlyAppliedError:  # the end of the block must not repeat it
@@ -124,7 +131,12 @@ class Reservation(OnlyCopyable):
         return read_result(reply, [])
 
     async def extend(self, hold: Seconds, *, timeout: Seconds | None = None) -> Result:
-        """Let the reservation last for at least `hold` seconds from now."""
+        """Let the reservation last for at least `hold` seconds from now.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
+        """
         return await self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
     async def __aenter__(self) -> Self:
@@ -168,7 +180,11 @@ class Reservation(OnlyCopyable):
 
         It is finished in the background if the caller is cancelled, so you can call it in a `finally` clause.
 
+        Durations are in seconds.
+
         Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
             ReservationError: the end of its `with` block has cancelled this reservation.
         """
         if self._is_cancelled_by_block:

@@ -35,8 +35,8 @@ class Stock(OnlyCopyable, BudgetName):
     the client's, and have the same `idempotency_ttl`, `memo`, `acks` and `timeout`.
 
     A request that takes from a stock is an order. Its id succeeds at most once, so a call can be repeated
-    after any error. Refusals are not stored: the id can be used again. After `cancel`, it cannot.
-    A negative level counts as sold out.
+    after any error but `PartlyAppliedError`. Refusals are not stored: the id can be used again. After
+    `cancel`, it cannot. A negative level counts as sold out.
 
     Example:
         >>> tickets = client.stock("ticket")
@@ -65,6 +65,12 @@ class Stock(OnlyCopyable, BudgetName):
         count as expired: a confirmation takes from the new level, or fails. The limits of buyers keep their
         usage. For deliveries, use `add`: `set` would overwrite orders that were made since you read the
         level.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         return await self._client.init(
             self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout
@@ -85,9 +91,15 @@ class Stock(OnlyCopyable, BudgetName):
         `qty` is negative for goods that are lost; then the level can fall below 0. This is no order: its ids
         are separate from those of orders, and it cannot be refunded.
 
+        Durations are in seconds.
+
         Returns:
             A result with status ``ok``, ``missing`` (the stock was never set), ``overflow`` or
             ``retry_later`` (see the client's `backlog`).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `delivery_id`, and never after `PartlyAppliedError`.
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
         operation = self._client._accounts.add(self, qty, delivery_id, timeout, overrides)
@@ -138,18 +150,21 @@ class Stock(OnlyCopyable, BudgetName):
             user: the buyer, at most 256 bytes. The change stream shows it.
             limit: how many units `user` may have, including this order; see `limit`. It needs the strategy
                 "lua". Without it, nothing is counted.
-            wait: for "lock".
-            lease: for "lock".
-            idempotency_ttl: how long the order can be repeated and refunded. Default: that of the client.
+            wait: seconds, for "lock".
+            lease: seconds, for "lock".
+            idempotency_ttl: how many seconds the order can be repeated and refunded. Default: that of the
+                client, 1 day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with one of the statuses of `Client.withdraw` with this strategy. After ``insufficient``,
             `refused_by` is this stock if it is sold out, or the buyer's limit.
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `order_id`, and never after `PartlyAppliedError`.
             IdempotencyMismatchError: the id was used for another quantity, another user or a reservation.
         """
         budgets = self._budgets_of(qty, order_id, user, limit)
@@ -184,6 +199,10 @@ class Stock(OnlyCopyable, BudgetName):
         """Take units until the order is confirmed or cancelled, or expires after `hold` seconds.
 
         See `Client.reserve`, and `order` for `user` and `limit`.
+
+        Raises:
+            OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
+                work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
         """
         budgets = dict.fromkeys(self._budgets_of(qty, order_id, user, limit), qty)
         notes: Any = OrderNotes(user, memo) if limit is None else memo  # a limit names its buyer
@@ -203,8 +222,14 @@ class Stock(OnlyCopyable, BudgetName):
         To find these, it reads all keys of the server in small steps. `timeout` applies to each step. After
         an error, call it again to finish the rest.
 
+        Durations are in seconds.
+
         Returns:
             A result with status ``ok`` or ``missing`` (there was no stock).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
         """
         result = await self._client.delete(self, acks=acks, timeout=timeout)
         cursor = ""

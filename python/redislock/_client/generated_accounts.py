@@ -45,11 +45,15 @@ class AccountMethods(ClientParts):
                 Default: never.
             memo: a note for the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with the balance. `created` tells whether this call created the account. The status is
             ``missing`` if `expires_at` is in the past; then nothing changes.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         expires_at_ms = to_milliseconds(expires_at)
         operation = self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, {"memo": memo})
@@ -77,14 +81,19 @@ class AccountMethods(ClientParts):
             amount: in the smallest unit of the currency, from 1 to 10^15-1.
             idempotency_key: a unique name for this deposit. A second call with the same key adds nothing and
                 returns the first result, with ``replayed=True``.
-            idempotency_ttl: how long the server recognizes this key. Default: that of the client, 1 day.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok``, ``missing`` (no such account), ``overflow`` (the balance would exceed
             2^53-1) or ``retry_later`` (see the client's `backlog`).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
         operation = self._accounts.deposit(user, amount, idempotency_key, timeout, overrides)
@@ -117,14 +126,15 @@ class AccountMethods(ClientParts):
                 the fastest with a history.
             idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
                 nothing and returns the first result, with ``replayed=True``.
-            idempotency_ttl: how long the server recognizes this key. Default: that of the client, 1 day.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
             floor: lowest balance that may be left, at most 0. Default: the client's `floor`, 0.
             max_retries: for "watch".
-            wait: for "lock".
-            lease: for "lock".
+            wait: seconds, for "lock".
+            lease: seconds, for "lock".
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok``, ``insufficient``, ``missing`` (no such account), ``retry_later`` (see
@@ -132,6 +142,8 @@ class AccountMethods(ClientParts):
             It is false unless the money was withdrawn.
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
             IdempotencyMismatchError: the key was used for another request, also as the id of a reservation.
         """
         overrides = {
@@ -159,7 +171,14 @@ class AccountMethods(ClientParts):
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`."""
+        """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         operation = self._accounts.withdraw("lua", user, amount, idempotency_key, timeout, overrides)
         return self._run(operation, acks)
@@ -191,12 +210,16 @@ class AccountMethods(ClientParts):
                 `lock_lease`, 5 seconds.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with one of the statuses of `withdraw`, ``lock_busy`` (other callers held the lock
             during the whole `wait`) or ``lock_lost`` (the lease ended before the change; nothing was
             subtracted).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "wait": wait, "lease": lease, "memo": memo}
         operation = self._accounts.withdraw("lock", user, amount, idempotency_key, timeout, overrides)
@@ -227,11 +250,15 @@ class AccountMethods(ClientParts):
                 client's `max_retries`.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with one of the statuses of `withdraw`, or ``conflict`` (another client changed the
             account during every attempt).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "max_retries": max_retries, "memo": memo}
         operation = self._accounts.withdraw("watch", user, amount, idempotency_key, timeout, overrides)
@@ -252,7 +279,11 @@ class AccountMethods(ClientParts):
         needs ``history_limit=0``. Arguments and result: see `withdraw`. If the account has reservations and
         the connection is lost after the withdrawal, the `balance` of the result is None.
 
+        Durations are in seconds.
+
         Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
             ConfigurationError: the server lacks INCREX; nothing was withdrawn.
             ValueError: the client writes a history or a change stream.
         """
@@ -262,12 +293,26 @@ class AccountMethods(ClientParts):
     def withdraw_naive(
         self, user: AccountOrStock, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
     ) -> Result:
-        """Read, compute and write. This loses updates under contention; it is for comparison only."""
+        """Read, compute and write. This loses updates under contention; it is for comparison only.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
         operation = self._accounts.withdraw("naive", user, amount, None, timeout, {"floor": floor})
         return self._run(operation)
 
     def deposit_naive(self, user: AccountOrStock, amount: int, *, timeout: Seconds | None = None) -> Result:
-        """Add to the balance without protection against lost updates; for comparison only."""
+        """Add to the balance without protection against lost updates; for comparison only.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
         return self._run(self._accounts.deposit_naive(user, amount, timeout))
 
     def history(
@@ -278,7 +323,7 @@ class AccountMethods(ClientParts):
         Args:
             user: the account.
             limit: maximum number of entries. Default: all that are stored; see `history_limit`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
         """
         return self._run(self._accounts.history(user, limit, timeout))
 
@@ -299,10 +344,14 @@ class AccountMethods(ClientParts):
                 account is deleted at once.
             memo: a note for the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok`` or ``missing`` (no such account, also if it has expired).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         operation = self._accounts.expire(user, to_milliseconds(at, "at"), timeout, {"memo": memo})
         return self._run(operation, acks)
@@ -322,8 +371,14 @@ class AccountMethods(ClientParts):
     ) -> Result:
         """Delete an account with its history and open reservations, but not the stored results of requests.
 
+        Durations are in seconds.
+
         Returns:
             A result with status ``ok`` or ``missing`` (no such account).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         return self._run(self._accounts.delete(user, timeout, {"memo": memo}), acks)
 
@@ -335,7 +390,7 @@ class AccountMethods(ClientParts):
 
         Args:
             start: the beginning of the names.
-            timeout: total time of each step.
+            timeout: total time of each step, in seconds.
         """
         cursor = ""
         while True:

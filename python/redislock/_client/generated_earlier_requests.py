@@ -64,10 +64,11 @@ class EarlierRequestMethods(ClientParts):
             floor: down to which balance accounts outside tuples pay what is not reserved, e.g. -1_000 to
                 record a debt for work that is done. Not for orders. A repetition may have another one.
                 Default: the `floor` of `reserve`.
-            idempotency_ttl: how long the server stores the result. Default: that of the client.
+            idempotency_ttl: how many seconds the server stores the result. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok``, ``partial`` (a budget was too low; see `shortfalls`),
@@ -76,6 +77,8 @@ class EarlierRequestMethods(ClientParts):
             any more).
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
             IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
             ValueError: `amount` does not fit the reservation, `budget` is a dict with other amounts than
                 those of `reserve`, or an order got a `floor`.
@@ -132,10 +135,16 @@ class EarlierRequestMethods(ClientParts):
         `budget` is one of them, or the dict that was given to `reserve`. Another dict raises `ValueError`,
         because you cannot cancel a part; pass lower amounts to `confirm` instead.
 
+        Durations are in seconds.
+
         Returns:
             A result with status ``ok`` or ``missing`` (nothing is reserved any more). The result's `state`
             says whether it was confirmed or had expired. If it was not confirmed, a later `confirm` returns
             ``missing``; for an order, a later `reserve` does so, too.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
         """
         operation, budgets = self._accounts.cancel(budget, reservation_id, "", timeout)
         return read_result(self._run(operation, acks), budgets)
@@ -153,6 +162,10 @@ class EarlierRequestMethods(ClientParts):
 
         Returns:
             A result with status ``ok`` or ``missing`` (the reservation is not open).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
         """
         operation, budgets = self._accounts.extend(budget, reservation_id, hold, timeout)
         return read_result(self._run(operation, acks), budgets)
@@ -198,11 +211,11 @@ class EarlierRequestMethods(ClientParts):
             idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
                 can have 100 keys, which are forgotten together with it.
             floor: lowest balance that may be left in accounts that pay back. Default: the client's `floor`.
-            idempotency_ttl: how long the server stores the charge from now on, at least. Default and minimum:
-                that of the client.
+            idempotency_ttl: how many seconds the server stores the charge from now on, at least. Default and
+                minimum: that of the client.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok``, ``partial`` (an account or stock no longer exists; see `shortfalls`),
@@ -211,6 +224,8 @@ class EarlierRequestMethods(ClientParts):
             not confirmed; or for a deposit or transfer, `refused_by` no longer exists).
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
             IdempotencyMismatchError: a deposit or rule has added to a stock, or the key was used for a refund
                 with another amount.
             ValueError: `amount` does not fit the charge, or the charge has 100 keys.
@@ -237,7 +252,7 @@ class EarlierRequestMethods(ClientParts):
         Args:
             budget: one of the request's budgets.
             id: its idempotency key, or the id of its reservation or order.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with the status of the request, and with `state`, `paid`, `refunded` and `expires_in`. It

@@ -98,10 +98,11 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             hold: seconds after which the reservation expires and its money returns.
             floor: lowest balance that may be left, also by a `confirm` without a `floor`. The members of a
                 tuple never fall below 0. Default: the client's `floor`.
-            idempotency_ttl: how long the server stores the result. Default: that of the client.
+            idempotency_ttl: how many seconds the server stores the result. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account, or a cancelled
@@ -110,6 +111,8 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             another call is working on this request, or has charged it (`result.state` is ``confirmed``).
 
         Raises:
+            OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
+                work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
             IdempotencyMismatchError: the id was used with other budgets or another amount.
             ReservationError: `with` was used, and nothing is reserved, or the id is a repetition.
             ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
@@ -175,14 +178,19 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
                 returns the first result, with ``replayed=True``, in whatever order the budgets are named.
             floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the
                 client's `floor`.
-            idempotency_ttl: how long the server recognizes this key. Default: that of the client.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``refunded`` or
             ``retry_later`` (see the client's `backlog`). `refused_by` is a budget that refused the move.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
         """
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
@@ -203,7 +211,14 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Move an amount from one account to another. The same as `move` with two changes."""
+        """Move an amount from one account to another. The same as `move` with two changes.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
         changes = transfer_changes(source, target, amount)
         return self.move(
             changes,

@@ -72,18 +72,24 @@ class RuleMethods(ClientParts):
                 and returns the first result, with ``replayed=True``.
             floor: lowest balance that a withdrawal may leave. Default: the client's `floor`.
             max_retries: how often the rule may run again. Default: the client's `max_retries`.
-            wait: how long to wait for the lock. Default: the client's `lock_wait`.
-            lease: time after which the lock expires if this process dies. Default: the client's `lock_lease`.
-            idempotency_ttl: how long the server recognizes the key. Default: that of the client.
+            wait: how many seconds to wait for the lock. Default: the client's `lock_wait`.
+            lease: seconds after which the lock expires if this process dies. Default: the client's
+                `lock_lease`.
+            idempotency_ttl: how many seconds the server recognizes the key. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call, including that of the rule. If it ends before the change is sent,
-                nothing changes, and the call raises `TimeoutError`.
+            timeout: total time of the call, in seconds, including that of the rule. If it ends before the
+                change is sent, nothing changes, and the call raises `TimeoutError`.
 
         Returns:
             A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``retry_later`` (see the
             client's `backlog`), ``conflict`` (the balance changed during every attempt), ``lock_busy`` or
             ``lock_lost``.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
         """
         check_rule(rule, strategy, awaits=False)
         core = self._accounts

@@ -61,23 +61,39 @@ class Entity(BaseEntity[T]):
             value: the new value.
             if_match: an etag from `get`: store the value only if the entity still has this etag. None: only
                 if the entity does not exist. Default: store it in any case.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             The new etag.
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat
+                the call.
             ConcurrencyError: the etag is different. The exception has the latest etag and value.
         """
         etag: str = self._check_write(self._run(self._put_operation(value, if_match, timeout)))
         return etag
 
     def create(self, value: T, *, timeout: Seconds | None = None) -> str:
-        """Store a value and return its etag; raise `ConcurrencyError` if the entity exists."""
+        """Store a value and return its etag; raise `ConcurrencyError` if the entity exists.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat
+                the call.
+        """
         return self.put(value, if_match=None, timeout=timeout)
 
     def delete(self, *, if_match: IfMatch = ANYTHING, timeout: Seconds | None = None) -> bool:
-        """Delete the entity, and return whether it existed. `if_match` is as for `put`."""
+        """Delete the entity, and return whether it existed. `if_match` is as for `put`.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat
+                the call.
+        """
         existed: bool = self._check_write(self._run(self._delete_operation(if_match, timeout)))
         return existed
 
@@ -95,12 +111,14 @@ class Entity(BaseEntity[T]):
                 client has changed the entity in the meantime, `fn` is called again with the latest value, so
                 it should have no side effects. If it raises, nothing is changed.
             retries: how many times `fn` may be called again, each after a short random delay.
-            timeout: total time of each request.
+            timeout: total time of each request, in seconds.
 
         Returns:
             The new value and its etag.
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat
+                the call.
             ConcurrencyError: other clients changed the entity during every attempt.
         """
         check_update(fn, retries)

@@ -37,7 +37,7 @@ class CoordinationFactory(ClientParts):
         Args:
             key: the name of the entity. With the default `prefix`, it is also its key on the server.
             codec: "json" for values that `json.dumps` accepts, or "bytes".
-            ttl: time after the last write at which the entity expires. Default: it does not expire.
+            ttl: seconds after the last write at which the entity expires. Default: it does not expire.
         """
         return Entity(self, key, codec=codec, ttl=ttl)
 
@@ -80,15 +80,15 @@ class CoordinationFactory(ClientParts):
 
         Args:
             key: the name of the work. For a decorator it can contain arguments: ``"charge:{order_id}"``.
-            ttl: how long the result is stored. None: until `Once.forget`.
+            ttl: how many seconds the result is stored. None: until `Once.forget`.
             codec: how the result is stored: "json" or "bytes".
             lease: if the process that does the work dies, another one can start it again after this time. The
                 lease is renewed while the process lives. Default: 30 seconds.
-            wait: how long a caller waits for the result of another caller before it raises `TimeoutError`.
-                0: do not wait. Default: no limit.
-            max_hold: how long the work may take. With asyncio, `run` and the decorator then cancel it and
-                raise `TimeoutError`, before another caller may start it. Otherwise, the lease is no longer
-                renewed, and another caller may start the work when it ends. Default: no limit.
+            wait: how many seconds a caller waits for the result of another caller before it raises
+                `TimeoutError`. 0: do not wait. Default: no limit.
+            max_hold: how many seconds the work may take. With asyncio, `run` and the decorator then cancel it
+                and raise `TimeoutError`, before another caller may start it. Otherwise, the lease is no
+                longer renewed, and another caller may start the work when it ends. Default: no limit.
             stale: how long the result can still be used after `ttl`. In this time, one caller runs the work
                 again, and the others get the previous result at once. Default: 0 seconds.
         """
@@ -108,11 +108,11 @@ class CoordinationFactory(ClientParts):
         Args:
             key: the name of the limit. For a decorator it can contain arguments: ``"api:{user}"``.
             rate: number of calls that are allowed in the time `per`, on average.
-            per: the time in which `rate` calls are allowed.
+            per: the seconds in which `rate` calls are allowed.
             burst: number of calls that are allowed at once, in addition to one. Default: ``rate - 1``, so
                 that `rate` calls are allowed together. 0: calls are evenly spaced.
-            wait: how long the decorator and `with` may delay a call. If it would take longer, they raise
-                `TimeoutError` at once and count nothing. Default: no limit.
+            wait: how many seconds the decorator and `with` may delay a call. If it would take longer, they
+                raise `TimeoutError` at once and count nothing. Default: no limit.
         """
         return RateLimit(self, key, rate, per, burst=burst, wait=wait)
 

@@ -69,6 +69,7 @@ class Once(BaseOnce[T]):
             The result, and whether this call ran `fn`.
 
         Raises:
+            OutcomeUnknownError: the result may not be stored. Check with `peek` before you repeat the call.
             TimeoutError: another caller was still running it after `wait` seconds, or with asyncio, `fn` was
                 cancelled after `max_hold` seconds.
             LockLostError: the lease ended while `fn` was running, and another caller has started it again.
@@ -101,7 +102,14 @@ class Once(BaseOnce[T]):
         return None if found is None else OnceResult(self._finished_turn(found[0], Any).result, ran=False)
 
     def forget(self, *, timeout: Seconds | None = None) -> bool:
-        """Delete the stored result, so that the next caller runs the work. Return whether it existed."""
+        """Delete the stored result, so that the next caller runs the work. Return whether it existed.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
         forgotten: bool = self._run(self._core.once_forget(self._key, timeout))
         return forgotten
 

@@ -49,11 +49,15 @@ class Quota(BaseQuota):
 
         Args:
             cost: how much the call uses.
-            timeout: total time of the request.
+            timeout: total time of the request, in seconds.
 
         Returns:
             A result that is true if the call is allowed. Otherwise nothing was counted, and `reset_at` says
             when the next period begins. Its `status` is ``missing`` if the quota needs `load`.
+
+        Raises:
+            OutcomeUnknownError: the call may have been counted. If you repeat it, it can count twice. Never
+                repeat it after `PartlyAppliedError`.
         """
         return self._count(cost, timeout, only_peeks=False)
 
@@ -70,12 +74,14 @@ class Quota(BaseQuota):
         Args:
             used: the usage from ``period_start(at)`` until `at`. It may be 0, or above the limit.
             at: the time for which you have computed `used`, with a time zone.
-            timeout: total time of the request.
+            timeout: total time of the request, in seconds.
 
         Returns:
             Whether this call has created the period.
 
         Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
             ValueError: the quota has ``create=True``, so other callers may have begun it at 0.
         """
         if self._creates:
@@ -89,6 +95,12 @@ class Quota(BaseQuota):
 
         Other budgets of the same requests stay reserved, but orders count as expired. A later refund of an
         earlier call reduces the usage of later ones. With ``create=False``, this also creates the period.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         self.peek(timeout=timeout)  # finds the current period
         if self._creates:

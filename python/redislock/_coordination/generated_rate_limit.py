@@ -66,17 +66,26 @@ class RateLimit(BaseRateLimit):
             cost: number of calls to count; at most ``burst + 1``.
             wait: if the call will be allowed within this time, count it now and return once it is allowed.
                 None: no limit. Default: do not wait.
-            timeout: total time of the request, without `wait`.
+            timeout: total time of the request, in seconds, without `wait`.
 
         Returns:
             A result that is true if the call is allowed. Otherwise nothing was counted.
+
+        Raises:
+            OutcomeUnknownError: the call may have been counted. If you repeat it, it can count twice.
         """
         return to_result(self._run(self._core.rate_acquire(self._key, self._limit, cost, wait, timeout)))
 
     def wait(
         self, wait: Seconds | None = None, *, cost: int = 1, timeout: Seconds | None = None
     ) -> RateLimitResult:
-        """Wait until the call is allowed: like `acquire`, but by default without a limit for `wait`."""
+        """Wait until the call is allowed: like `acquire`, but by default without a limit for `wait`.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the call may have been counted. If you repeat it, it can count twice.
+        """
         return self.acquire(cost, wait=wait, timeout=timeout)
 
     def _delay(self) -> None:
@@ -90,7 +99,14 @@ class RateLimit(BaseRateLimit):
         return to_result(self._run(self._core.rate_check(self._key, self._limit, cost, 0, True, timeout)))
 
     def reset(self, *, timeout: Seconds | None = None) -> None:
-        """Delete the counted calls, so that the whole burst is available."""
+        """Delete the counted calls, so that the whole burst is available.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
         self._run(self._core.rate_reset(self._key, timeout))
 
     def __enter__(self) -> Self:

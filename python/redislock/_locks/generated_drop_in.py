@@ -107,7 +107,11 @@ class Lock(BaseDropIn):
             raise self._target.not_owned("release", native)
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
-        """Add seconds to the lease, or replace it."""
+        """Add seconds to the lease, or replace it.
+
+        Raises:
+            OutcomeUnknownError: the time may have been added. If you repeat the call, it can be added twice.
+        """
         self._check("extend")
         return self.do_extend(additional_time, replace_ttl)
 

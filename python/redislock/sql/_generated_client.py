@@ -58,7 +58,7 @@ class Client(BaseClient):
     Args:
         database: the application's SQLAlchemy engine, which the client neither changes nor closes. Or a URL:
             ``postgresql://user:password@host:5432/database`` or ``sqlite:///file.db``.
-        timeout: total time of a call, including retries and reconnects.
+        timeout: total time of a call, including retries and reconnects. All durations are in seconds.
         history_limit: number of changes to keep in the history of an account; 0: no history.
         idempotency_ttl: how long the result of a request with an idempotency key is stored.
         floor: the lowest balance that withdrawals may leave, from -(10^15-1) to 0. If it is negative, it is a
@@ -120,7 +120,10 @@ class Client(BaseClient):
 
         Several processes may call this at the same time.
 
+        Durations are in seconds.
+
         Raises:
+            OutcomeUnknownError: the tables may have been created. You can repeat the call.
             SchemaError: a table has another schema version, or other columns. Nothing was changed.
         """
         call = self._make_call(_migration.migrate, timeout)
@@ -142,11 +145,15 @@ class Client(BaseClient):
             user: the account.
             balance: the new balance, in the smallest unit of the currency. It may be negative.
             if_missing: leave an existing account as it is.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
             connection: your transaction.
 
         Returns:
             A result with the balance. Its field `created` is true if there was no such account.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         name, number = check_name("user", user), check_balance(balance)
         if if_missing:
@@ -160,7 +167,11 @@ class Client(BaseClient):
     ) -> None:
         """Set the balances of several accounts and clear their histories, in one transaction.
 
+        Durations are in seconds.
+
         Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
             TimeoutError: a row was locked for longer than `lock_wait`. Nothing was changed.
         """
         checked = {check_name("user", user): check_balance(balance) for user, balance in balances.items()}
@@ -185,8 +196,14 @@ class Client(BaseClient):
     ) -> Result:
         """Add to the balance in one UPDATE. The arguments are those of `withdraw`.
 
+        Durations are in seconds.
+
         Returns:
             A result with status ``ok``, ``missing``, ``overflow`` or ``lock_busy``.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `idempotency_key`.
         """
         request = self._make_request(
             {user: check_amount(amount)}, "deposit", idempotency_key, idempotency_ttl
@@ -195,7 +212,14 @@ class Client(BaseClient):
         return self._get_result(call, connection, [user], request.changes)
 
     def deposit_naive(self, user: str | int, amount: int, *, timeout: Seconds | None = None) -> Result:
-        """Read the balance, add in Python, and write it. Loses updates; for comparison only."""
+        """Read the balance, add in Python, and write it. Loses updates; for comparison only.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
         request = self._make_request({user: check_amount(amount)}, "deposit_naive", None, None)
         call = self._make_change(read_then_write, request, timeout)
         return self._get_result(call, None, [user], request.changes)
@@ -224,13 +248,13 @@ class Client(BaseClient):
                 "atomic", the fastest.
             idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
                 nothing and returns the first result, with ``replayed=True``.
-            idempotency_ttl: how long this result is stored. The call takes at most half of this time.
+            idempotency_ttl: how many seconds this result is stored. The call takes at most half of this time.
                 Default: the client's `idempotency_ttl`.
             floor: the lowest balance that this withdrawal may leave. Default: the client's `floor`.
             max_retries: maximum number of further attempts after a conflict with other callers.
-            wait: how long to wait for a locked row. Default: the client's `lock_wait`.
-            lease: how long the transaction may be idle. Default: the client's `lock_lease`.
-            timeout: total time of the call.
+            wait: how many seconds to wait for a locked row. Default: the client's `lock_wait`.
+            lease: how many seconds the transaction may be idle. Default: the client's `lock_lease`.
+            timeout: total time of the call, in seconds.
             connection: your transaction. Only for the strategies "atomic" and "for_update".
 
         Returns:
@@ -239,6 +263,7 @@ class Client(BaseClient):
 
         Raises:
             OutcomeUnknownError: the commit got no reply. With a key, the client first repeats the request.
+                It may have been applied. Repeat the call only with the same `idempotency_key`.
         """
         self._check_strategy(strategy, idempotency_key, connection)
         changes = {user: -check_amount(amount)}
@@ -257,23 +282,48 @@ class Client(BaseClient):
     def withdraw_for_update(
         self, user: str | int, amount: int, **options: Unpack[ForUpdate[Connection]]
     ) -> Result:
-        """Lock the row with SELECT ... FOR UPDATE, then subtract. See `withdraw` for the arguments."""
+        """Lock the row with SELECT ... FOR UPDATE, then subtract. See `withdraw` for the arguments.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `idempotency_key`.
+        """
         return self.withdraw(user, amount, strategy="for_update", **options)
 
     def withdraw_version(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
-        """Subtract if the row still has the version that was read. See `withdraw` for the arguments."""
+        """Subtract if the row still has the version that was read. See `withdraw` for the arguments.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `idempotency_key`.
+        """
         return self.withdraw(user, amount, strategy="version", **options)
 
     def withdraw_atomic(self, user: str | int, amount: int, **options: Unpack[Atomic[Connection]]) -> Result:
-        """Subtract with an UPDATE that also checks the balance. See `withdraw` for the arguments."""
+        """Subtract with an UPDATE that also checks the balance. See `withdraw` for the arguments.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `idempotency_key`.
+        """
         return self.withdraw(user, amount, strategy="atomic", **options)
 
     def withdraw_serializable(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
-        """Subtract in a SERIALIZABLE transaction, with retries. See `withdraw` for the arguments."""
+        """Subtract in a SERIALIZABLE transaction, with retries. See `withdraw` for the arguments.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
+                `idempotency_key`.
+        """
         return self.withdraw(user, amount, strategy="serializable", **options)
 
     def withdraw_naive(self, user: str | int, amount: int, **options: Unpack[Naive]) -> Result:
-        """Read the balance, subtract in Python, and write it. Loses updates; for comparison only."""
+        """Read the balance, subtract in Python, and write it. Loses updates; for comparison only.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
         return self.withdraw(user, amount, strategy="naive", **options)
 
     def transfer(
@@ -295,8 +345,8 @@ class Client(BaseClient):
             amount: in the smallest unit of the currency.
             idempotency_key: a unique name for this transfer. A second call with the same key moves nothing
                 and returns the first result, with ``replayed=True``. `outcome` finds it for both accounts.
-            idempotency_ttl: how long this result is stored. Default: the client's `idempotency_ttl`.
-            timeout: total time of the call.
+            idempotency_ttl: how many seconds this result is stored. Default: the client's `idempotency_ttl`.
+            timeout: total time of the call, in seconds.
             connection: your transaction.
 
         Returns:
@@ -305,6 +355,7 @@ class Client(BaseClient):
 
         Raises:
             OutcomeUnknownError: the commit got no reply. With a key, the client first repeats the request.
+                It may have been applied. Repeat the call only with the same `idempotency_key`.
         """
         changes = transfer_changes(check_name("source", source), check_name("target", target), amount)
         request = self._make_request(changes, "transfer", idempotency_key, idempotency_ttl)
@@ -347,6 +398,12 @@ class Client(BaseClient):
         """Delete the account and its history; the status is ``ok``, ``missing`` or ``lock_busy``.
 
         The stored results of requests with an idempotency key remain until they expire.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
         """
         call = self._make_call(partial(_accounts.delete, user=check_name("user", user)), timeout)
         return self._get_result(call, connection, [user], {})
