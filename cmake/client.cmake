@@ -9,13 +9,13 @@ target_compile_features(redislock_client PUBLIC cxx_std_20)
 # types/error.hpp could collide with their own.
 set(public "${PROJECT_BINARY_DIR}/public")
 target_include_directories(redislock_client INTERFACE "${public}")
-foreach(header client/client accounts/account types/amount types/clock types/defaults types/error types/keys
-    types/result types/status)
+foreach(header client/client client/change_result accounts/account types/amount types/clock types/defaults
+    types/error types/keys types/result types/status)
   set(original "${PROJECT_SOURCE_DIR}/src/${header}.hpp")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${original}")
   file(READ "${original}" text)
   string(REPLACE "#include \"" "#include \"redislock/" text "${text}")
-  string(REPLACE "client/" "" copy "${header}")
+  string(REPLACE "client/client" "client" copy "${header}")
   file(CONFIGURE OUTPUT "${public}/redislock/${copy}.hpp" @ONLY
     CONTENT "// Generated from src/${header}.hpp. Do not edit.\n@text@")
 endforeach()

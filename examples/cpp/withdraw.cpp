@@ -21,9 +21,10 @@ T value_of(redislock::result<T> result) {
 int drain(const client& bank, decltype(&client::withdraw_lua) withdraw) {
     int paid = 0;
     for (;;) {
-        const status outcome = value_of((bank.*withdraw)("alice", 3, {.memo = "C++"})).status;
-        if (outcome == status::ok) paid += 3;
-        if (outcome == status::insufficient || outcome == status::missing) return paid;
+        const auto outcome = (bank.*withdraw)("alice", 3, {.memo = "C++"});
+        if (outcome) paid += 3;
+        if (outcome.error_code()) throw std::runtime_error(outcome.reason());
+        if (outcome.status() == status::insufficient || outcome.status() == status::missing) return paid;
         // After the other statuses, such as conflict or lock_busy, nothing has changed.
     }
 }
@@ -32,7 +33,8 @@ int drain(const client& bank, decltype(&client::withdraw_lua) withdraw) {
 
 int main(int count, char** arguments) try {
     const client bank = value_of(client::open(count > 1 ? arguments[1] : "redis://localhost"));
-    value_of(bank.init("alice", 1000, {.if_missing = true}));
+    const auto opened = bank.init("alice", 1000, {.if_missing = true});
+    if (!opened) throw std::runtime_error(opened.reason());
 
     auto lua = std::async(std::launch::async, drain, bank, &client::withdraw_lua);
     auto lock = std::async(std::launch::async, drain, bank, &client::withdraw_lock);

@@ -93,27 +93,27 @@ result<client> client::open(std::string_view url, const client_settings& setting
     return client(std::make_shared<state>(state{rules, server->timeout, std::move(driver)}));
 }
 
-result<receipt> client::init(text user, whole_number balance, init_options options) const {
+change_result client::init(text user, whole_number balance, init_options options) const {
     const auto call = state_->to_call(user, balance, {}, "balance");
     if (!call) return call.error();
     return state_->run(&accounts::init, call->settings, call->change, options.if_missing, 0);
 }
 
-result<receipt> client::withdraw(strategy chosen, text user, whole_number value,
-                                 const change_options& options) const {
+change_result client::withdraw(strategy chosen, text user, whole_number value,
+                               const change_options& options) const {
     auto call = state_->to_call(user, value, options, "amount", allowed::payment);
     if (!call) return call.error();
     const auto function = accounts::prepare_withdrawal(call->settings, call->change, chosen);
     return function ? state_->run(*function, call->settings, call->change) : function.error();
 }
 
-result<receipt> client::deposit(text user, whole_number value, const change_options& options) const {
+change_result client::deposit(text user, whole_number value, const change_options& options) const {
     const auto call = state_->to_call(user, value, options, "amount", allowed::payment);
     return call ? state_->run(&accounts::deposit, call->settings, call->change) : call.error();
 }
 
-result<receipt> client::transfer(text source, text target, whole_number value,
-                                 const change_options& options) const {
+change_result client::transfer(text source, text target, whole_number value,
+                               const change_options& options) const {
     const auto from = state_->to_call(source, value, options, "amount", allowed::payment);
     const auto to = state_->to_call(target);
     if (!from || !to) return from ? to.error() : from.error();
@@ -123,7 +123,7 @@ result<receipt> client::transfer(text source, text target, whole_number value,
     if (auto sorted = accounts::sort_budgets(request.budgets); !sorted) return sorted.error();
     const auto moved = state_->run(&accounts::move, from->settings, request);
     if (!moved) return moved.error();
-    return static_cast<const receipt&>(*moved);
+    return result<receipt>(static_cast<const receipt&>(*moved));
 }
 
 result<std::optional<amount>> client::balance(text user) const {

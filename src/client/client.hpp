@@ -7,6 +7,7 @@
 #include <variant>
 
 #include "accounts/account.hpp"
+#include "client/change_result.hpp"
 
 namespace redislock {
 
@@ -35,6 +36,7 @@ struct client_settings {
 
 struct change_options {
     /// A unique name for this change. A second call with it changes nothing and returns the first result.
+    /// The server remembers it for one day.
     std::optional<std::string> idempotency_key = {};
     whole_number floor = 0;  ///< the lowest balance that may be left: -500 is a credit limit of 500
     std::string memo = {};   ///< a note for the history, at most 256 bytes
@@ -47,9 +49,8 @@ struct init_options {
 
 /// All methods are thread-safe, and copies share the connections. Do not use a client after a fork.
 ///
-/// Amounts are in the smallest unit, like cents, from 1 to 10^15-1. Texts are UTF-8. A refusal, such as
-/// status::insufficient, is a receipt. After errc::invalid_argument, nothing was sent. After an error for
-/// which `is_unknown_outcome` is true, the change may have been applied.
+/// Amounts are in the smallest unit, like cents, from 1 to 10^15-1. Texts are UTF-8. The result of a change
+/// is true only for status::ok; see `change_result`. After errc::invalid_argument, nothing was sent.
 class client {
 public:
     using text = std::string_view;
@@ -58,25 +59,25 @@ public:
     static result<client> open(std::string_view url, const client_settings& settings = {});
 
     /// Creates an account. If it exists, overwrites its balance and clears its history.
-    result<receipt> init(text user, whole_number balance, init_options options = {}) const;
+    change_result init(text user, whole_number balance, init_options options = {}) const;
 
     /// Withdraws with one script.
-    result<receipt> withdraw_lua(text user, whole_number value, const change_options& options = {}) const {
+    change_result withdraw_lua(text user, whole_number value, const change_options& options = {}) const {
         return withdraw(strategy::lua, user, value, options);
     }
     /// Withdraws while it holds the account's lock.
-    result<receipt> withdraw_lock(text user, whole_number value, const change_options& options = {}) const {
+    change_result withdraw_lock(text user, whole_number value, const change_options& options = {}) const {
         return withdraw(strategy::lock, user, value, options);
     }
     /// Withdraws with WATCH, and starts again after a conflict.
-    result<receipt> withdraw_watch(text user, whole_number value, const change_options& options = {}) const {
+    change_result withdraw_watch(text user, whole_number value, const change_options& options = {}) const {
         return withdraw(strategy::watch, user, value, options);
     }
 
-    result<receipt> deposit(text user, whole_number value, const change_options& options = {}) const;
+    change_result deposit(text user, whole_number value, const change_options& options = {}) const;
     /// Changes both accounts, or neither. The receipt has neither `balance` nor `amount`.
-    result<receipt> transfer(text source, text target, whole_number value,
-                             const change_options& options = {}) const;
+    change_result transfer(text source, text target, whole_number value,
+                           const change_options& options = {}) const;
 
     /// Empty if the account does not exist.
     result<std::optional<amount>> balance(text user) const;
@@ -88,8 +89,8 @@ public:
 private:
     struct state;
     explicit client(std::shared_ptr<state> shared) : state_(std::move(shared)) {}
-    result<receipt> withdraw(strategy chosen, text user, whole_number value,
-                             const change_options& options) const;
+    change_result withdraw(strategy chosen, text user, whole_number value,
+                           const change_options& options) const;
 
     std::shared_ptr<state> state_;
 };

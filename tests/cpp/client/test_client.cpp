@@ -13,10 +13,13 @@ constexpr std::string_view url = "memory://?timeout=120";
 constexpr std::array withdrawals{&client::withdraw_lua, &client::withdraw_lock, &client::withdraw_watch};
 
 // "ok 70", "=ok 70" if it is replayed, or "code: message".
-std::string show(const result<receipt>& outcome) {
-    if (!outcome) return std::string(to_string(outcome.error().code)) + ": " + outcome.error().message;
-    return (outcome->replayed ? "=" : "") + std::string(to_string(outcome->status)) +
-           (outcome->balance ? " " + std::to_string(*outcome->balance) : "");
+std::string show(const change_result& outcome) {
+    EXPECT_EQ(static_cast<bool>(outcome), outcome.reason() == "ok");
+    if (const auto code = outcome.error_code())
+        return std::string(to_string(*code)) + ": " + outcome.reason();
+    const receipt details = *outcome.receipt();
+    return (details.replayed ? "=" : "") + outcome.reason() +
+           (details.balance ? " " + std::to_string(*details.balance) : "");
 }
 
 template <class T>
@@ -27,6 +30,12 @@ testing::AssertionResult refuses(const result<T>& outcome, std::string_view word
         message.find(words) != std::string::npos)
         return testing::AssertionSuccess();
     return testing::AssertionFailure() << to_string(code) << ": " << message;
+}
+
+testing::AssertionResult refuses(const change_result& outcome, std::string_view words) {
+    const auto code = outcome.error_code();
+    if (outcome || !code) return testing::AssertionFailure() << "accepted";
+    return refuses(result<done>(*code, outcome.reason()), words);
 }
 
 struct client_test : testing::Test {
@@ -56,10 +65,39 @@ TEST_F(client_test, each_strategy_withdraws_once_and_does_not_overdraw) {
         EXPECT_EQ(show(bank.init("alice", 100)), "ok 100");
         EXPECT_EQ(show((bank.*withdraw)("alice", 30, {.idempotency_key = "order-1"})), "ok 70");
         EXPECT_EQ(show((bank.*withdraw)("alice", 30, {.idempotency_key = "order-1"})), "=ok 70");
-        EXPECT_EQ((bank.*withdraw)("alice", 31, {.idempotency_key = "order-1"}).error().code,
+        EXPECT_EQ((bank.*withdraw)("alice", 31, {.idempotency_key = "order-1"}).error_code(),
                   errc::idempotency_mismatch);
         EXPECT_EQ(show((bank.*withdraw)("alice", 71, {})), "insufficient 70");
         EXPECT_EQ(show((bank.*withdraw)("alice", 71, {.floor = -1})), "ok -1");
+    }
+}
+
+TEST_F(client_test, a_refused_change_is_false) {
+    for (const auto withdraw : withdrawals) EXPECT_FALSE((bank.*withdraw)("alice", 101, {}));
+    EXPECT_FALSE(bank.deposit("nobody", 1));
+    EXPECT_FALSE(bank.transfer("alice", "bob", 101));
+}
+
+TEST(change_result, is_true_only_for_ok_and_names_each_status) {
+    for (std::size_t i = 0; i < status_count; ++i) {
+        receipt details;
+        details.status = static_cast<status>(i);
+        const change_result outcome{result<receipt>(details)};
+        EXPECT_EQ(static_cast<bool>(outcome), details.status == status::ok);
+        EXPECT_EQ(outcome.status(), details.status);
+        EXPECT_EQ(outcome.reason(), to_string(details.status));
+        EXPECT_FALSE(outcome.error_code() || outcome.outcome_unknown());
+    }
+}
+
+TEST(change_result, describes_an_error) {
+    for (const errc code : {errc::timed_out, errc::outcome_unknown, errc::not_replicated,
+                            errc::partly_applied, errc::protocol}) {
+        const change_result outcome{error{code, "the cause"}};
+        EXPECT_FALSE(outcome || outcome.status() || outcome.receipt());
+        EXPECT_EQ(outcome.error_code(), code);
+        EXPECT_EQ(outcome.reason(), "the cause");
+        EXPECT_EQ(outcome.outcome_unknown(), code != errc::timed_out);
     }
 }
 
@@ -161,9 +199,9 @@ TEST_F(client_test, threads_share_it_and_lose_no_money) {
     for (std::size_t i = 0; i < 6; ++i) {
         threads.emplace_back([&, withdraw = withdrawals[i % 3]] {
             for (int round = 0; round < 30; ++round) {
-                EXPECT_EQ(bank.deposit("alice", 2)->status, status::ok);
-                if ((bank.*withdraw)("alice", 3, {})->status == status::ok) paid += 3;
-                EXPECT_TRUE(bank.transfer("alice", "bob", 1));
+                EXPECT_TRUE(bank.deposit("alice", 2));
+                if ((bank.*withdraw)("alice", 3, {})) paid += 3;
+                EXPECT_EQ(bank.transfer("alice", "bob", 1).error_code(), std::nullopt);
             }
         });
     }
