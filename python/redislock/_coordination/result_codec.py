@@ -77,9 +77,17 @@ def encode(value: Any, hint: Any) -> bytes:
     Raises an error if the result cannot be stored, or not restored with this annotation.
     """
     text, classes = _dump(value)
-    if classes and Counter(_dump(decode(text, hint))[1]) != Counter(classes):
-        names = ", ".join(sorted({each.__qualname__ for each in classes}))
+    if not classes:
+        return text
+    restored = decode(text, hint)
+    names = ", ".join(sorted({each.__qualname__ for each in classes}))
+    if Counter(_dump(restored)[1]) != Counter(classes):
         raise TypeError(f"no return annotation tells how to restore {names}")
+    if any(map(_is_model, classes)) and not _is_same(value, restored):
+        raise TypeError(
+            f"{names} would be restored with other values, for example because a validator converts a field "
+            "again, or a field is excluded or private; return a dict or a dataclass"
+        )
     return text
 
 
@@ -173,13 +181,40 @@ def _find_classes(value: Any) -> list[type]:
     if _is_model(kind):
         found, value = [_without_parameters(kind)], dict(value)
     elif dataclasses.is_dataclass(kind):
-        found, value = [kind], {each.name: getattr(value, each.name) for each in dataclasses.fields(kind)}
+        found, value = [kind], _content_of(value)
     if isinstance(value, dict):
         value = [*value, *value.values()]
     if isinstance(value, (list, tuple, set, frozenset)):
         for each in value:
             found += _find_classes(each)
     return found
+
+
+# ---- comparing
+
+
+def _is_same(value: Any, restored: Any) -> bool:
+    """Compare field by field, because a class's own ``==`` can ignore fields, or compare identities."""
+    value, restored = _content_of(value), _content_of(restored)
+    if isinstance(value, dict) and isinstance(restored, dict):
+        return value.keys() == restored.keys() and all(_is_same(value[key], restored[key]) for key in value)
+    if isinstance(value, (list, tuple)) and isinstance(restored, (list, tuple)):
+        return len(value) == len(restored) and all(map(_is_same, value, restored))
+    if isinstance(value, (float, Decimal, datetime)) and type(value) is type(restored):
+        # `==` is false for NaN, and for a time in the hour that repeats when summer time ends.
+        return str(value) == str(restored) or value == restored
+    return bool(value == restored)
+
+
+def _content_of(value: Any) -> Any:
+    """Return the attributes of a model or dataclass by name, and any other value as it is."""
+    kind = type(value)
+    if _is_model(kind):
+        fields = {name: vars(value).get(name) for name in kind.model_fields}
+        return fields | (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
+    if dataclasses.is_dataclass(kind):
+        return {each.name: getattr(value, each.name) for each in dataclasses.fields(kind)}
+    return value
 
 
 # ---- restoring

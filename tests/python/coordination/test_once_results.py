@@ -13,6 +13,7 @@ import math
 import pathlib
 import typing
 import uuid
+import zoneinfo
 
 import pytest
 
@@ -315,6 +316,63 @@ def test_result_that_could_not_be_restored_is_not_stored(client, once, value, hi
     assert "secret" not in caplog.text
     with pytest.raises(TypeError, match="could not be stored"):
         once.run(work)
+
+
+class Price(pydantic.BaseModel):
+    cents: typing.Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)]
+
+
+class Fee(pydantic.BaseModel, extra="allow"):
+    excluded: int = pydantic.Field(default=0, exclude=True)
+    rounded: typing.Annotated[int, pydantic.PlainSerializer(lambda cents: cents // 10_000 * 10_000)] = 0
+    price: Price | None = None
+    _private: int = 0
+
+
+PRIVATE_FEE = Fee()
+PRIVATE_FEE._private = 5000
+
+CHANGED = {
+    "validator": (Price(cents=50), "Price"),
+    "in a dict": ({"tee": (Price(cents=50),)}, "dict[str, tuple[Price]]"),
+    "in a dataclass": (Page([Price(cents=50)]), "Page[Price]"),
+    "in a model": (Fee(price=Price(cents=50)), "Fee"),
+    "excluded": (Fee(excluded=5000), "Fee"),
+    "serializer": (Fee(rounded=5000), "Fee"),
+    "extra": (Fee(file=pathlib.Path("5000")), "Fee"),
+    "private": (PRIVATE_FEE, "Fee"),
+}
+
+
+@pytest.mark.parametrize(("value", "hint"), CHANGED.values(), ids=CHANGED)
+def test_model_that_would_be_restored_with_other_values_is_not_stored(client, once, value, hint, caplog):
+    assert once.run(returning(client, value, hint)) == (value, True)
+    reason = caplog.text.partition("cannot be stored")[2]
+    assert "validator" in reason
+    assert "5000" not in reason
+    with pytest.raises(TypeError, match="could not be stored"):
+        once.run(returning(client, "a second run", hint))
+
+
+@dataclasses.dataclass(eq=False)
+class Sensor:
+    number: int
+
+
+class Reading(pydantic.BaseModel):
+    unit: typing.Annotated[str, pydantic.AfterValidator(lambda text: text.upper())]
+    value: float
+    at: dt.datetime
+    sensor: Sensor
+
+
+def test_model_with_the_same_values_is_stored_even_if_it_is_not_equal(client, once):
+    repeated_hour = dt.datetime(2026, 10, 25, 2, 30, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
+    reading = Reading(unit="k", value=math.nan, at=repeated_hour, sensor=Sensor(1))
+    work = returning(client, reading, "Reading")
+    assert once.run(work).ran
+    found = once.run(work)
+    assert (found.value.model_dump_json(), found.ran) == (reading.model_dump_json(), False)
 
 
 @dataclasses.dataclass
