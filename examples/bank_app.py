@@ -11,6 +11,8 @@
 The database must exist. Missing tables are created. /withdraw uses the strategy `atomic`. /withdraw_naive has
 no protection: it loses updates. To see this, run locust/service.py with `--withdraw-path /withdraw_naive`,
 and then with `--withdraw-path /withdraw`.
+
+This example has no login: everybody can change every account.
 """
 
 import os

@@ -13,6 +13,8 @@
 
 locust/service.py puts load on it. /withdraw_naive and orders with the strategy `naive` have no protection:
 they lose updates.
+
+This example has no login: everybody can change every account.
 """
 
 import uuid
@@ -20,7 +22,19 @@ from typing import Annotated, Literal
 
 from fastapi import HTTPException, Path, Query
 from fastapi.responses import JSONResponse
-from fastapi_app import Amount, AppClient, Key, Text, User, app, balance, field, to_response, withdraw_lock
+from fastapi_app import (
+    Amount,
+    AppClient,
+    Key,
+    Text,
+    User,
+    app,
+    balance,
+    field,
+    request_id,
+    to_response,
+    withdraw_lock,
+)
 
 from redislock.demos.bank.plan import BUILT_IN
 from redislock.demos.bank.run import create_accounts
@@ -35,12 +49,12 @@ Strategy = Literal["lua", "lock", "watch", "naive"]
 
 @app.post("/deposit")
 async def deposit(client: AppClient, user: User, amount: Amount, key: Key = None) -> JSONResponse:
-    return to_response(await client.deposit(user, amount, idempotency_key=key))
+    return to_response(await client.deposit(user, amount, idempotency_key=request_id(user, key)))
 
 
 @app.post("/withdraw")
 async def withdraw(client: AppClient, user: User, amount: Amount, key: Key = None) -> JSONResponse:
-    return to_response(await client.withdraw(user, amount, idempotency_key=key))
+    return to_response(await client.withdraw(user, amount, idempotency_key=request_id(user, key)))
 
 
 @app.post("/withdraw_naive")
@@ -85,8 +99,10 @@ async def stock(client: AppClient, sku: SkuInQuery) -> dict[str, int]:
 async def order(
     client: AppClient,
     sku: Sku,
+    user: Annotated[str, field(Text, "userId", "user", default="guest", min_length=1, max_length=200)],
     strategy: Annotated[Strategy, field(Strategy, "strategy", default="lua")],
     key: Key = None,
 ) -> JSONResponse:
-    """Order one unit. The order's id is the Idempotency-Key, else random."""
-    return to_response(await client.stock(sku).order(1, key or uuid.uuid4().hex, strategy=strategy))
+    """Order one unit. Without an Idempotency-Key, the order's id is random."""
+    order_id = request_id(user, key) or uuid.uuid4().hex
+    return to_response(await client.stock(sku).order(1, order_id, strategy=strategy))

@@ -14,7 +14,10 @@ requests. demo_app.py adds more of them, for load tests.
 
 A withdrawal returns the result of the client as JSON, with a matching HTTP status code. 503 means that
 nothing was changed. 504 means that the outcome is unknown: with an Idempotency-Key, send the same request
-again; it is applied once.
+again; it is applied once. A repeated key proves nothing about the rest of a request: a shop must deliver the
+same goods again, never new ones.
+
+This example has no login: everybody can change every account.
 
 The environment variables are those of all clients, such as REDISLOCK_URL and REDISLOCK_PREFIX. KEY_PREFIX and
 MAX_RETRIES are short names of REDISLOCK_PREFIX and REDISLOCK_MAX_RETRIES. They win if both are set.
@@ -144,17 +147,22 @@ async def balance(client: AppClient, user: UserInQuery) -> dict[str, int]:
 
 @app.post("/withdraw_watch")
 async def withdraw_watch(client: AppClient, user: User, amount: Amount, key: Key = None) -> JSONResponse:
-    return to_response(await client.withdraw_watch(user, amount, idempotency_key=key))
+    return to_response(await client.withdraw_watch(user, amount, idempotency_key=request_id(user, key)))
 
 
 @app.post("/withdraw_lua")
 async def withdraw_lua(client: AppClient, user: User, amount: Amount, key: Key = None) -> JSONResponse:
-    return to_response(await client.withdraw_lua(user, amount, idempotency_key=key))
+    return to_response(await client.withdraw_lua(user, amount, idempotency_key=request_id(user, key)))
 
 
 @app.post("/withdraw_lock")
 async def withdraw_lock(client: AppClient, user: User, amount: Amount, key: Key = None) -> JSONResponse:
-    return to_response(await client.withdraw_lock(user, amount, idempotency_key=key))
+    return to_response(await client.withdraw_lock(user, amount, idempotency_key=request_id(user, key)))
+
+
+def request_id(user: str, key: str | None) -> str | None:
+    """Keep a user's Idempotency-Key apart from the ids of other users, and of the application itself."""
+    return None if key is None else f"web:{user}:{key}"
 
 
 def to_response(result: redislock.Result) -> JSONResponse:

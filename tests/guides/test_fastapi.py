@@ -50,6 +50,12 @@ def test_simultaneous_requests_are_charged_once(serve, bank):
     assert bank.balance("alice") == 4010
 
 
+def test_customer_cannot_use_up_the_id_of_a_fee(serve, bank):
+    assert pay(serve()[1], 990, "fee-2027-01").status_code == 200
+    assert bank.withdraw("alice", 990, idempotency_key="fee-2027-01")
+    assert bank.balance("alice") == 5000 - 2 * 990
+
+
 def test_refusals(serve, bank):
     _, url = serve()
     assert [pay(url, 6000).status_code for _ in range(2)] == [409, 409]

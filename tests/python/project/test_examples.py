@@ -162,6 +162,15 @@ def test_idempotency_key_header(web, bank, strategy):
     assert bank.balance("eve") == 7
 
 
+@only_demo_app
+@pytest.mark.parametrize("path", ["/deposit", "/withdraw", *(f"/withdraw_{each}" for each in STRATEGIES)])
+def test_customer_cannot_use_up_the_id_of_a_fee(web, bank, user, path):
+    bank.init(user, 10)
+    response = web.post(path, json={"user": user, "amount": 3}, headers={"Idempotency-Key": "fee-2027-01"})
+    assert bank.withdraw(user, 3, idempotency_key="fee-2027-01")
+    assert bank.balance(user) == response.json()["balance"] - 3
+
+
 def test_busy_lock_is_503_with_retry_after(web, bank, server):
     bank.init("joe", 10)
     with redis.Redis.from_url(server.url) as raw:
@@ -248,7 +257,8 @@ def test_stock_and_orders(web, bank):
     headers = {"Idempotency-Key": "order-1"}
     orders = [web.post("/order", json={"sku": "lamp"}, headers=headers).json() for _ in range(2)]
     assert [each["replayed"] for each in orders] == [False, True]
-    assert bank.outcome(bank.stock("lamp"), "order-1")
+    assert bank.outcome(bank.stock("lamp"), "web:guest:order-1")
+    assert web.post("/order?sku=lamp&user=eve", headers=headers).json()["status"] == "insufficient"
     assert web.get("/stock?sku=lamp").json() == {"level": 0}
     refused = web.post("/order?sku=lamp")
     assert (refused.status_code, refused.json()["status"]) == (409, "insufficient")
