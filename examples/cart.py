@@ -3,6 +3,9 @@
 The payment provider reports the result with a webhook, which can arrive late and more than once. Create the
 payment with the order's id as the provider's idempotency key, so that two browser tabs cannot pay twice.
 
+The shop creates the id, and stores the items with it. If the browser chooses a key, the id is
+f"order:{customer}:{key}". Ship once for each id, however often the answer is "ordered".
+
 Connects to REDISLOCK_URL, else to localhost:6379, where `redislock serve` starts a server.
 """
 
@@ -26,7 +29,8 @@ def check_out(order: str, items: dict[str, int]) -> str:
     """
     reservation = client.reserve(stocks_of(items), order, hold=TIME_TO_PAY)
     result = reservation.result
-    if result.replayed and result.state == "reserved":  # the customer is back, and needs time to pay
+    if result.replayed and result.state == "reserved":
+        # The customer is back, and needs time to pay. This delivers nothing new: it is the same order.
         result = reservation.extend(TIME_TO_PAY)
     match result.state:
         case "reserved":
@@ -45,6 +49,7 @@ def on_payment(order: str, items: dict[str, int], event: str) -> str:
     """Handle a webhook of the payment provider. A second webhook for the same payment changes nothing.
 
     It gets the same answer, so return money with the order's id as the provider's idempotency key.
+    `items` are all items of the order, as the shop has stored them.
     """
     if event not in ("paid", "abandoned"):  # after "declined", the customer can still pay with another card
         return "ignored"

@@ -14,6 +14,7 @@ import redislock
 from redislock._client.base import BaseClient
 
 DAY = 86_400
+LONGEST_HOLD = 600  # seconds, of the `with` blocks on all pages
 TOP = Path(__file__).parents[2]
 
 
@@ -78,7 +79,11 @@ class Recipes:
             try:
                 exec(code, dict(self.names))
             except redislock.ReservationError as error:
-                if error.result.state != "confirmed":
+                if error.result.state == "reserved":  # by the killed process, so repeat it after `hold`
+                    self.pass_time(LONGEST_HOLD + 1)
+                    self._ids = itertools.count(first_id)
+                    exec(code, dict(self.names))
+                elif error.result.state != "confirmed":
                     raise
 
         attempt()

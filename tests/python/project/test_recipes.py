@@ -76,12 +76,32 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
 
 
 def test_first_deposit_counts_once_if_its_webhook_returns_after_days(recipes):
-    deposit = next(each for each in PAGES["credits"] if each.startswith("client.deposit("))
+    deposit = next(each for each in PAGES["credits"] if "client.deposit(" in each)
     for each in PAGES["credits"][: PAGES["credits"].index(deposit) + 1]:
         recipes.run(each)
     recipes.pass_time(29 * DAY)
     recipes.run(deposit)
-    assert recipes.names["client"].balance("acme") == 6000
+    assert recipes.names["client"].balance(recipes.names["customer"]) == 6000
+
+
+def test_first_deposit_raises_if_it_is_not_credited(recipes):
+    without_account = [each for each in PAGES["credits"] if not each.startswith("client.init(")]
+    with pytest.raises(RuntimeError, match="not credited: missing"):
+        recipes.run("\n".join(without_account))
+
+
+@pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])
+def test_sale_needs_different_accounts(recipes, client, buyer, seller):
+    recipes.names["FEES"] = "fees"
+    recipes.run(next(each for each in PAGES["credits"] if each.startswith("def sell")))
+    with pytest.raises(ValueError, match="different accounts"):
+        recipes.names["sell"](buyer, seller, "sale")
+
+
+def test_another_time_zone_begins_a_new_allowance(client):
+    zones = ("UTC", "UTC", "Asia/Tokyo")
+    allowed = [client.quota("mails", 1, per="year", tz=each).acquire().allowed for each in zones]
+    assert allowed == [True, False, True]
 
 
 # --- credits.md: reserve_up_to ----------------------------------------------------------------------
@@ -119,13 +139,13 @@ def test_order_that_has_ended_gets_nothing_more(recipes, client, up_to, amount, 
     assert recipes.names["reserve_up_to"](amount, [stock], "req") == (0, "cancelled")
 
 
-@pytest.mark.parametrize("call", [1, 2])
-def test_repetition_of_a_killed_request_gets_the_whole_hold(recipes, client, up_to, call):
+@pytest.mark.parametrize(("call", "first"), [(1, (60, "reserved")), (2, (0, "running"))])
+def test_reservation_of_a_killed_request_stays_until_its_hold_ends(recipes, client, up_to, call, first):
     recipes.kill_after(call, up_to)
+    assert up_to() == first
     recipes.pass_time(100)
-    assert [up_to(), up_to(), up_to("other")] == [(60, "reserved"), (60, "reserved"), (0, "insufficient")]
-    assert client.outcome("key", "req").expires_in > 100
-    recipes.pass_time(121)
+    assert [up_to(), up_to("other")] == [(0, "running"), (0, "insufficient")]
+    recipes.pass_time(21)
     assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
 
 
@@ -133,12 +153,12 @@ def test_repetition_can_be_killed_after_each_of_its_calls(recipes, client, up_to
     up_to()
     for call in range(1, recipes.calls_of(up_to) + 1):
         recipes.kill_after(call, up_to)
-        assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
+        assert (up_to(), client.balance("key")) == ((0, "running"), 440)
 
 
-def test_simultaneous_repetitions_share_one_reservation(client, up_to):
+def test_only_one_of_simultaneous_repetitions_may_work(client, up_to):
     with ThreadPoolExecutor(8) as threads:
-        assert set(threads.map(up_to, ["req"] * 16)) == {(60, "reserved")}
+        assert sorted(threads.map(up_to, ["req"] * 20)) == [(0, "running")] * 19 + [(60, "reserved")]
     assert client.balance("key") == 440
 
 
