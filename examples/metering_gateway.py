@@ -13,32 +13,39 @@ price is known only when the answer ends. Until then, the gateway reserves the h
 three, so concurrent requests cannot spend more than is left. docs/how-to/credits.md explains this, and
 also which names you need on a cluster.
 
-Answers are not stored. After a 409 with "confirmed", a new key asks the model again, and costs again.
+A repeated Idempotency-Key gets 409, because answers are not stored, and the prompt may be a new one.
+
+This example has no login: everybody who knows the name of an account can spend its credits.
 """
 
 import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Annotated
+from dataclasses import dataclass
+from typing import Annotated, Any
+from weakref import WeakSet
 
-from fastapi import Body, Depends, FastAPI, Header, HTTPException, Request
-from fastapi.responses import StreamingResponse
+from fastapi import Body, Depends, FastAPI, Header, Request
+from fastapi.responses import JSONResponse, StreamingResponse
 
+from redislock import Error, ReservationError
 from redislock.asyncio import Client, Quota, Reservation
 
 MAX_TOKENS = 50  # in one answer; a token costs one credit
-MAX_SECONDS = 600  # for one answer; if the gateway crashes, the reserved credits return after this time
+MAX_SECONDS = 600  # for one answer
+HOLD = MAX_SECONDS + 180  # leaves time to confirm; after a crash, the reserved credits return after this time
+
+Key = Annotated[str, Header(alias="Idempotency-Key", min_length=1, max_length=200)]
+Prompt = Annotated[str, Body(embed=True)]
 
 log = logging.getLogger(__name__)
+requests: WeakSet[Any] = WeakSet()  # the tasks that may still have to charge
 
 
+@dataclass
 class Answer:
-    """Counts the tokens that were sent to a client."""
-
-    def __init__(self) -> None:
-        self.sent = 0
-        self.ended = asyncio.Event()
+    sent: int = 0  # tokens
 
 
 async def model(prompt: str) -> AsyncIterator[str]:
@@ -48,68 +55,64 @@ async def model(prompt: str) -> AsyncIterator[str]:
         yield f"{word} "
 
 
-async def charge(reservation: Reservation, answer: Answer) -> None:
-    """Charge for the answer when it has ended. A disconnect cancels the request, but not this task."""
-    await answer.ended.wait()
-    try:
-        if not answer.sent:
-            await reservation.cancel()
-        elif not (result := await reservation.confirm(answer.sent, timeout=60)):  # retries for a minute
-            log.error("%d tokens are not fully charged: %r: %r", answer.sent, reservation, result)
-    except Exception:
-        log.exception("%d tokens may not be charged: %r", answer.sent, reservation)
+def find_budgets(client: Client, api_key: str) -> list[str | Quota]:
+    """Return what limits the requests of an API key. A real gateway looks up its team and organisation."""
+    team = client.quota("team:ml", 100_000, per="day")
+    organisation = client.quota("organisation:acme", 1_000_000, per="month")
+    return [api_key, team, organisation]
 
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    """Create the client. When the application stops, wait for all charges before the client is closed."""
-    async with Client() as app.state.client, asyncio.TaskGroup() as app.state.charges:
+    async with Client() as app.state.client:
         yield
-
-
-def find_budgets(client: Client, api_key: str) -> dict[str | Quota, str]:
-    """Return what limits the requests of an API key. A real gateway looks up its team and organisation."""
-    return {
-        api_key: "key",
-        client.quota("team:ml", 100_000, per="day"): "team",
-        client.quota("organisation:acme", 1_000_000, per="month"): "organisation",
-    }
-
-
-async def reserve(
-    request: Request, api_key: str, key: Annotated[str, Header(alias="Idempotency-Key", min_length=1)]
-) -> AsyncIterator[Answer]:
-    """Reserve the highest price. FastAPI continues after `yield` when the response has ended in any way."""
-    state = request.app.state
-    budgets = find_budgets(state.client, api_key)
-    request_id = f"{api_key}:{key}"  # other members of the team may send the same Idempotency-Key
-    reservation = await state.client.reserve(dict.fromkeys(budgets, MAX_TOKENS), request_id, hold=MAX_SECONDS)
-    if reservation.status == "missing":
-        raise HTTPException(404, "there is no such API key")
-    if reservation.replayed:  # "reserved": the first request is still running; otherwise it was charged
-        raise HTTPException(409, f"this Idempotency-Key was used before: {reservation.result.state}")
-    if not reservation:
-        refused_by = reservation.result.refused_by
-        balance = reservation.result.balances[refused_by]
-        raise HTTPException(402, {"limit": budgets[refused_by], "balance": balance, "needed": MAX_TOKENS})
-    answer = Answer()
-    state.charges.create_task(charge(reservation, answer))
-    try:
-        yield answer
-    finally:
-        answer.ended.set()
+        # uvicorn does not wait for the requests that it cancels at shutdown. They still need the client.
+        await asyncio.gather(*requests, return_exceptions=True)
 
 
 app = FastAPI(title="Metering gateway", lifespan=lifespan)
 
 
+@app.exception_handler(ReservationError)
+async def refuse(_: Request, error: ReservationError) -> JSONResponse:
+    result = error.result
+    if result.replayed:  # "reserved": the first request is still running; otherwise it was charged
+        return JSONResponse({"detail": f"this Idempotency-Key was used before: {result.state}"}, 409)
+    if result.status == "insufficient":
+        limit = result.refused_by.name if isinstance(result.refused_by, Quota) else "key"
+        detail = {"limit": limit, "balance": result.balances[result.refused_by], "needed": MAX_TOKENS}
+        return JSONResponse({"detail": detail}, 402)
+    return JSONResponse({"detail": result.status}, 404 if result.status == "missing" else 503)
+
+
+async def meter(api_key: str, key: Key) -> AsyncIterator[Answer]:
+    """Reserve the highest price. FastAPI continues after `yield` when the response has ended in any way."""
+    requests.add(asyncio.current_task())
+    client, answer = app.state.client, Answer()
+    amounts = dict.fromkeys(find_budgets(client, api_key), MAX_TOKENS)
+    async with client.reserve(amounts, f"ask:{api_key}:{key}", hold=HOLD) as reservation:
+        try:
+            async with asyncio.timeout(MAX_SECONDS):
+                yield answer
+        finally:
+            await charge(reservation, answer.sent)
+
+
+async def charge(reservation: Reservation, tokens: int) -> None:
+    try:
+        if not tokens:
+            await reservation.cancel()  # the customer can use the id again
+        elif not (result := await reservation.confirm(tokens, timeout=60)):  # retries for a minute
+            log.error("%d tokens are not fully charged: %r: %r", tokens, reservation, result)
+    except Error:
+        log.exception("%d tokens may not be charged: %r", tokens, reservation)
+
+
 @app.post("/ask/{api_key}")
-async def ask(
-    prompt: Annotated[str, Body(embed=True)], answer: Annotated[Answer, Depends(reserve)]
-) -> StreamingResponse:
+async def ask(prompt: Prompt, answer: Annotated[Answer, Depends(meter)]) -> StreamingResponse:
     async def stream() -> AsyncIterator[str]:
         async for token in model(prompt):
             yield token
-            answer.sent += 1  # the token has been sent
+            answer.sent += 1  # the web server has accepted the token
 
     return StreamingResponse(stream(), media_type="text/plain")

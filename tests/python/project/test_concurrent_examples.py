@@ -5,12 +5,17 @@ import contextlib
 import http.client
 import importlib.util
 import json
+import re
+import socket
+import sys
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from programs import start
+from proxy import Proxy
 from waiting import wait_until
 
 import redislock
@@ -86,7 +91,7 @@ def ask(port, user, prompt, key):
 
 def test_gateway_names_the_limit_that_refuses(gateway, bank, user, monkeypatch):
     def find_budgets(client, api_key):
-        return {api_key: "key", client.quota(user, 60): "team"}
+        return [api_key, client.quota(f"team:{user}", 60)]
 
     monkeypatch.setattr(gateway, "find_budgets", find_budgets)
     bank.init(user, 10_000)
@@ -94,7 +99,7 @@ def test_gateway_names_the_limit_that_refuses(gateway, bank, user, monkeypatch):
         assert first.read(5) == b"word "
         with ask(port, user, "word", 2) as second:
             assert second.status == 402
-            assert json.load(second)["detail"] == {"limit": "team", "balance": 10, "needed": 50}
+            assert json.load(second)["detail"] == {"limit": f"team:{user}", "balance": 10, "needed": 50}
 
 
 def test_gateway_charges_exactly_for_the_tokens_that_it_sent(gateway, bank, user):
@@ -150,17 +155,21 @@ def test_gateway_answers_and_charges_a_repeated_request_once(gateway, bank, user
         assert Counter(callers.map(call, range(CALLERS))) == {200: 1, 409: 63}
         assert call(None) == 409  # the first request has ended
         wait_until(lambda: bank.balance(user) == 10_000 - 2)
-        assert bank.refund(user, f"{user}:the same key")
+        assert bank.refund(user, f"ask:{user}:the same key")
         assert call(None) == 409
     assert bank.balance(user) == 10_000
     assert not bank.reservations(user)
 
 
-def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user):
+@pytest.mark.parametrize("repetitions", [0, 1])
+def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user, repetitions):
     bank.init(user, 10_000)
     with serve(gateway.app) as port:
         with ask(port, user, "wait", "key") as response:
             assert response.status == 200
+            for _ in range(repetitions):
+                with ask(port, user, "word", "key") as repeated:
+                    assert repeated.status == 409
         wait_until(lambda: not bank.reservations(user))
         with ask(port, user, "word", "key") as response:
             assert response.read() == b"word "
@@ -169,10 +178,10 @@ def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user):
 
 def test_gateway_does_not_prolong_the_reservation_of_a_dead_process(gateway, bank, user):
     bank.init(user, 10_000)
-    assert bank.reserve(dict.fromkeys(gateway.find_budgets(bank, user), 50), f"{user}:key", hold=100)
+    assert bank.reserve(dict.fromkeys(gateway.find_budgets(bank, user), 50), f"ask:{user}:key", hold=100)
     with serve(gateway.app) as port, ask(port, user, "word", "key") as response:
         assert response.status == 409
-    assert bank.outcome(user, f"{user}:key").expires_in <= 100
+    assert bank.outcome(user, f"ask:{user}:key").expires_in <= 100
 
 
 @pytest.mark.ci
@@ -185,6 +194,147 @@ def test_gateway_charges_for_answers_that_its_shutdown_interrupts(gateway, bank,
                 assert response.read(5) == b"word "
         assert bank.balance(user) == 10_000 - CALLERS
         assert not bank.reservations(user)
+
+
+def test_guide_shows_the_code_of_the_gateway():
+    page = (EXAMPLES.parent / "docs" / "how-to" / "credits.md").read_text(encoding="utf-8")
+    core = re.search(r"## Streamed answers.*?```python\n(.*?)```", page, re.DOTALL)[1]
+    assert core in (EXAMPLES / "metering_gateway.py").read_text(encoding="utf-8")
+
+
+def send_prompt(port, user, prompt):
+    """Return a connection on which a request was sent, and nothing was read."""
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    headers = {"Content-Type": "application/json", "Idempotency-Key": "key"}
+    connection.request("POST", f"/ask/{user}", json.dumps({"prompt": prompt}), headers)
+    return contextlib.closing(connection)
+
+
+def charges(gateway, bank, user):
+    """Check that nothing is reserved, and return what each budget has paid."""
+    budgets = gateway.find_budgets(bank, user)
+    assert not bank.reservations(user)
+    return [10_000 - bank.balance(user), *(each.peek().used for each in budgets[1:])]
+
+
+@pytest.fixture
+def own_budgets(gateway, bank, user, monkeypatch):
+    """Give the user 10,000 credits, and a quota that no other test uses."""
+    monkeypatch.setattr(gateway, "find_budgets", lambda client, key: [key, client.quota(key, 99, per=None)])
+    bank.init(user, 10_000)
+
+
+@pytest.mark.usefixtures("own_budgets")
+@pytest.mark.parametrize("tokens", range(4))
+def test_client_disconnects_after_each_token(gateway, bank, user, tokens):
+    with serve(gateway.app) as port:
+        with ask(port, user, "word " * tokens + "wait" + " word" * (3 - tokens), "key") as response:
+            for _ in range(tokens):
+                assert response.read(5) == b"word "
+        wait_until(lambda: not bank.reservations(user))
+        assert charges(gateway, bank, user) == [tokens, tokens]
+
+
+@pytest.fixture
+def proxy(server, monkeypatch, gateway):
+    """A proxy between the gateway and Redis."""
+    with Proxy(server.port) as proxy:
+        monkeypatch.setenv("REDISLOCK_URL", proxy.url)
+        yield proxy
+
+
+@pytest.mark.usefixtures("own_budgets")
+def test_client_disconnects_before_the_first_byte(gateway, bank, user, proxy):
+    with serve(gateway.app) as port:
+        with ask(port, user, "", "connects and loads the scripts") as response:
+            response.read()
+        wait_until(lambda: all(each.done() for each in list(gateway.requests)))
+        proxy.hold("reply")
+        with send_prompt(port, user, "two words") as connection:
+            wait_until(lambda: bank.reservations(user))
+            connection.sock.shutdown(socket.SHUT_WR)
+            assert connection.sock.recv(1) == b""  # uvicorn has noticed it
+        proxy.release()
+        wait_until(lambda: not bank.reservations(user))
+        assert charges(gateway, bank, user) == [0, 0]
+
+
+@pytest.mark.usefixtures("own_budgets")
+@pytest.mark.parametrize("end", ["disconnect", pytest.param("time limit", marks=pytest.mark.ci)])
+def test_stream_ends_while_it_is_suspended_at_yield(gateway, bank, user, monkeypatch, end):
+    suspended = threading.Event()
+
+    async def model(_):
+        yield "x" * 2**25  # fills all buffers, because the client does not read
+        suspended.set()
+        yield "word "
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(gateway, "model", model)
+    assert gateway.MAX_SECONDS < gateway.HOLD
+    if end == "time limit":
+        monkeypatch.setattr(gateway, "MAX_SECONDS", 2)
+    with serve(gateway.app) as port, send_prompt(port, user, "word") as connection:
+        assert suspended.wait(60)
+        if end == "disconnect":
+            connection.close()
+        wait_until(lambda: not bank.reservations(user))
+    # After a disconnect, uvicorn accepts the waiting token without an error.
+    assert charges(gateway, bank, user) in ([[1, 1], [2, 2]] if end == "disconnect" else [[1, 1]])
+
+
+@pytest.mark.usefixtures("own_budgets")
+def test_shutdown_interrupts_confirm(gateway, bank, user, proxy, monkeypatch):
+    confirming, charge = threading.Event(), gateway.charge
+    monkeypatch.setattr(gateway, "charge", lambda *arguments: confirming.set() or charge(*arguments))
+
+    def release_when_the_request_is_cancelled(tasks):
+        wait_until(lambda: all(each.done() for each in tasks))
+        proxy.release()
+
+    with ThreadPoolExecutor(1) as thread:
+        with serve(gateway.app, timeout_graceful_shutdown=0) as port:
+            with ask(port, user, "word wait", "key") as response:
+                assert response.read(5) == b"word "
+                proxy.hold("request")
+            wait_until(confirming.is_set)
+            released = thread.submit(release_when_the_request_is_cancelled, list(gateway.requests))
+        assert charges(gateway, bank, user) == [1, 1]
+        released.result()
+
+
+WITH_A_LONG_TOKEN = """
+import socket, sys, uvicorn
+
+sys.path.append(sys.argv[1])
+import metering_gateway as gateway
+
+async def model(prompt):
+    yield "x" * 2**25
+    print("suspended", flush=True)
+    yield "word "
+
+gateway.model = model
+listener = socket.create_server(("127.0.0.1", 0))
+print(listener.getsockname()[1], flush=True)
+config = uvicorn.Config(gateway.app, ws="none", log_level="critical", timeout_graceful_shutdown=0)
+uvicorn.Server(config).run([listener])
+"""
+
+
+@pytest.mark.ci
+@pytest.mark.usefixtures("gateway")
+def test_sigterm_while_the_stream_is_suspended_at_yield(server, bank, user):
+    """uvicorn ends its process with the signal, so the functions of `atexit` do not run."""
+    pytest.importorskip("uvicorn")
+    bank.init(user, 10_000)
+    web = start([sys.executable, "-c", WITH_A_LONG_TOKEN, EXAMPLES], REDISLOCK_URL=server.url)
+    with send_prompt(int(web.stdout.readline()), user, "word"):
+        assert web.stdout.readline() == "suspended\n"
+        web.terminate()
+        web.communicate(timeout=60)
+    assert bank.balance(user) == 10_000 - 1
+    assert not bank.reservations(user)
 
 
 def test_gateway_logs_a_failed_charge(gateway, bank, user, monkeypatch, caplog):
