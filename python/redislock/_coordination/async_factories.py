@@ -79,6 +79,7 @@ class CoordinationFactory(ClientParts):
 
         Args:
             key: the name of the work. For a decorator it can contain arguments: ``"charge:{order_id}"``.
+                A call raises `ValueError` if a str contains the text between its placeholder and the next.
             ttl: how long the result is stored. None: until `Once.forget`.
             codec: how the result is stored: "json" or "bytes".
             lease: if the process that does the work dies, another one can start it again after this time. The

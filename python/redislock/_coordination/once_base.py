@@ -147,7 +147,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         """Return a function that returns the `Once` for the arguments of a call."""
         check_function(function, "once('key', ttl=60)", awaits=awaits)
         self._hint_of(function)  # only checks the annotation
-        return make_selector(function, self)
+        return make_selector(function, self, checks_separators=True)
 
     def _hint_of(self, function: Callable[..., Any]) -> Any:
         """Return the function's return annotation. Raise TypeError if such a result cannot be stored."""

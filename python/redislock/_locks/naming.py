@@ -91,9 +91,35 @@ _FORMATTER = string.Formatter()
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]")  # as in "<shop.Order object at 0x7f3a5c1e2d90>"
 
 
+def _value_of(field: str, arguments: Mapping[str, Any]) -> Any:
+    return enum_value(_FORMATTER.get_field(field, (), arguments)[0])  # a member equals its value
+
+
+def _find_separators(name: str) -> list[tuple[str, str]]:
+    """Return each placeholder with the text between it and the next one, unless there is no such text."""
+    found, previous, between = [], None, ""
+    for text, field, _, _ in _FORMATTER.parse(name):
+        between += text  # "{{" and "}}" split a text into several parts
+        if field is not None:
+            if previous is not None and between:
+                found.append((previous, between))
+            previous, between = field, ""
+    return found
+
+
+def _check_separator(field: str, value: object, separator: str) -> None:
+    """Raise ValueError if a name would not show where this value ends."""
+    # The separator can also begin in the value and end behind it: "a:" before "::".
+    if isinstance(value, str) and separator in value + separator[:-1]:
+        raise ValueError(
+            f"{{{field}}} must not contain or overlap {separator!r}, which follows it in the key: other "
+            "arguments could give the same key. Put this placeholder last, or use another separator"
+        )
+
+
 def _format_placeholder(field: str, spec: str, conversion: str | None, arguments: Mapping[str, Any]) -> str:
     """Return the text of a placeholder. Raise TypeError if the text does not identify the value."""
-    value = enum_value(_FORMATTER.get_field(field, (), arguments)[0])  # a member equals its value
+    value = _value_of(field, arguments)
     converted = _FORMATTER.convert_field(value, conversion)
     text = format(converted, spec)
     if isinstance(value, (str, bytes)):
@@ -120,8 +146,11 @@ def _is_unordered(value: object, outer: tuple[int, ...] = ()) -> bool:
     return isinstance(value, (Mapping, AbstractSet)) and type(value).__str__ is object.__str__
 
 
-def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
-    """Return a function that formats the name of the lock with the arguments of a call."""
+def make_namer(function: Callable[..., Any], name: str, *, checks_separators: bool = False) -> Callable[..., str]:
+    """Return a function that formats the name of the lock with the arguments of a call.
+
+    With `checks_separators`, it refuses a str that contains the text between its placeholder and the next.
+    """
     if not isinstance(name, str):
         raise TypeError(f"the lock's name must be a str, not {type(name).__name__}")
     if not name:
@@ -142,10 +171,13 @@ def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
                 f"the name {name!r} has a placeholder {{{field}}}, "
                 f"which is no parameter of {function.__qualname__}(); its parameters: {has}"
             )
+    separators = _find_separators(name) if checks_separators else []
 
     def name_of(*args: Any, **kwargs: Any) -> str:
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
+        for field, separator in separators:
+            _check_separator(field, _value_of(field, bound.arguments), separator)
         return "".join(
             text
             if field is None
@@ -156,14 +188,14 @@ def make_namer(function: Callable[..., Any], name: str) -> Callable[..., str]:
     return name_of
 
 
-def make_selector(function: Callable[..., Any], keyed: K) -> Callable[..., K]:
+def make_selector(function: Callable[..., Any], keyed: K, *, checks_separators: bool = False) -> Callable[..., K]:
     """Return a function that returns `keyed` with the arguments of a call in its key.
 
     `keyed` is a `Once` or a `RateLimit`. If its key is of type bytes, it is used unchanged.
     """
     if isinstance(keyed.key, bytes):
         return lambda *_, **__: keyed
-    name_of = make_namer(function, keyed.key)
+    name_of = make_namer(function, keyed.key, checks_separators=checks_separators)
     return lambda *args, **kwargs: keyed._named(name_of(*args, **kwargs))
 
 
