@@ -54,14 +54,11 @@ result<done> check_buyer(std::string_view buyer) {
 
 result<done> check_idempotency_key(std::string_view key) {
     if (key.empty()) return invalid("idempotency_key must not be empty; omit it instead");
-    if (key.size() > max_name_length) return invalid("idempotency_key must be at most 1024 bytes long");
-    return done{};
+    return check_name_length(key, "idempotency_key");
 }
 
 result<done> check_hash_tag(const client_state& client, const account_keys& keys) {
     if (client.stream.empty() || (keys.is_quota() && !client.check)) return done{};  // it has no entries
-    if (keys.name.size() > max_name_length)
-        return invalid("user must be at most 1024 bytes long with change_stream");
     const auto tag = hash_tag(client.stream);
     const bool has_own_hash = client.recovery_key.empty() || keys.recovery == client.recovery_key;
     if (tag.empty() || (hash_tag(keys.balance) == tag && has_own_hash)) return done{};

@@ -9,9 +9,6 @@
 
 namespace redislock::accounts {
 
-/// Of ids and idempotency keys, in bytes.
-inline constexpr std::size_t max_name_length = 1024;
-
 /// `make_client_state` for the options of a client. `change_stream` is false, true, or the name of a stream.
 result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
                                                       const std::variant<bool, std::string>& change_stream,

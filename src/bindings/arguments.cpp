@@ -54,8 +54,7 @@ std::string to_user(const py::object& object, const char* name) {
 std::string to_name(const py::object& object, const char* name) {
     auto text = to_user(object, name);
     if (text.empty()) throw py::value_error(std::string(name) + " must not be empty");
-    if (text.size() > accounts::max_name_length)
-        throw py::value_error(std::string(name) + " must be at most 1024 bytes long");
+    unwrap(check_name_length(text, name));
     return text;
 }
 

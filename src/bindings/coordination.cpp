@@ -58,13 +58,19 @@ std::string to_bytes(const py::object& object) {
     return {start, static_cast<std::size_t>(size)};
 }
 
-std::string to_key(const py::object& object) {
+std::string to_any_key(const py::object& object) {
     if (PyUnicode_Check(object.ptr()) == 0 && PyBytes_Check(object.ptr()) == 0) {
         throw py::type_error("key must be a str or bytes, not " +
                              std::string(py::str(py::type::handle_of(object).attr("__name__"))));
     }
     auto key = PyBytes_Check(object.ptr()) != 0 ? to_bytes(object) : to_text(object, "key");
     if (key.empty()) throw py::value_error("key must not be empty");
+    return key;
+}
+
+std::string to_key(const py::object& object) {
+    auto key = to_any_key(object);
+    unwrap(check_public_name(key, "key"));
     return key;
 }
 
@@ -161,7 +167,8 @@ public:
 
     void count_retry() const { statistics()->add_retries(1); }
 
-    static py::bytes once_lock_name(const py::object& key) { return coordination::turn_of(to_key(key)); }
+    // `unlock` also calls this with the names of the library's own locks.
+    static py::bytes once_lock_name(const py::object& key) { return coordination::turn_of(to_any_key(key)); }
 
     static operation_ptr sleep(const py::object& seconds) {
         return make_operation(never, sleep_for, to_nanos(seconds, "seconds", true));

@@ -286,6 +286,10 @@ void end_locks() {
 }
 
 void register_lock_functions(py::module_& m) {
+    m.def(
+        "check_lock_name",
+        [](const py::bytes& name) { unwrap(check_public_name(std::string_view(name), "a lock's name")); },
+        "name"_a, "Raise ValueError if a name is too long, or is reserved for the keys of redislock.");
     m.def("check_lock_durations", &check_lock_durations, "lease"_a, "wait"_a, "max_hold"_a,
           "Raise the error that `Locks.acquire` would raise for these arguments.");
     m.def(

@@ -57,6 +57,20 @@ std::optional<std::string> find_delimited(std::string_view key, std::string_view
 
 }  // namespace
 
+result<done> check_name_length(std::string_view name, std::string_view argument) {
+    if (name.size() <= 1024) return done{};
+    return {errc::invalid_argument, join(argument, " must be at most 1024 bytes long")};
+}
+
+result<done> check_public_name(std::string_view name, std::string_view argument) {
+    if (name.starts_with("redislock:") || name.find(":redislock:") != std::string_view::npos) {
+        return {errc::invalid_argument, join(argument,
+                                             " must not begin with 'redislock:' or contain ':redislock:', "
+                                             "because redislock uses such keys itself; choose another one")};
+    }
+    return check_name_length(name, argument);
+}
+
 std::string quote_pattern(std::string_view text) {
     std::string quoted;
     for (const char each : text) {
@@ -219,6 +233,7 @@ result<account_keys> key_scheme::place(std::string_view name, const key_template
 result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view kind,
                                          std::string_view period) const {
     if (name.empty()) return {errc::invalid_argument, "user must not be empty"};
+    if (auto checked = check_name_length(name, "user"); !checked) return std::move(checked.error());
     if (kind.empty()) return place(name, balance_, ":balance");
     std::string_view buyer = kind;
     const std::string_view type = take_until(':', buyer);

@@ -15,6 +15,12 @@ namespace redislock {
 /// only `load_quota` creates it, or "limit:PER:BUYER" if it is a buyer's limit in a stock.
 inline constexpr std::string_view stock_kind = "stock";
 
+/// Names and ids have at most 1,024 bytes. `argument` is what the message calls the name.
+result<done> check_name_length(std::string_view name, std::string_view argument);
+/// For the name that a caller gives to a lock, an entity, a rate limit or `once`. Such a name can be its own
+/// key, so it must not look like the keys of this library. Also checks the length.
+result<done> check_public_name(std::string_view name, std::string_view argument);
+
 /// The keys of one account, stock or quota.
 struct account_keys {
     std::string balance;

@@ -12,7 +12,7 @@ MAX_RETRIES: Final = 1_000_000
 """The largest value of `max_retries`."""
 
 MAX_NAME_LENGTH: Final = 1024
-"""Of a stock, a quota or a buyer, in bytes."""
+"""Of names and ids, in bytes."""
 
 
 def is_integer(value: object) -> TypeGuard[SupportsIndex]:

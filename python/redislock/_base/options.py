@@ -97,8 +97,8 @@ class ClientOptions(TypedDict, total=False):
     """Lowest balance that withdrawals may leave, at most 0: -500 is a credit limit of 500. Default: 0."""
     change_stream: bool | str | None
     """Append each change of a balance to the stream ``{prefix}:changes``. If this is a name, the stream is
-    ``{prefix}:[NAME]:changes``: on a cluster, use the hash tag of the accounts, such as ``"{eu}"``. The
-    names of the accounts can then have at most 1,024 bytes. Default: False."""
+    ``{prefix}:[NAME]:changes``: on a cluster, use the hash tag of the accounts, such as ``"{eu}"``.
+    Default: False."""
     recovery: bool | None
     """After Redis has lost data, wait until a relay has restored the accounts. Includes `change_stream`,
     which must then be True or exactly a hash tag. See ``docs/how-to/recovery.md``. Default: False."""

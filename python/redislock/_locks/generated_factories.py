@@ -67,6 +67,7 @@ class LockFactory(ClientParts):
 
         Args:
             name: the name of the lock. With the default `prefix`, it is also the lock's key on the server.
+                At most 1,024 bytes. It must not begin with ``redislock:`` or contain ``:redislock:``.
             lease: seconds after which the lock expires unless it is renewed, so that a crashed holder does
                 not block other callers for long. None: the lock does not expire, even if its holder crashes.
             wait: maximum seconds to wait for the lock. 0: do not wait. None: no limit.

@@ -16,6 +16,7 @@ from contextlib import _AsyncGeneratorContextManager, _GeneratorContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from redislock import _core
 from redislock._base.durations import to_seconds
 from redislock._base.log import logger
 from redislock._base.text import enum_value
@@ -23,7 +24,8 @@ from redislock._base.text import enum_value
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from redislock._base.durations import Seconds
+    from redislock import _core
+from redislock._base.durations import Seconds
 
 F = TypeVar("F", bound="Callable[..., Any]")
 K = TypeVar("K", bound=Any)
@@ -155,6 +157,7 @@ def make_namer(function: Callable[..., Any], name: str, *, checks_separators: bo
         raise TypeError(f"the lock's name must be a str, not {type(name).__name__}")
     if not name:
         raise ValueError("the lock's name must not be empty")
+    _core.check_lock_name(name.encode(errors="replace"))
     parts = list(_FORMATTER.parse(name))
     fields = [(field, spec) for _, field, spec, _ in parts if field is not None]
     if not fields:

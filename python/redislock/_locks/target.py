@@ -147,6 +147,8 @@ class Target:
     ) -> None:
         self.names = names
         self.keys = tuple(to_key(each, client._encoding) for each in names)
+        for key in self.keys:
+            _core.check_lock_name(key)
         self.kind = kind
         self.limit = limit
         self.options = options

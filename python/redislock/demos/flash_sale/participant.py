@@ -56,7 +56,7 @@ class Participant:
         self._name = name
         self._on_wait = on_wait
         self._client: Client = backend.client
-        self._key = f"{self._client.prefix}:flash-sale:{sale.sku}"
+        self._key = f"flash-sale:{sale.sku}"
         self._sales: Entity[list[SaleState]] = self._client.entity(self._key)
         self._sale_id = ""
         self._next_heartbeat = 0.0
