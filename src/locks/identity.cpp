@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <memory>
 
+#include "types/amount.hpp"
 #include "types/random.hpp"
 
 namespace redislock::locks {
@@ -83,15 +84,16 @@ std::string make_token(std::string_view task, std::string_view client_name) {
 }
 
 std::string owner_of(std::string_view token) {
-    const auto host = token.find(':');
-    const auto pid = token.find(':', host + 1);
-    const auto random = token.find('/');
-    if (host == std::string_view::npos || pid == std::string_view::npos || random == std::string_view::npos)
-        return std::string(token.substr(0, 16));
-    std::string text(token.substr(0, std::min<std::size_t>(host, 100)));
-    text.append(" pid ").append(token.substr(host + 1, std::min<std::size_t>(pid - host - 1, 10)));
-    const auto name = token.find('/', random + 1);
-    if (name != std::string_view::npos) text.append(" (").append(token.substr(name + 1, 100)).append(")");
+    std::string_view owner = take_until('/', token);
+    const auto random = take_until('/', token);  // the rest is the client's name
+    const bool has_all_parts = std::count(owner.begin(), owner.end(), ':') == 3;
+    const auto host = take_until(':', owner);
+    const auto pid = parse_integer(take_until(':', owner));
+    const bool is_random =
+        random.size() == 32 && random.find_first_not_of("0123456789abcdef") == std::string_view::npos;
+    if (!has_all_parts || !pid || !is_random) return "an unknown owner";
+    std::string text = std::string(host.substr(0, max_part_size)) + " pid " + std::to_string(*pid);
+    if (!token.empty()) text.append(" (").append(token.substr(0, max_part_size)).append(")");
     return text;
 }
 

@@ -20,7 +20,8 @@ std::string wake_channel(std::string start);
 /// system, in hexadecimal. Unsafe characters in names are replaced by '_'.
 std::string make_token(std::string_view task, std::string_view client_name);
 
-/// The owner that a token names, for people: "web-1 pid 4711 (client_name)". Of other tokens, the beginning.
+/// The owner that a token names, for people: "web-1 pid 4711 (client_name)". Shows nothing of other
+/// values, because they can be secrets.
 std::string owner_of(std::string_view token);
 
 /// The number of forks between the first process and this one. Objects that were created in another

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 
 _TOKEN: Final = re.compile(rb"([^:/ ]+):(\d{1,10}):([^:/ ]+):([^:/ ]*)/[0-9a-f]{32}(?:/(.+))?", re.DOTALL)
 _SCOPES: Final = {"t": "thread", "a": "task", "g": "greenlet"}
-_SHOWN_TOKEN_LENGTH: Final = 16
 _MAX_NAMED: Final = 3
 """Maximum number of holders of a lock that an error names."""
 
@@ -43,14 +42,16 @@ class LockOwner(NamedTuple):
 
     @property
     def description(self) -> str:
-        """The owner as text."""
+        """The owner as text. It shows nothing of a value that is not `ours`, which can be a secret."""
         if not self.ours:
-            text = readable(self.token)
-            return text if len(text) <= _SHOWN_TOKEN_LENGTH else f"{text[:_SHOWN_TOKEN_LENGTH]}…"
+            return "an unknown owner"
         scope = f" {self.scope}" if self.scope else ""
         number = f" {self.number}" if self.number is not None else ""
         named = f" ({self.client_name})" if self.client_name else ""
         return f"{self.host} pid {self.pid}{scope}{number}{named}"
+
+    def __repr__(self) -> str:
+        return f"<LockOwner {self.description}>"
 
     def as_dict(self) -> dict[str, Any] | None:
         """Return a dict for JSON; None if only the token is known."""

@@ -90,7 +90,10 @@ class ListedLock(NamedTuple):
 
 
 def _as_dict(caller: LockHolder | LockWaiter) -> dict[str, Any]:
-    facts = {"token": readable(caller.owner.token), "owner": caller.owner.as_dict(), "kind": caller.kind}
+    # The lock's key can contain any data, also secrets. Only redislock writes queues and fences.
+    is_token = caller.owner.ours or isinstance(caller, LockWaiter) or caller.fence is not None
+    token = readable(caller.owner.token) if is_token else None
+    facts = {"token": token, "owner": caller.owner.as_dict(), "kind": caller.kind}
     numbers = {name: rounded(value) for name, value in caller._asdict().items() if name not in facts}
     return {**facts, **numbers}
 

@@ -101,8 +101,8 @@ def _chosen(lock: ListedLock, token_prefix: bytes | None) -> list[LockHolder]:
         for each in lock.holders:
             if not each.looks_like_a_lock:
                 fail(
-                    f"the value of {lock.name} is {readable(each.owner.token)!r}, which does not look like "
-                    "a lock; if it is one, pass that value as --token"
+                    f"the value of {lock.name} does not look like a lock; "
+                    "if it is one, pass that value as --token"
                 )
         return list(lock.holders)
     chosen = [each for each in lock.holders if each.owner.token.startswith(token_prefix)]
