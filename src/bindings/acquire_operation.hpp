@@ -19,7 +19,7 @@ namespace redislock::bindings {
                                       static_cast<double>(waiter.since_ms) / 1e3));
     }
     const auto type = py::module_::import("redislock._base.errors").attr("DeadlockError");
-    const py::object exception = type(decode(text), waiters);
+    const py::object exception = type(to_message(text), waiters);
     PyErr_SetObject(py::type::handle_of(exception).ptr(), exception.ptr());
     throw py::error_already_set();
 }

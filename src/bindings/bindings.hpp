@@ -146,6 +146,8 @@ inline py::object bytes_or_none(const std::optional<std::string>& value) {
 
 /// Decodes text from a server. Bytes that are not UTF-8 become escape sequences.
 py::str decode(const std::string& text);
+/// Like `decode`, for the message of an exception. Also escapes control characters, which names can contain.
+py::object to_message(const std::string& text);
 
 /// Returns a `redislock.Result`. `budget` is the account or stock as the caller has named it; it may be null.
 py::object result_as_object(const accounts::receipt& receipt, py::handle budget);

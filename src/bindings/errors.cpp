@@ -36,11 +36,15 @@ py::str decode(const std::string& text) {
     return py::reinterpret_steal<py::str>(decoded);
 }
 
+py::object to_message(const std::string& text) {
+    return py::module_::import("redislock._base.text").attr("printable")(decode(text));
+}
+
 py::object make_exception(const error& error) {
     const bool is_builtin = error.code == errc::cross_slot || error.code == errc::invalid_argument;
     const auto module = py::module_::import(is_builtin ? "builtins" : "redislock._base.errors");
     const py::object type = module.attr(exception_name(error.code));
-    return type(decode(error.message));
+    return type(to_message(error.message));
 }
 
 void raise(const error& error) {

@@ -29,6 +29,20 @@ bool is_utf8(std::string_view text) {
     return missing == 0;
 }
 
+// Names and ids in a message can contain control characters. They become escapes like \x1b.
+error escape_message(const error& failure) {
+    constexpr std::string_view digits = "0123456789abcdef";
+    std::string text;
+    for (const char each : failure.message) {
+        const auto byte = static_cast<unsigned char>(each);
+        const bool is_c1 = text.ends_with('\xC2') && byte >= 0x80 && byte <= 0x9F;  // U+0080 to U+009F
+        if (is_c1) text.pop_back();
+        if (is_c1 || byte < ' ' || byte == 0x7F) text += {'\\', 'x', digits[byte >> 4U], digits[byte & 15U]};
+        else text += each;
+    }
+    return {failure.code, std::move(text)};
+}
+
 }  // namespace
 
 struct client::state {
@@ -43,6 +57,7 @@ struct client::state {
         driver->start(operation);  // fails only after `close`, which nobody calls
         driver->wait(*operation, never);
         driver->resumed();
+        if (!operation->outcome()) return escape_message(operation->outcome().error());
         return std::move(operation->outcome());
     }
 
@@ -120,7 +135,7 @@ result<receipt> client::transfer(text source, text target, whole_number value,
     const auto& [keys, sent, key] = from->change;
     auto request = accounts::request_of(keys, -sent, key, from->settings.floor);
     request.budgets.push_back(accounts::request_of(to->change.keys, sent).budgets.front());
-    if (auto sorted = accounts::sort_budgets(request.budgets); !sorted) return sorted.error();
+    if (auto sorted = accounts::sort_budgets(request.budgets); !sorted) return escape_message(sorted.error());
     const auto moved = state_->run(&accounts::move, from->settings, request);
     if (!moved) return moved.error();
     return static_cast<const receipt&>(*moved);

@@ -17,6 +17,8 @@ def printable(text: str) -> str:
 
     Otherwise it could contain control sequences for the terminal.
     """
+    if text.isprintable():
+        return text
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Literal, NamedTuple, Type
 from redislock._base.durations import to_seconds
 from redislock._base.errors import ConcurrencyError, WrongTypeError
 from redislock._base.pickling import OnlyCopyable
+from redislock._base.text import printable
 from redislock._locks.naming import check_retries
 
 if TYPE_CHECKING:
@@ -118,7 +119,7 @@ class BaseEntity(OnlyCopyable, Generic[T]):
         if type(reply) is not tuple:
             return reply
         latest = self._to_versioned(reply)
-        found = "it does not exist" if latest.etag is None else f"its etag is {latest.etag}"
+        found = "it does not exist" if latest.etag is None else f"its etag is {printable(latest.etag)}"
         raise ConcurrencyError(
             f"condition not met for entity {self._key!r}: {found}; nothing was changed",
             key=self._key,

@@ -99,7 +99,7 @@ def _replay(transaction: Transaction, request: Request, users: list[str]) -> Out
     rows = [transaction.read(_READ, {"user": user, "key": request.key}).one() for user in users]
     if any((row.operation, row.amount) != to_operation(request.changes) for row in rows):
         raise IdempotencyMismatchError(
-            f"idempotency_key '{request.key}' was used for another operation or amount on this account; "
+            f"idempotency_key {request.key!r} was used for another operation or amount on this account; "
             "nothing was changed; use a new key"
         )
     return Outcome(rows[0].status, {row.user_id: row.balance for row in rows}, replayed=True)
