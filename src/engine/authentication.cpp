@@ -48,7 +48,8 @@ void authentication::on_complete(pending_request& request) {
     if (request.replies.empty() || !request.replies.front().is_failure()) return;
     if (last_refused.exchange(login_.get()) == login_.get()) return;
     loop_.log(log_level::warning, server_ + " refused the new user name or password (" +
-                                      request.replies.front().text + "): continuing with the previous one");
+                                      wire::without_password(request.replies.front().text, *login_) +
+                                      "): continuing with the previous one");
 }
 
 }  // namespace redislock::engine

@@ -100,7 +100,7 @@ void connection::try_next_address() {
 error connection::add_server_name(error reason) const {
     if (state_ != state::handshaking || reason.code != errc::connection_failed) return reason;
     if (!replies_.empty() && replies_.front().is_failure())
-        return wire::to_refusal(replies_.front(), endpoint_.settings);
+        return wire::to_refusal(replies_.front(), endpoint_.settings, handshake_);
     reason.message = "cannot connect to " + endpoint_.settings.redacted() + ": " + reason.message;
     if (endpoint_.tls || !replies_.empty()) return reason;
     reason.message +=

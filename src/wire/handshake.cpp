@@ -1,6 +1,8 @@
 #include "wire/handshake.hpp"
 
+#include <algorithm>
 #include <array>
+#include <cctype>
 
 #include "wire/server_error.hpp"
 
@@ -101,7 +103,27 @@ std::string parse_client_address(std::string_view text) {
     return address.size() > max_address_length ? std::string{} : std::string(address);
 }
 
-error to_handshake_error(std::string_view command, const reply& reply, const options& settings) {
+// Servers may shorten a password or change its line breaks, so its beginning counts. A short password counts
+// only as a whole word, because "x" is a part of many replies.
+bool repeats_password(std::string_view text, std::string_view password) {
+    constexpr std::size_t long_enough = 8;
+    std::string start(password.substr(0, long_enough));
+    std::replace_if(start.begin(), start.end(), [](char c) { return c == '\r' || c == '\n'; }, ' ');
+    if (start.empty()) return false;
+    const auto is_in_word = [&](std::size_t at) {
+        return at < text.size() && std::isalnum(static_cast<unsigned char>(text[at])) != 0;
+    };
+    for (auto at = text.find(start); at != std::string_view::npos; at = text.find(start, at + 1)) {
+        const bool is_word = (at == 0 || !is_in_word(at - 1)) && !is_in_word(at + start.size());
+        if (is_word || start.size() == long_enough) return true;
+    }
+    return false;
+}
+
+error to_handshake_error(std::string_view command, const reply& reply, const options& settings,
+                         const handshake_request& request) {
+    auto shown = reply;
+    shown.text = without_password(reply.text, login_of(settings, request));
     if (reply.failed_with("NOAUTH") || reply.failed_with("WRONGPASS") ||
         reply.text.find("invalid password") != std::string::npos ||
         reply.text.find("without any password configured") != std::string::npos) {
@@ -109,24 +131,33 @@ error to_handshake_error(std::string_view command, const reply& reply, const opt
         if (settings.credentials) advice = "credentials= has returned them";
         else if (settings.is_sentinel) advice = "set sentinel_username= and sentinel_password=";
         return {errc::authentication, "the server at " + settings.redacted() +
-                                          " refused the user name or password (" + reply.text + "); " +
+                                          " refused the user name or password (" + shown.text + "); " +
                                           advice};
     }
     if (command == "SELECT" && reply.failed_with("ERR")) {  // other errors, like BUSY, are temporary
         return {errc::configuration,
-                "the server refused db=" + std::to_string(settings.db) + ": " + reply.text};
+                "the server refused db=" + std::to_string(settings.db) + ": " + shown.text};
     }
-    auto failure = to_error(reply);
+    auto failure = to_error(shown);
     failure.message = settings.redacted() + " refused " + std::string(command) + ": " + failure.message;
     return failure;
 }
 
 }  // namespace
 
-error to_refusal(const reply& failure, const options& settings) {
-    auto refusal = to_handshake_error("the connection", failure, settings);
+std::string without_password(std::string_view text, const login& login) {
+    text = text.substr(0, text.find(", with args beginning with"));  // Redis, for an unknown command
+    if (!repeats_password(text, login.password)) return std::string(text);
+    // Hides the whole text. In a well-known text, a gap would show which word the password is.
+    const auto code = text.substr(0, text.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ"));
+    return login.password.starts_with(code) ? "***" : std::string(code) + " ***";
+}
+
+error to_refusal(const reply& failure, const options& settings, const handshake_request& request) {
+    auto refusal = to_handshake_error("the connection", failure, settings, request);
     if (refusal.code == errc::authentication) return refusal;
-    return {errc::connection_failed, settings.redacted() + " refused the connection: " + failure.text};
+    return {errc::connection_failed, settings.redacted() + " refused the connection: " +
+                                         without_password(failure.text, login_of(settings, request))};
 }
 
 void add_kill(commands& out, const lost_client& lost) {
@@ -182,7 +213,7 @@ result<handshake_result> read_handshake(const options& settings, const handshake
     for (std::size_t i = 0; i < steps.size(); ++i) {
         const reply& reply = replies[i];
         if (steps[i] == step::kill) {
-            if (reply.failed_with("BUSY")) return to_handshake_error("CLIENT KILL", reply, settings);
+            if (reply.failed_with("BUSY")) return to_handshake_error("CLIENT KILL", reply, settings, request);
             const bool is_gone = reply.text == "ERR No such client";
             handshake.kill_refused = handshake.kill_refused || (is_forbidden(reply) && !is_gone);
             continue;
@@ -209,7 +240,8 @@ result<handshake_result> read_handshake(const options& settings, const handshake
         // Servers before 5.0 do not know CLIENT ID. Lost connections cannot be killed there.
         if (steps[i] == step::client_id && reply.is_failure() && !reply.failed_with("NOAUTH")) continue;
         if (reply.is_failure()) {
-            return to_handshake_error(command_names[static_cast<std::size_t>(steps[i])], reply, settings);
+            return to_handshake_error(command_names[static_cast<std::size_t>(steps[i])], reply, settings,
+                                      request);
         }
         if (steps[i] == step::hello) parse_hello(handshake, reply);
         if (handshake.mode == "sentinel" && !settings.is_sentinel) {

@@ -57,7 +57,10 @@ result<done> read_wait_check(const reply& reply);
 
 /// The error if the server sent this error reply and then closed the connection instead of answering the
 /// whole handshake. It does this if it has too many clients, for example.
-error to_refusal(const reply& failure, const options& settings);
+error to_refusal(const reply& failure, const options& settings, const handshake_request& request = {});
+
+/// The text of an error reply to a login, for messages. Servers and proxies may repeat the password in it.
+std::string without_password(std::string_view text, const login& login);
 
 /// Interprets all replies to `make_handshake(settings, request)`.
 result<handshake_result> read_handshake(const options& settings, const handshake_request& request,
