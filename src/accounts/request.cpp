@@ -35,7 +35,7 @@ std::string identity_of(const source& source) {
 // Describes the first account, stock or quota that is named twice. Empty if there is none.
 std::string find_repetition(const std::vector<budget>& budgets) {
     std::set<std::pair<std::string_view, std::string_view>> names;
-    std::set<std::string_view> balances;  // balance_key and stock_key can overlap
+    std::set<std::string_view> balances;  // balance_key or stock_key can match a default key
     for (const auto& budget : budgets) {
         for (const auto& each : budget.sources) {
             const auto& keys = each.keys;

@@ -162,7 +162,22 @@ result<key_scheme> key_scheme::make(std::string_view prefix, std::string_view ba
     scheme.prefix_ = prefix;
     if (auto parsed = scheme.balance_.parse(balance_template); !parsed) return std::move(parsed.error());
     if (auto parsed = scheme.stock_.parse(stock_template); !parsed) return std::move(parsed.error());
+    if (scheme.balance_.overlaps(scheme.stock_)) {
+        return {errc::configuration,
+                "one key could match both balance_key and stock_key, so a user could spend a stock; give "
+                "each a beginning of its own, as in 'shop:user:{user}' and 'shop:stock:{sku}'"};
+    }
     return scheme;
+}
+
+bool key_scheme::key_template::overlaps(const key_template& other) const {
+    if (empty() || other.empty()) return false;
+    // Names contain no braces, so a key has as many as its template.
+    const auto braces = [](const std::string& text) { return std::count(text.begin(), text.end(), '{'); };
+    if (braces(before_ + after_) != braces(other.before_ + other.after_)) return false;
+    const bool same_start = before_.starts_with(other.before_) || other.before_.starts_with(before_);
+    const bool same_end = after_.ends_with(other.after_) || other.after_.ends_with(after_);
+    return same_start && same_end;
 }
 
 result<done> key_scheme::key_template::parse(std::string_view text) {

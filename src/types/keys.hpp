@@ -62,7 +62,7 @@ inline std::string recovery_key_of(std::string_view stream) { return std::string
 /// With a template ("acct:{user}:bal", "stock:{sku}"), the library uses existing keys of balances or stock
 /// levels. The name is inserted unchanged; names with braces, CR, LF or NUL are rejected. The names of the
 /// other keys are derived from this key and have the same hash tag. If all names share one hash tag
-/// ("{shop}:{user}"), they are `redislock:[{shop}:alice]:history` etc.
+/// ("{shop}:user:{user}"), they are `redislock:[{shop}:user:alice]:history` etc.
 class key_scheme {
 public:
     static result<key_scheme> make(std::string_view prefix, std::string_view balance_template = {},
@@ -114,6 +114,8 @@ private:
         bool matches(std::string_view key) const noexcept {
             return key.starts_with(before_) && key.substr(before_.size()).ends_with(after_);
         }
+        /// Whether both templates are set, and one key could match both.
+        bool overlaps(const key_template& other) const;
         std::string_view option() const noexcept { return option_; }
         /// Matches `names::stem` of all names.
         std::string stem_pattern() const;

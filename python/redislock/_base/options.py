@@ -78,7 +78,7 @@ class ClientOptions(TypedDict, total=False):
     Default: keys like ``redislock:{alice}:balance``."""
     stock_key: str | None
     """Pattern of the keys with stock levels, e.g. ``"stock:product:{sku}"``. The item's other keys begin with
-    ``{stock:product:123}:stock:``. Default: keys like
+    ``{stock:product:123}:stock:``. No key may match both this and `balance_key`. Default: keys like
     ``redislock:{ticket}:stock``."""
     history_limit: int | None
     """Entries to keep in the history of an account. Default: 1000."""

@@ -159,14 +159,15 @@ std::string with_variable(std::string text, std::string_view variable) {
 TEST(keys, template_keys_are_in_one_slot_and_never_shared) {
     for (const auto* text :
          {"a:NAME:bal", "a:{NAME}:bal", "NAME", "{shop}:NAME", "NAME:{shop}", "{shop}:NAME:bal", "{NAME}"}) {
-        const auto scheme = make_scheme("", with_variable(text, "{user}"), with_variable(text, "{sku}"));
+        const auto scheme = make_scheme("", with_variable(text, "{user}"));
+        const auto of_stocks = make_scheme("", "", with_variable(text, "{sku}"));
         std::set<std::string> seen;
         for (const auto* name :
              {"ann", "ann:history", "ann:lock", "ann:once:a", "bal", ":", "ann:bal", "ann:bal:history",
               "redislock:ann", "%", "ann:stock", "ann:stock:lock", "ann:stock:limit:ever:bob"}) {
             auto keys = all_keys(*scheme.keys_of(name));
-            const auto stock = all_keys(*scheme.keys_of(name, stock_kind));
-            const auto limit = all_keys(*scheme.keys_of(name, "limit:ever:bob"));
+            const auto stock = all_keys(*of_stocks.keys_of(name, stock_kind));
+            const auto limit = all_keys(*of_stocks.keys_of(name, "limit:ever:bob"));
             EXPECT_EQ(stock.front(), keys.front()) << "only because the templates are the same";
             keys.insert(keys.end(), stock.begin() + 1, stock.end());
             keys.insert(keys.end(), limit.begin(), limit.end());

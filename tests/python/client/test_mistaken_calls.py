@@ -89,10 +89,10 @@ def test_none_is_no_amount(shop, mugs):
 
 def test_account_and_stock_with_the_same_key_are_not_two_budgets():
     with (
-        redislock.Client("memory://", balance_key="shop:{user}", stock_key="shop:stock:{sku}") as client,
+        redislock.Client("memory://", balance_key="redislock:{{user}}:stock") as client,
         pytest.raises(ValueError, match="twice"),
     ):
-        client.move({client.stock("tee"): -1, "stock:tee": -1})
+        client.move({client.stock("tee"): -1, "tee": -1})
 
 
 def test_repetition_with_a_long_name_does_not_block_the_server(user):

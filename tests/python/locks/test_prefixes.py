@@ -246,7 +246,7 @@ def test_error_of_the_drop_in_shows_the_rule_that_the_guide_has(own_server, own_
     ("start", "templates"),
     [
         ("~balance:", {"balance_key": "balance:{user}", "stock_key": "stock:{sku}"}),
-        ("~{shop}:", {"balance_key": "{shop}:{user}", "stock_key": "{shop}:stock:{sku}"}),
+        ("~{shop}:", {"balance_key": "{shop}:user:{user}", "stock_key": "{shop}:stock:{sku}"}),
     ],
     ids=["own hash tags", "common hash tag"],
 )
