@@ -24,8 +24,7 @@ from redislock._base.text import enum_value
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from redislock import _core
-from redislock._base.durations import Seconds
+    from redislock._base.durations import Seconds
 
 F = TypeVar("F", bound="Callable[..., Any]")
 K = TypeVar("K", bound=Any)
@@ -148,7 +147,9 @@ def _is_unordered(value: object, outer: tuple[int, ...] = ()) -> bool:
     return isinstance(value, (Mapping, AbstractSet)) and type(value).__str__ is object.__str__
 
 
-def make_namer(function: Callable[..., Any], name: str, *, checks_separators: bool = False) -> Callable[..., str]:
+def make_namer(
+    function: Callable[..., Any], name: str, *, checks_separators: bool = False
+) -> Callable[..., str]:
     """Return a function that formats the name of the lock with the arguments of a call.
 
     With `checks_separators`, it refuses a str that contains the text between its placeholder and the next.
@@ -191,7 +192,9 @@ def make_namer(function: Callable[..., Any], name: str, *, checks_separators: bo
     return name_of
 
 
-def make_selector(function: Callable[..., Any], keyed: K, *, checks_separators: bool = False) -> Callable[..., K]:
+def make_selector(
+    function: Callable[..., Any], keyed: K, *, checks_separators: bool = False
+) -> Callable[..., K]:
     """Return a function that returns `keyed` with the arguments of a call in its key.
 
     `keyed` is a `Once` or a `RateLimit`. If its key is of type bytes, it is used unchanged.

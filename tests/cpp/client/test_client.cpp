@@ -173,5 +173,14 @@ TEST_F(client_test, threads_share_it_and_lose_no_money) {
     EXPECT_EQ(**bank.balance("alice") + **bank.balance("bob") + paid, 100 + 6 * 30 * 2);
 }
 
+TEST_F(client_test, names_are_limited_and_messages_escape_control_characters) {
+    EXPECT_TRUE(refuses(bank.init(std::string(1025, 'a'), 1), "at most 1024 bytes"));
+    const std::string name = "ü\n\x1b\xC2\x9B";
+    const std::string escaped = R"('ü\x0a\x1b\x9b')";
+    EXPECT_TRUE(refuses(bank.transfer(name, name, 1), escaped));
+    EXPECT_EQ(show(bank.deposit("bob", 1, {.idempotency_key = name})), "ok 1");
+    EXPECT_NE(show(bank.deposit("bob", 2, {.idempotency_key = name})).find(escaped), std::string::npos);
+}
+
 }  // namespace
 }  // namespace redislock

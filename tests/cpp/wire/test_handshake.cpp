@@ -284,5 +284,13 @@ TEST(handshake, other_errors_contain_the_text_of_the_server) {
     EXPECT_NE(loading.error().message.find("loading the dataset"), std::string::npos);
 }
 
+TEST(handshake, repeated_password_is_hidden) {
+    EXPECT_EQ(without_password("WRONGPASS 'abc' is wrong", {"", "abc"}), "WRONGPASS ***");
+    EXPECT_EQ(without_password("ERR bad: long secr...", {"", "long\nsecret"}), "ERR ***");
+    EXPECT_EQ(without_password("SECRET1 is wrong", {"", "SECRET1"}), "***");
+    for (const char* password : {"", "x", "secret"})
+        EXPECT_EQ(without_password("ERR max number of clients", {"", password}), "ERR max number of clients");
+}
+
 }  // namespace
 }  // namespace redislock::wire

@@ -54,7 +54,7 @@ def test_negative_timedelta_is_rejected(user):
 
 
 def test_wait_of_an_order_overrides_lock_wait_of_the_client(user):
-    with redislock.Client("memory://", lock_wait=30) as client:
+    with redislock.Client("memory://", lock_wait=30, prefix="") as client:  # so the lock has no reserved name
         stock = client.stock(user)
         stock.set(3)
         with client.lock(client.keys(stock)["lock"]):

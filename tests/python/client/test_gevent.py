@@ -111,8 +111,8 @@ def test_only_the_thread_waiter_blocks_the_hub(server, user):
     """Another greenlet releases the lock of the account, if it gets to run."""
     program = f"""
 import gevent, sys, redislock
-blocking = redislock.Client(sys.argv[1], waiter="thread")
-cooperative = redislock.Client(sys.argv[1])
+blocking = redislock.Client(sys.argv[1], waiter="thread", prefix="")  # so the lock has no reserved name
+cooperative = redislock.Client(sys.argv[1], prefix="")
 blocking.init({user!r}, 1)
 held = blocking.lock(blocking.keys({user!r})["lock"], thread_local=False).acquire()
 gevent.spawn(held.release)

@@ -95,11 +95,12 @@ def test_account_and_stock_with_the_same_key_are_not_two_budgets():
         client.move({client.stock("tee"): -1, "tee": -1})
 
 
-def test_repetition_with_a_long_name_does_not_block_the_server(user):
-    name = "n" * 200_000  # if the time grew with the square of the length, this would take minutes
+def test_repetition_with_the_longest_names_does_not_block_the_server(user):
+    amounts = {str(each).rjust(1024, "n"): -1 for each in range(100)}
     with redislock.Client(f"memory://{user}", timeout=600) as client:
-        client.init(name, 5)
-        assert client.withdraw(name, 1, idempotency_key="key")
+        for name in amounts:
+            client.init(name, 5)
+        assert client.move(amounts, idempotency_key="key")
         before = time.process_time()
-        assert client.withdraw(name, 1, idempotency_key="key").replayed
+        assert client.move(amounts, idempotency_key="key").replayed
         assert time.process_time() - before < 20

@@ -219,7 +219,7 @@ def test_entity_keeps_the_latest_ten_sales(sale, user):
             assert first.read()["reports"] == {}  # no process of a later sale
             with joined(sale, "B") as later:
                 later.finish({"statuses": {}})
-        assert len(client.entity(f"{client.prefix}:flash-sale:{user}").get().value) == 10
+        assert len(client.entity(f"flash-sale:{user}").get().value) == 10
         with pytest.raises(redislock.Error, match="start all processes again"):
             first.read()
 

@@ -37,11 +37,10 @@ def test_lock_shared_by_all_threads_has_no_owner():
         b"h:" + b"1" * 5000 + b":n:t3/" + b"0" * 32,
     ],
 )
-def test_tokens_of_other_libraries_are_shown_unchanged(token):
+def test_tokens_of_other_libraries_are_not_shown(token):
     foreign = parse_owner(token)
     assert (foreign.ours, foreign.identity, foreign.as_dict()) == (False, None, None)
-    assert readable(token).startswith(foreign.description.rstrip("…"))
-    assert len(foreign.description) <= 17
+    assert foreign.description == "an unknown owner"
 
 
 def test_control_characters_in_names_are_escaped():

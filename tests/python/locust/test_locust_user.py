@@ -91,8 +91,10 @@ with measured.reserve({{stock: 1, stock.limit("bob", 2): 1}}, "c-1") as reservat
     assert reservation.confirm()
 assert not stock.order(100, "o-4") and not measured.withdraw(stock, 100)
 assert (stock.level(), measured.stock("nothing").level()) == (13, None)
-with redislock.Client() as client, client.lock(measured.keys(stock)["lock"].encode()):
+with redislock.Client() as client:
+    held = client._run(client._locks.acquire([measured.keys(stock)["lock"].encode()], "m", b"other", 60, 0))
     assert stock.order(1, "o-5", strategy="lock", wait=0.01).status == "lock_busy"
+    client._run(client._locks.release(held))
 try:
     with stock.reserve(100, "o-6"):
         raise SystemExit("nothing was reserved")

@@ -95,3 +95,10 @@ def test_concurrent_requests_with_one_key_charge_once(client, strategies, user):
         assert [each.status for each in results] == ["ok"] * 8, results
         assert sum(not each.replayed for each in results) == 1
         assert client.balance(user) == 97
+
+
+def test_message_escapes_control_characters_in_the_key(client, user):
+    client.init(user, 100)
+    client.withdraw(user, 1, idempotency_key="a\nb")
+    with pytest.raises(redislock.IdempotencyMismatchError, match=r"'a\\nb'"):
+        client.withdraw(user, 2, idempotency_key="a\nb")

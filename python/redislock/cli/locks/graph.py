@@ -34,7 +34,9 @@ class Edge:
             "waits_for": self.lock.name,
             "kind": self.kind,
             "waited": rounded(self.waited),
-            "held_by": [readable(each.identity or each.token) if each.ours else None for each in self.held_by],
+            "held_by": [
+                readable(each.identity or each.token) if each.ours else None for each in self.held_by
+            ],
             "deadlock": self.deadlock,
         }
 

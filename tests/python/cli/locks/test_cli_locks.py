@@ -66,12 +66,13 @@ def test_lock_of_redis_py_is_listed_if_named(cli, redis_client, list_locks, work
     assert redis_py_lock.acquire()
     assert list_locks()["locks"] == {}  # it lacks the additional keys that the command scans for
     (holder,) = list_locks("report")["locks"]["report"]["holders"]
-    assert holder["token"] == redis_py_lock.local.token.decode()
+    assert holder["token"] is None
     assert (holder["owner"], holder["fence"], holder["age"]) == (None, None, None)
     assert 40 < holder["left"] <= 60
     worker.request("report", "t1", wait=60)
     list_locks(until=lambda locks: "report" in locks)
-    assert f"{redis_py_lock.local.token.decode()[:16]}…" in cli("locks").stdout
+    assert "an unknown owner" in cli("locks").stdout
+    assert redis_py_lock.local.token.decode()[:8] not in cli("locks").stdout + cli("locks", "--json").stdout
 
 
 def test_lock_of_redis_py_does_not_show_the_fence_of_an_earlier_holder(worker, redis_client, list_locks):

@@ -112,7 +112,9 @@ def test_unlock_a_lock_of_redis_py(cli, redis_client):
 def test_unlock_deletes_other_keys_only_with_their_token(cli, redis_client, kind):
     redis_client.set("text", "hello")
     redis_client.zadd("scores", {"hello": 2e15})
-    assert "--token" in error_message(cli("unlock", kind, "--force"), REFUSED)
+    message = error_message(cli("unlock", kind, "--force"), REFUSED)
+    assert "--token" in message
+    assert "hello" not in message + cli("locks", kind).stdout + cli("locks", kind, "--json").stdout
     assert redis_client.exists(kind)
     assert cli("unlock", kind, "--force", "--token", "hello").exit_code == OK
     assert not redis_client.exists(kind)
