@@ -98,11 +98,12 @@ def _value_of(field: str, arguments: Mapping[str, Any]) -> Any:
 
 def _find_separators(name: str) -> list[tuple[str, str]]:
     """Return each placeholder with the text between it and the next one, unless there is no such text."""
-    found, previous, between = [], None, ""
+    found: list[tuple[str, str]] = []
+    previous, between = "", ""
     for text, field, _, _ in _FORMATTER.parse(name):
         between += text  # "{{" and "}}" split a text into several parts
         if field is not None:
-            if previous is not None and between:
+            if previous and between:
                 found.append((previous, between))
             previous, between = field, ""
     return found

@@ -232,7 +232,9 @@ def all_operations(entity):
     yield lambda: entity.update(lambda _: 1)
 
 
-def test_key_with_a_balance_is_reported_and_left_unchanged(client, user, user_has_100):
+def test_key_with_a_balance_is_reported_and_left_unchanged(connect, user):
+    client = connect(balance_key="credit:{user}")
+    client.init(user, 100)
     for operation in all_operations(client.make("entity", client.client.keys(user)["balance"])):
         with pytest.raises(WrongTypeError, match="nothing was changed"):
             operation()
