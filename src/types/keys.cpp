@@ -57,6 +57,20 @@ std::optional<std::string> find_delimited(std::string_view key, std::string_view
 
 }  // namespace
 
+result<done> check_name_length(std::string_view name, std::string_view argument) {
+    if (name.size() <= 1024) return done{};
+    return {errc::invalid_argument, join(argument, " must be at most 1024 bytes long")};
+}
+
+result<done> check_public_name(std::string_view name, std::string_view argument) {
+    if (name.starts_with("redislock:") || name.find(":redislock:") != std::string_view::npos) {
+        return {errc::invalid_argument, join(argument,
+                                             " must not begin with 'redislock:' or contain ':redislock:', "
+                                             "because redislock uses such keys itself; choose another one")};
+    }
+    return check_name_length(name, argument);
+}
+
 std::string quote_pattern(std::string_view text) {
     std::string quoted;
     for (const char each : text) {
@@ -148,7 +162,22 @@ result<key_scheme> key_scheme::make(std::string_view prefix, std::string_view ba
     scheme.prefix_ = prefix;
     if (auto parsed = scheme.balance_.parse(balance_template); !parsed) return std::move(parsed.error());
     if (auto parsed = scheme.stock_.parse(stock_template); !parsed) return std::move(parsed.error());
+    if (scheme.balance_.overlaps(scheme.stock_)) {
+        return {errc::configuration,
+                "one key could match both balance_key and stock_key, so a user could spend a stock; give "
+                "each a beginning of its own, as in 'shop:user:{user}' and 'shop:stock:{sku}'"};
+    }
     return scheme;
+}
+
+bool key_scheme::key_template::overlaps(const key_template& other) const {
+    if (empty() || other.empty()) return false;
+    // Names contain no braces, so a key has as many as its template.
+    const auto braces = [](const std::string& text) { return std::count(text.begin(), text.end(), '{'); };
+    if (braces(before_ + after_) != braces(other.before_ + other.after_)) return false;
+    const bool same_start = before_.starts_with(other.before_) || other.before_.starts_with(before_);
+    const bool same_end = after_.ends_with(other.after_) || other.after_.ends_with(after_);
+    return same_start && same_end;
 }
 
 result<done> key_scheme::key_template::parse(std::string_view text) {
@@ -219,6 +248,7 @@ result<account_keys> key_scheme::place(std::string_view name, const key_template
 result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view kind,
                                          std::string_view period) const {
     if (name.empty()) return {errc::invalid_argument, "user must not be empty"};
+    if (auto checked = check_name_length(name, "user"); !checked) return std::move(checked.error());
     if (kind.empty()) return place(name, balance_, ":balance");
     std::string_view buyer = kind;
     const std::string_view type = take_until(':', buyer);
