@@ -125,6 +125,14 @@ result<done> prepare_add(settings& settings, const change& change) {
     return checked;
 }
 
+result<done> check_move(const request& request) {
+    const auto pays = [](const budget& each) { return each.amount.value_or(0) < 0; };
+    if (std::any_of(request.budgets.begin(), request.budgets.end(), pays)) return done{};
+    return invalid(
+        "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, so "
+        "check that the payer is not also a receiver; to add money, use deposit");
+}
+
 result<done> check_confirm(const request& request, const charges& charges) {
     const auto is_stock = [](const budget& each) { return each.sources.back().keys.is_stock(); };
     if (charges.floor && std::any_of(request.budgets.begin(), request.budgets.end(), is_stock))

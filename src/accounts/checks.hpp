@@ -39,6 +39,8 @@ constexpr range range_of(amounts kind) {
 }
 /// Checks the amount of a budget. `name` is what messages call it.
 result<done> check_amount(const budget& budget, amounts kind, const std::string& name);
+/// Refuses a move in which nothing pays, because it would create money.
+result<done> check_move(const request& request);
 result<done> check_confirm(const request& request, const charges& charges);
 
 // These functions check a call, and adapt its settings to it.

@@ -125,6 +125,7 @@ public:
         const auto settings = settings_with(overrides);
         auto passed = to_request(client(), amounts::changes, changes, py::none(), settings.floor);
         passed.request.id = to_idempotency_key(idempotency_key);
+        unwrap(accounts::check_move(passed.request));
         return make_request(timeout, accounts::move, settings, std::move(passed));
     }
 

@@ -83,6 +83,10 @@ class ReservationMachine(AccountMachine):
         if repeat and key in self.moves:
             changes = dict(reversed(self.moves[key][0].items()))  # the order of the accounts does not matter
         named = {self.full_name(user): change for user, change in changes.items()}
+        if min(changes.values()) > 0:
+            with pytest.raises(ValueError, match="nothing pays"):
+                self.client.move(named, idempotency_key=key, floor=floor)
+            return
         self.change_several(
             changes,
             key,

@@ -85,6 +85,9 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         quotas, which pay in this order. On a cluster, all names need a common hash tag, as in
         ``{acme}:team:ml``.
 
+        **Python keeps only the last of equal keys in a dict.** If a customer can name an item twice, add up
+        the amounts first, e.g. with `collections.Counter`. Otherwise you reserve less than you deliver.
+
         Args:
             budget: what pays, or a dict with an amount for each budget.
             amount: what to reserve, in whole units such as cents or tokens, at most 10^15-1. Omit it after a
@@ -170,6 +173,10 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             await client.move({"ann": -30, "bob": +30})
             await client.move({"user:ann": -5, "team:red": -5, monthly: -5})  # from all three, or none
 
+        **Python keeps only the last of equal keys in a dict.** If the buyer is the seller, ``{tees: -1,
+        buyer: -1000, seller: 900}`` loses the payment and creates money, and `move` cannot notice it. So
+        refuse ``buyer == seller``, and add up repeated items first, e.g. with `collections.Counter`.
+
         Args:
             changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and
                 quotas. Stocks, quotas and tuples can only pay; see `refund` and `Stock.add`.
@@ -185,6 +192,9 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         Returns:
             A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``refunded`` or
             ``retry_later`` (see the client's `backlog`). `refused_by` is a budget that refused the move.
+
+        Raises:
+            ValueError: no change is negative. To add money, use `deposit`.
         """
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")

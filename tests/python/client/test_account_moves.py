@@ -83,6 +83,16 @@ def test_transfer_between_equal_names_creates_no_money(client, user):
     assert client.balance(user) == 100
 
 
+def test_move_in_which_nothing_pays_creates_no_money(client, user):
+    buyer, seller, fees = user, user, f"{user}-fees"
+    for each in (user, fees):
+        client.init(each, 1000)
+    for changes in ({buyer: -1000, seller: 900, fees: 100}, {buyer: -1000, seller: 1000}):
+        with pytest.raises(ValueError, match=r"nothing pays.* changes .*equal keys.*deposit"):
+            client.move(changes, idempotency_key="sale")
+    assert (client.balance(user), client.balance(fees), client.outcome(user, "sale")) == (1000, 1000, None)
+
+
 def test_transfer_between_different_names_that_print_alike(client, user):
     source, target = (enum.Enum("Accounts", {"own": user + each}, type=str).own for each in "ab")
     client.init(source, 100)

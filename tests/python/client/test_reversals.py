@@ -8,7 +8,6 @@ import redislock
 # Each adds 30 to "ann", with the id "d".
 DEPOSITS = {
     "deposit": lambda shop: shop.deposit("ann", 30, idempotency_key="d"),
-    "move": lambda shop: shop.move({"ann": 30}, idempotency_key="d"),
     "rule": lambda shop: shop.change("ann", lambda _: 30, idempotency_key="d"),
 }
 
