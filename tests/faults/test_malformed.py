@@ -102,10 +102,10 @@ def test_unrequested_replies_are_not_assigned_to_later_requests(extra, connect):
     requests = itertools.count()
 
     def reply(command):
-        if command[0] == b"GET":
-            return b"$2\r\n42\r\n"
-        if command[0] == b"EXISTS":  # the last command of `balance`
-            return b":0\r\n" + (extra if next(requests) == 0 else b"")
+        if command[0] == b"EXISTS":
+            return b":0\r\n"
+        if command[0] == b"GET":  # the last command of `balance`
+            return b"$2\r\n42\r\n" + (extra if next(requests) == 0 else b"")
         return b"$21\r\nstatus=ok balances=41\r\n"
 
     with FakeServer(reply) as peer:

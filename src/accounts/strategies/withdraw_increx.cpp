@@ -28,6 +28,7 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     }
     // LBOUND is always 0: a missing key counts as 0, and a lower bound would create it. UBOUND refuses a
     // stored number that is too large for a balance.
+    // INCREX must precede EXISTS: if a cluster refuses the first command, the client sends both again.
     auto request = ctx.make_request(engine::resend::never, "INCREX", change.keys.balance, "BYINT",
                                     -change.amount, "LBOUND", 0, "UBOUND", max_balance - change.amount);
     request->batch.commands.add("EXISTS", change.keys.reservations(),

@@ -16,17 +16,18 @@ struct snapshot {
 };
 
 engine::task<result<snapshot>> read(engine::context& ctx, const settings& settings, const change& change) {
-    auto request = ctx.make_request(engine::resend::read, "GET", change.keys.balance);
+    // EXISTS comes first, as in `withdrawal::add_reads`.
+    auto request = ctx.make_request(engine::resend::read, "EXISTS", change.keys.reservations(),
+                                    foreign_keys(ctx, settings, change.keys));
+    request->batch.commands.add("GET", change.keys.balance);
     request->batch.commands.add("TIME");
-    request->batch.commands.add("EXISTS", change.keys.reservations(),
-                                foreign_keys(ctx, settings, change.keys));
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
-    auto balance = decode_balance((*replies)[0], change.keys);
+    auto balance = decode_balance((*replies)[1], change.keys);
     if (!balance) co_return std::move(balance.error());
-    auto time_ms = wire::to_time_ms((*replies)[1]);
+    auto time_ms = wire::to_time_ms((*replies)[2]);
     if (!time_ms) co_return std::move(time_ms.error());
-    const auto other_keys = wire::to_count((*replies)[2]);
+    const auto other_keys = wire::to_count((*replies)[0]);
     if (!other_keys) co_return other_keys.error();
     if (*other_keys > 0) {  // reservations may have expired, or the account needs recovery
         balance = co_await accounts::balance(ctx, settings, change.keys);

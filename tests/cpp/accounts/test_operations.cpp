@@ -96,15 +96,15 @@ TEST_F(ledger_test, remove_returns_whether_there_was_an_account) {
 
 TEST_F(ledger_test, balance_is_a_read) {
     auto call = reactor.submit<balance_call>(&balance, config);
-    EXPECT_EQ(reactor.shared().oldest(), "GET p:{a}:balance | EXISTS p:{a}:reservations");
+    EXPECT_EQ(reactor.shared().oldest(), "EXISTS p:{a}:reservations | GET p:{a}:balance");
     EXPECT_EQ(policy(), engine::resend::read);
-    answer({bulk("9007199254740991"), number(0)});
+    answer({number(0), bulk("9007199254740991")});
     EXPECT_EQ(**call->outcome(), max_balance);
     auto missing = reactor.submit<balance_call>(&balance, config);
-    answer({nil(), number(0)});
+    answer({number(0), nil()});
     EXPECT_FALSE((*missing->outcome()).has_value());
     auto reserved = reactor.submit<balance_call>(&balance, config);
-    answer({bulk("5"), number(1)});
+    answer({number(1), bulk("5")});
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
         " 3 p:{a}:balance p:{a}:history p:{a}:reservations balance a 0 0 1000"));
     answer({bulk("status=ok balances=7")});

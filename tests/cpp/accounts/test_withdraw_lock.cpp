@@ -306,8 +306,8 @@ struct naive_strategy : strategy_test {};
 
 TEST_F(naive_strategy, reads_computes_and_writes) {
     auto call = run(&withdraw_naive);
-    EXPECT_EQ(reactor.shared().oldest(), "GET p:{a}:balance | TIME | EXISTS p:{a}:reservations");
-    answer({bulk("100"), list({bulk("1700000000"), bulk("123456")}), number(0)});
+    EXPECT_EQ(reactor.shared().oldest(), "EXISTS p:{a}:reservations | GET p:{a}:balance | TIME");
+    answer({number(0), bulk("100"), list({bulk("1700000000"), bulk("123456")})});
     EXPECT_EQ(
         reactor.shared().oldest(),
         "SET p:{a}:balance 97 | LPUSH p:{a}:history -3 97 1700000000123 naive | LTRIM p:{a}:history 0 999");
@@ -318,13 +318,13 @@ TEST_F(naive_strategy, reads_computes_and_writes) {
 
 TEST_F(naive_strategy, without_a_change_writes_nothing) {
     auto missing = run(&withdraw_naive);
-    answer({nil(), list({bulk("1"), bulk("1")}), number(0)});
+    answer({number(0), nil(), list({bulk("1"), bulk("1")})});
     EXPECT_EQ(missing->text(), "missing");
     auto insufficient = run(&withdraw_naive);
-    answer({bulk("2"), list({bulk("1"), bulk("1")}), number(0)});
+    answer({number(0), bulk("2"), list({bulk("1"), bulk("1")})});
     EXPECT_EQ(insufficient->text(), "insufficient 2");
     auto overflow = run(&deposit_naive);
-    answer({bulk("9007199254740990"), list({bulk("1"), bulk("1")}), number(0)});
+    answer({number(0), bulk("9007199254740990"), list({bulk("1"), bulk("1")})});
     EXPECT_EQ(overflow->text(), "overflow 9007199254740990");
     EXPECT_TRUE(reactor.shared().sent.empty());
 }

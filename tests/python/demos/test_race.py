@@ -11,7 +11,7 @@ import redis
 import redislock
 from redislock.demos.race import redis as redis_race
 
-READ = ("GET balance", "TIME", "EXISTS reservations")
+READ = ("EXISTS reservations", "GET balance", "TIME")
 READS = ("EXISTS reservations", "GET balance", "LLEN history", "TIME")
 WATCH = ("WATCH balance history reservations", *READS)
 EXEC = ("MULTI", "DECRBY balance 1", "LPUSH history entry", "EXEC")
@@ -23,8 +23,8 @@ COMMIT = ("EVALSHA commit balance history lock reservations",)
 # Buyer, action, commands, replies, and the balance afterwards.
 TIMELINES = {
     "naive": [
-        ("A", "reads 5", READ, ("5", "the time", "0"), 5),
-        ("B", "reads 5", READ, ("5", "the time", "0"), 5),
+        ("A", "reads 5", READ, ("0", "5", "the time"), 5),
+        ("B", "reads 5", READ, ("0", "5", "the time"), 5),
         ("A", "writes 4", WRITE, ("OK", "1", "OK"), 4),
         ("B", "writes 4", WRITE, ("OK", "2", "OK"), 4),
     ],

@@ -39,8 +39,8 @@ def test_naive_loses_an_update_on_a_private_server():
     assert lines[1:] == [
         "naive: 2 buyers withdraw 1 each from a balance of 5",
         "",
-        " 1  A: reads 5   balance 5  [GET balance | TIME | EXISTS reservations]",
-        " 2  B: reads 5   balance 5  [GET balance | TIME | EXISTS reservations]",
+        " 1  A: reads 5   balance 5  [EXISTS reservations | GET balance | TIME]",
+        " 2  B: reads 5   balance 5  [EXISTS reservations | GET balance | TIME]",
         " 3  A: writes 4  balance 4  [SET balance 4 | LPUSH history entry | LTRIM history 0 999]",
         " 4  B: writes 4  balance 4  [SET balance 4 | LPUSH history entry | LTRIM history 0 999]",
         "    LOST: the balance was 4 by then, not the 5 that B had read: B overwrites the withdrawal of A",
