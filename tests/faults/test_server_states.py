@@ -18,6 +18,7 @@ from changes import (
     check_all_raise,
     count_bytes,
     expected_balance,
+    receiver,
     warm_up,
 )
 from client_adapters import ADAPTERS
@@ -283,6 +284,31 @@ def test_setting_with_which_the_server_refuses_writes(setting, error, account):
     raw.config_set(setting, 0)
     assert client.balance(user) == 100
     check_working(client, user)
+
+
+@pytest.mark.parametrize("change_stream", [False, True])
+def test_full_server_returns_stored_results(change_stream, account, connect):
+    server, _, raw, user = account
+    client = connect(server.url, change_stream=change_stream)
+    stock = client.stock("mug")
+    stock.set(10)
+    client.init(receiver(user), 0)
+    operations = [*CHANGES, "move", "rule watch", "rule lock"]
+    calls = {each: functools.partial(change, client, each, user) for each in operations}
+    calls |= {f"order {each}": functools.partial(stock.order, 1, strategy=each) for each in WITHDRAWALS}
+    calls["order with a limit"] = functools.partial(stock.order, 1, user=user, limit=5)
+    calls["confirmed"] = lambda key: client.reserve(user, 1, key).confirm()
+    assert client.withdraw(user, 5, idempotency_key="charge")
+    calls["refund"] = lambda key: client.refund(user, "charge", 1, idempotency_key=key)
+    balances = {key: call(key).balance for key, call in calls.items()}
+    before = client.balance(user), stock.level()
+    raw.config_set("maxmemory", 1)
+    for key, call in calls.items():
+        again = call(key)
+        assert (again.status, again.replayed, again.balance) == ("ok", True, balances[key]), key
+        with pytest.raises(ServerError, match="OOM"):
+            call("new")
+    assert (client.balance(user), stock.level()) == before
 
 
 def test_writes_are_refused_after_a_failed_snapshot(account):

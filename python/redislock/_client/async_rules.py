@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from redislock import _core
 from redislock._base.client_parts import ClientParts
 from redislock._base.durations import to_seconds
-from redislock._base.errors import Error
+from redislock._base.errors import Error, ServerError
 from redislock._base.result import Result
 from redislock._base.status import Status
 from redislock._client.account_types import Account, check_rule, seconds_until
@@ -107,6 +107,13 @@ class RuleMethods(ClientParts):
         def finish(result: Result) -> Result:
             return result._replace(attempts=max(1, attempts), elapsed=time.monotonic() - started)
 
+        async def commit(amount: int, balance: int | None, token: bytes) -> Result:
+            operation = core.commit_rule(
+                strategy, user, amount, balance, token, idempotency_key, seconds_until(deadline), overrides
+            )
+            result: Result = await self._run(operation.continuing(), acks)
+            return result
+
         async def run(token: bytes) -> Result:
             nonlocal attempts
             while True:
@@ -117,38 +124,62 @@ class RuleMethods(ClientParts):
                 amount: Any = 0 if balance is None else rule(Account(user, balance))
                 if inspect.isawaitable(amount):  # asyncio only
                     amount = await amount
-                left = seconds_until(deadline)
-                commit = core.commit_rule(
-                    strategy, user, amount, balance, token, idempotency_key, left, overrides
-                )
-                result = await self._run(commit.continuing(), acks)
+                result = await commit(amount, balance, token)
                 if result.status != "conflict" or attempts > retries:
                     return result
                 longest = min(_MAX_PAUSE, _MIN_PAUSE * 2 ** min(attempts, 10))
                 await self._run(_core.Coordination.sleep(random.uniform(0, longest)))  # noqa: S311 - jitter
                 self._coordination.count_retry()
 
+        async def find_stored_result() -> Result | None:
+            read = core.read_for_rule(user, idempotency_key, seconds_until(deadline))
+            if await self._run(read.continuing(), acks) is not None:
+                return None
+            result = await commit(0, None, b"")
+            return result if result.replayed else None
+
         if strategy == "watch":
             return finish(await run(b""))
+        find = None if idempotency_key is None else find_stored_result
+        return finish(await self._run_under_lock(user, run, find, wait=wait, lease=lease, deadline=deadline))
+
+    async def _run_under_lock(
+        self,
+        user: AccountOrStock,
+        run: Callable[[bytes], Any],
+        find_stored_result: Callable[[], Any] | None,
+        *,
+        wait: Seconds | None,
+        lease: Seconds | None,
+        deadline: float,
+    ) -> Result:
+        """Hold the lock of an account, and return the result of `run`, which gets the lock's token."""
+        core = self._accounts
         key, token = core.keys(user)["lock"].encode(), os.urandom(16).hex().encode()
         wait = core.lock_wait if wait is None else wait
         lease, left = lease or core.lock_lease, seconds_until(deadline)
-        held = await self._run(
-            self._locks.acquire(
-                (key,), "m", token, lease, wait, detect=False, renew=True, as_keys=True, timeout=left
-            ),
-            0,  # if a failover deletes the lock, the commit is refused
-        )
-        if held is None:
-            return finish(Result(Status.lock_busy))
         try:
-            result = await run(token)
+            held = await self._run(
+                self._locks.acquire(
+                    (key,), "m", token, lease, wait, detect=False, renew=True, as_keys=True, timeout=left
+                ),
+                0,  # if a failover deletes the lock, the commit is refused
+            )
+        except ServerError:  # e.g. the server is full; a repetition needs no lock
+            stored: Result | None = await find_stored_result() if find_stored_result else None
+            if stored is None:
+                raise
+            return stored
+        if held is None:
+            return Result(Status.lock_busy)
+        try:
+            result: Result = await run(token)
         except Exception:
             await self._release_account(held, deadline)
             raise
         else:
             await self._release_account(held, deadline)
-            return finish(result)
+            return result
         finally:
             held.give_back()  # if the lock is still held, this releases it in the background
 
