@@ -8,6 +8,11 @@ import pytest
 from changes import HOLD, wait_for_six_digits
 from waiting import wait_until
 
+from redislock import OutcomeUnknownError, ReservationError
+
+# If a repeated attempt fails, the client cannot know what the first one has done. Both name the mistake.
+REFUSED = (ValueError, OutcomeUnknownError)
+
 # Each function prepares a new name with `direct`. It returns the call of `client`, and its check.
 
 
@@ -104,6 +109,81 @@ def refund_after_reset(client, direct, name):
     return functools.partial(client.refund, quota, "m"), check
 
 
+def reserve_two_items(direct, name):
+    caps, tees = direct.stock(f"{name}-cap"), direct.stock(f"{name}-tee")
+    for each in (caps, tees):
+        each.set(5)
+    assert direct.reserve({caps: 1, tees: 1}, "r", hold=HOLD)
+    return caps, tees
+
+
+def cancel_one_item(client, direct, name):
+    caps, tees = reserve_two_items(direct, name)
+
+    def call():
+        with pytest.raises(REFUSED, match="not that of the request"):
+            client.cancel({caps: 1}, "r")
+
+    def check(_):
+        assert (direct.outcome(caps, "r").state, caps.level(), tees.level()) == ("reserved", 4, 4)
+
+    return call, check
+
+
+def refund_number_for_two_items(client, direct, name):
+    caps, tees = reserve_two_items(direct, name)
+    assert direct.confirm(caps, "r")
+
+    def call():
+        with pytest.raises(REFUSED, match="several stocks"):
+            client.refund(caps, "r", 1, idempotency_key="return")
+
+    def check(_):
+        assert direct.refund(caps, "r", {caps: 1}, idempotency_key="return").balances == {caps: 5, tees: 4}
+
+    return call, check
+
+
+def reserve_for_block(client, direct, name):
+    """If the client itself sends `reserve` again, this is no repetition, so the block runs."""
+    direct.init(name, 10)
+
+    def check(reservation):
+        with reservation:
+            assert direct.balance(name) == 3
+        assert direct.balance(name) == 10
+
+    return functools.partial(client.reserve, name, 7, "r", hold=HOLD), check
+
+
+def repeat_for_block(client, direct, name):
+    direct.init(name, 10)
+    first = direct.reserve(name, 7, "r", hold=HOLD)
+
+    def check(reservation):
+        with pytest.raises(ReservationError, match="another call"), reservation:
+            pytest.fail("the block must not run")
+        assert (direct.balance(name), first.confirm(2).balance) == (3, 8)
+
+    return functools.partial(client.reserve, name, 7, "r", hold=HOLD), check
+
+
+def end_block(client, direct, name):
+    direct.init(name, 10)
+    reservation = client.reserve(name, 7, "r", hold=HOLD)
+
+    def call():
+        with reservation:
+            pass
+
+    def check(_):
+        with pytest.raises(ReservationError, match="must enclose"):
+            reservation.confirm()
+        assert (direct.confirm(name, "r").status, direct.balance(name)) == ("missing", 10)
+
+    return call, check
+
+
 CASES = [
     load,
     confirm_with_floor,
@@ -113,6 +193,11 @@ CASES = [
     cancel_after_hold,
     refund_into_debt,
     refund_after_reset,
+    cancel_one_item,
+    refund_number_for_two_items,
+    reserve_for_block,
+    repeat_for_block,
+    end_block,
 ]
 
 

@@ -9,6 +9,8 @@ from client_adapters import call
 from refund_model import RefundModel
 from request_model import UNKNOWN
 
+from redislock import ReservationError
+
 HOUR = 3600
 START = datetime(2035, 1, 10, 3, 10, tzinfo=UTC).timestamp()
 # All jumps of the clock are multiples of 6 hours, but holds, lifetimes and the time until midnight are not.
@@ -66,6 +68,12 @@ class Machine:
             compare_results(result, expected, named)
             if method == "reserve" and result and not result.replayed:
                 self.blocks.append((returned, self.model.find(budget, name)))
+            elif method == "reserve":  # no block runs after a refusal or for a repetition
+                self.model.count(
+                    "a block for a repetition of an open reservation", result.state == "reserved"
+                )
+                with pytest.raises(ReservationError):
+                    self.client.run(call(getattr(returned, "__aenter__", None) or returned.__enter__))
             if result.status == "missing" and result.refused_by:  # this refusal is never stored
                 self.model.requests = stored
             self.model.cases[f"{method} {result.status}{' again' * result.replayed}"] += 1

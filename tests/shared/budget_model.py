@@ -26,6 +26,10 @@ class BudgetModel(BalanceModel):
         if method == "move" and any(kind_of(each) == "stock" and amounts[each] < 0 for each in amounts):
             self.count("move adds to a stock", True)
             raise ValueError("move never adds to a stock")
+        pays_nothing = method == "move" and max(amounts.values()) < 0
+        self.count("a move in which nothing pays", pays_nothing)
+        if pays_nothing:
+            raise ValueError("nothing pays")
         budgets = [
             Budget(each, amount, self.make_sources(each), floor if kind_of(each) == "account" else 0)
             for each, amount in amounts.items()
@@ -260,6 +264,8 @@ class BudgetModel(BalanceModel):
     def cancel(self, budget, request_id):
         """Afterwards, `confirm` is refused, also if the reservation had expired."""
         request, state = self.find_reservation(budget, request_id)
+        if request and isinstance(budget, Mapping) and not request.has_amounts(budget):
+            raise ValueError("the dict is not that of reserve")
         if state == "cancelled" and not request.is_cancelled_for_good:
             self.count("cancel ends the reuse of an order's id", request.is_reusable and request.is_order)
             request.is_reusable = False
@@ -273,12 +279,15 @@ class BudgetModel(BalanceModel):
         return request.settlement
 
     def end_block(self, request):
-        """End the `with` block of the call that has made a request."""
+        """End the `with` block of the call that has made a request. Return whether this cancels it."""
         budget, _ = key = request.keys[0]
         is_own = self.requests.get(key) is request and not request.is_shared
-        if is_own and request.state in ("reserved", "expired"):
+        cancels = is_own and request.state in ("reserved", "expired")
+        self.count("a block cancels its reservation", cancels)
+        if cancels:
             self.cancel(budget, request.name)
             request.is_reusable = True
+        return cancels
 
     def extend(self, budget, request_id, hold):
         """Let a reservation last for at least `hold` seconds from now."""

@@ -52,6 +52,7 @@ WEIGHTS = {
     "lose_part": 3,
     "reverse": 6,
     "overrun": 3,
+    "name_one_item": 1,
 }
 # Besides the cases that the model counts, the calls must have these results.
 RESULTS = [
@@ -70,6 +71,7 @@ RESULTS = [
         "confirm ValueError",
         "add ok again",
         "cancel ok again",
+        "cancel ValueError",
         "expire missing",
     ),
 ]

@@ -2,10 +2,13 @@
 
 from datetime import UTC, datetime
 
+import pytest
 from balance_model import members, owner
 from budget_machine import HOUR, START
 from client_adapters import call
 from refund_model import MAX_REFUND_KEYS
+
+from redislock import ReservationError
 
 
 class RareSteps:
@@ -86,7 +89,9 @@ class RareSteps:
         self.client.run(
             call(getattr(reservation, "__exit__", None) or reservation.__aexit__, None, None, None)
         )
-        self.model.end_block(request)
+        if self.model.end_block(request):
+            with pytest.raises(ReservationError, match="must enclose"):
+                self.client.run(call(reservation.confirm))
         if method := self.pick([None, "cancel", "confirm"]):
             self.settle(method, self.pick(list(request.amounts)), request.name)
         self.reserve_again(request)
@@ -109,6 +114,15 @@ class RareSteps:
             amounts = {self.make_budget(owner(each)): 1 for each in amounts}
         self.send_reserve(amounts, name, None, self.floor)
         self.compare("init", "init", first, 12)
+
+    def name_one_item(self):
+        """Try to cancel and to refund one of two items with the same quantity."""
+        name, stock = f"items {len(self.calls)}", self.pick(self.stocks)
+        self.send_reserve(dict.fromkeys(self.stocks, 1), name, None, self.floor)
+        self.settle("cancel", {stock: 1}, name)
+        self.settle("confirm", stock, name)
+        for amount in (1, {stock: 1}, 1):
+            self.settle("refund", stock, name, amount, idempotency_key="x")
 
     def overrun(self):
         """Charge more than an account has."""

@@ -38,6 +38,10 @@ class RefundModel(BudgetModel):
             raise ValueError("a dict for a deposit or transfer")
         if isinstance(budget, Mapping) and not request.has_amounts(budget):
             raise ValueError("the dict is not that of the charge")
+        is_ambiguous = isinstance(amount, int) and list(map(kind_of, request.amounts)).count("stock") > 1
+        self.count("one number is to be refunded to several stocks", is_ambiguous)
+        if is_ambiguous:
+            raise ValueError("several stocks need a dict")
         if idempotency_key in request.refunds:
             first, result = request.refunds[idempotency_key]
             if asked != first:

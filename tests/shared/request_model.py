@@ -80,7 +80,8 @@ class Request:
         return {each.name: sign * getattr(each, field) for each in self.sources}
 
     def has_amounts(self, named):
-        return all(abs(self.amounts[owner(each)]) == abs(amount) for each, amount in named.items())
+        sizes = {owner(each): abs(amount) for each, amount in named.items()}
+        return sizes == {each: abs(amount) for each, amount in self.amounts.items()}
 
     def replay(self, result):
         """Return the result of a repetition."""

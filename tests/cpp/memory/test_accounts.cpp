@@ -49,10 +49,9 @@ public:
         return run([&](auto& ctx) { return accounts::confirm(ctx, ann.rules, request, charges); });
     }
     std::string cancel(const std::string& id) {
-        token.clear();  // cancels whatever has this id
-        auto result = call(&accounts::cancel, id);
-        token = "1";
-        return result;
+        auto request = request_of(ann, 0, id);  // without a token, it cancels whatever has this id
+        request.budgets.front().amount.reset();
+        return run([&](auto& ctx) { return accounts::cancel(ctx, ann.rules, request); });
     }
     std::string move(amount change_of_ann, amount change_of_bob, const std::string& id = {}) {
         auto request = request_of(ann, change_of_ann, id);

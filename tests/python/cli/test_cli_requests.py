@@ -115,3 +115,15 @@ def test_refund_of_an_order(cli, application, user):
     assert found == f"ok: o1 changed the balance of stock of {user} by -2 to 8; 1 refunded\n"
     assert cli(*refund).exit_code == OK
     assert (stock.level(), application.balance(user)) == (10, 100)
+
+
+def test_refund_of_one_item_does_not_restock_the_others(cli, application, user):
+    caps, tees = application.stock(user), application.stock(f"{user}-tee")
+    for each in (caps, tees):
+        each.set(10)
+    assert application.move({caps: -1, tees: -1}, idempotency_key="order")
+    assert application.move({caps: -1, tees: -1, user: 1}, idempotency_key="sale")
+    one = ("1", "--stock", "--idempotency-key", "r1")
+    check(cli("refund", "SKU", "order", *one), OK, f"ok: stock of {user} got 1 back (")
+    assert "several stocks" in error_message(cli("refund", "SKU", "sale", *one), USAGE)
+    assert (caps.level(), tees.level(), application.balance(user)) == (9, 8, 101)

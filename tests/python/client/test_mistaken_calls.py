@@ -35,6 +35,57 @@ def test_reservation_is_confirmed_although_its_id_was_reserved_again_with_other_
     assert first.confirm(2).balance == 98
 
 
+@pytest.fixture
+def caps(shop):
+    stock = shop.stock("cap")
+    stock.set(10)
+    return stock
+
+
+def test_cancel_of_one_item_does_not_cancel_the_order(shop, mugs, caps):
+    assert shop.reserve({caps: 1, mugs: 1}, "order", hold=600)
+    for part in ({caps: 1}, {mugs: 1}, {caps: 1, mugs: 2}):
+        with pytest.raises(ValueError, match=r"not that of the request.*whole request"):
+            shop.cancel(part, "order")
+    assert (shop.outcome(caps, "order").state, caps.level(), mugs.level()) == ("reserved", 9, 9)
+    for replayed in (False, True):
+        result = shop.cancel({mugs: 1, caps: 1}, "order")
+        assert (result.balances, result.replayed) == ({caps: 10, mugs: 10}, replayed)
+
+
+def test_cancel_of_a_lower_amount_does_not_cancel_the_reservation(shop):
+    assert shop.reserve("ann", 50, "r", hold=600)
+    with pytest.raises(ValueError, match="not that of the request"):
+        shop.cancel({"ann": 20}, "r")
+    assert shop.balance("ann") == 50
+
+
+def test_reservation_and_its_block_cancel_without_amounts(shop):
+    with shop.reserve({"ann": 5}, "r", hold=0.001) as first:
+        time.sleep(0.003)
+        assert shop.reserve({"ann": 9}, "r", hold=600)
+    assert shop.balance("ann") == 91
+    assert first.cancel().balance == 100
+
+
+@pytest.mark.parametrize("method", ["move", "reserve"])
+def test_refund_of_one_item_does_not_restock_the_others(shop, mugs, caps, method):
+    if method == "move":
+        assert shop.move({caps: -1, mugs: -1}, idempotency_key="order")
+    else:
+        assert shop.reserve({caps: 1, mugs: 1}, "order").confirm()
+    for budget in (caps, {caps: 1, mugs: 1}):
+        with pytest.raises(ValueError, match=r"several stocks.*amount must be a dict"):
+            shop.refund(budget, "order", 1, idempotency_key="return")
+    assert shop.refund(caps, "order", {caps: 1}, idempotency_key="return").balances == {caps: 10, mugs: 9}
+    assert shop.refund(caps, "order").balances == {caps: 10, mugs: 10}
+
+
+def test_limit_of_a_buyer_is_no_second_stock(shop, mugs):
+    assert mugs.order(2, "order", user="ann", limit=2)
+    assert shop.refund(mugs, "order", 1, idempotency_key="return").balance == 9
+
+
 def test_buyer_with_a_limit_has_at_most_256_bytes(mugs):
     with pytest.raises(ValueError, match="user must be at most 256"):
         mugs.order(1, "order", user="x" * 257, limit=1)

@@ -321,3 +321,46 @@ def test_reservations_and_transfers_pass_the_consistency_check(server, user, pro
     run = run_locust(*processes, file=None, source=source, until=until, REDIS_CONN=server.url)
     assert "consistency check: passed\n" in run.log
     assert set(run.requests) == {"reserve", "confirm", "cancel", "reservations", "move", "transfer", "change"}
+
+
+def test_block_for_a_repeated_id_ends_the_task(server, user):
+    source = f"""
+        from locust import task
+        from redislock.locust import RedisLockUser
+
+        class Customer(RedisLockUser):
+            @classmethod
+            def accounts(cls, environment):
+                return {{{user!r}: 100}}
+
+            @task
+            def use(self):
+                self.client.reserve({user!r}, 30, "same", hold=600)
+                with self.client.reserve({user!r}, 30, "same"):
+                    raise AssertionError("the block of a repetition has run")
+    """
+    run = run_locust(file=None, source=source, REDIS_CONN=server.url)
+    assert set(run.requests) == {"reserve"}
+    assert balance_of(server, user) == 70
+
+
+def test_confirm_after_its_block_fails_the_run(server, user):
+    source = f"""
+        import uuid
+        from locust import task
+        from redislock.locust import RedisLockUser
+
+        class Customer(RedisLockUser):
+            @classmethod
+            def accounts(cls, environment):
+                return {{{user!r}: 100}}
+
+            @task
+            def use(self):
+                with self.client.reserve({user!r}, 1, uuid.uuid4().hex) as reservation:
+                    pass
+                reservation.confirm()
+    """
+    run = run_locust(file=None, source=source, code=1, REDIS_CONN=server.url)
+    assert "ReservationError" in run.log
+    assert "the block must enclose the work" in run.log

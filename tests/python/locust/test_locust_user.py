@@ -51,9 +51,12 @@ with buyer.client.reserve({user!r}, 30, "r-1") as reservation:
 with buyer.client.reserve({user!r}, 30, "r-0"):
     pass
 with buyer.client.reserve({user!r}, 30, "r-2"):
-    with buyer.client.reserve({user!r}, 30, "r-2"):  # a repetition must not cancel the first call's money
-        pass
-    assert buyer.client.balance({user!r}) == 58
+    try:
+        with buyer.client.reserve({user!r}, 30, "r-2"):
+            raise SystemExit("the block of a repetition has run")
+    except redislock.ReservationError as error:
+        assert error.result.replayed
+    assert buyer.client.balance({user!r}) == 58  # a repetition must not cancel the first call's money
 assert buyer.client.balance({user!r}) == 58  # no block ends a shared reservation
 try:
     with buyer.client.reserve({user!r}, 1000, "r-3"):
