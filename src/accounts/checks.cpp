@@ -54,14 +54,11 @@ result<done> check_buyer(std::string_view buyer) {
 
 result<done> check_idempotency_key(std::string_view key) {
     if (key.empty()) return invalid("idempotency_key must not be empty; omit it instead");
-    if (key.size() > max_name_length) return invalid("idempotency_key must be at most 1024 bytes long");
-    return done{};
+    return check_name_length(key, "idempotency_key");
 }
 
 result<done> check_hash_tag(const client_state& client, const account_keys& keys) {
     if (client.stream.empty() || (keys.is_quota() && !client.check)) return done{};  // it has no entries
-    if (keys.name.size() > max_name_length)
-        return invalid("user must be at most 1024 bytes long with change_stream");
     const auto tag = hash_tag(client.stream);
     const bool has_own_hash = client.recovery_key.empty() || keys.recovery == client.recovery_key;
     if (tag.empty() || (hash_tag(keys.balance) == tag && has_own_hash)) return done{};
@@ -123,6 +120,14 @@ result<done> prepare_add(settings& settings, const change& change) {
     auto checked = prepare_change(settings, change, "qty", allowed::change);
     settings.floor = -max_balance;  // a correction may leave a negative level
     return checked;
+}
+
+result<done> check_move(const request& request) {
+    const auto pays = [](const budget& each) { return each.amount.value_or(0) < 0; };
+    if (std::any_of(request.budgets.begin(), request.budgets.end(), pays)) return done{};
+    return invalid(
+        "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, so "
+        "check that the payer is not also a receiver; to add money, use deposit");
 }
 
 result<done> check_confirm(const request& request, const charges& charges) {

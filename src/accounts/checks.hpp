@@ -9,9 +9,6 @@
 
 namespace redislock::accounts {
 
-/// Of ids and idempotency keys, in bytes.
-inline constexpr std::size_t max_name_length = 1024;
-
 /// `make_client_state` for the options of a client. `change_stream` is false, true, or the name of a stream.
 result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
                                                       const std::variant<bool, std::string>& change_stream,
@@ -39,6 +36,8 @@ constexpr range range_of(amounts kind) {
 }
 /// Checks the amount of a budget. `name` is what messages call it.
 result<done> check_amount(const budget& budget, amounts kind, const std::string& name);
+/// Refuses a move in which nothing pays, because it would create money.
+result<done> check_move(const request& request);
 result<done> check_confirm(const request& request, const charges& charges);
 
 // These functions check a call, and adapt its settings to it.

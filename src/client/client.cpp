@@ -29,6 +29,20 @@ bool is_utf8(std::string_view text) {
     return missing == 0;
 }
 
+// Names and ids in a message can contain control characters. They become escapes like \x1b.
+error escape_message(const error& failure) {
+    constexpr std::string_view digits = "0123456789abcdef";
+    std::string text;
+    for (const char each : failure.message) {
+        const auto byte = static_cast<unsigned char>(each);
+        const bool is_c1 = text.ends_with('\xC2') && byte >= 0x80 && byte <= 0x9F;  // U+0080 to U+009F
+        if (is_c1) text.pop_back();
+        if (is_c1 || byte < ' ' || byte == 0x7F) text += {'\\', 'x', digits[byte >> 4U], digits[byte & 15U]};
+        else text += each;
+    }
+    return {failure.code, std::move(text)};
+}
+
 }  // namespace
 
 struct client::state {
@@ -43,6 +57,7 @@ struct client::state {
         driver->start(operation);  // fails only after `close`, which nobody calls
         driver->wait(*operation, never);
         driver->resumed();
+        if (!operation->outcome()) return escape_message(operation->outcome().error());
         return std::move(operation->outcome());
     }
 
@@ -93,37 +108,37 @@ result<client> client::open(std::string_view url, const client_settings& setting
     return client(std::make_shared<state>(state{rules, server->timeout, std::move(driver)}));
 }
 
-result<receipt> client::init(text user, whole_number balance, init_options options) const {
+change_result client::init(text user, whole_number balance, init_options options) const {
     const auto call = state_->to_call(user, balance, {}, "balance");
     if (!call) return call.error();
     return state_->run(&accounts::init, call->settings, call->change, options.if_missing, 0);
 }
 
-result<receipt> client::withdraw(strategy chosen, text user, whole_number value,
-                                 const change_options& options) const {
+change_result client::withdraw(strategy chosen, text user, whole_number value,
+                               const change_options& options) const {
     auto call = state_->to_call(user, value, options, "amount", allowed::payment);
     if (!call) return call.error();
     const auto function = accounts::prepare_withdrawal(call->settings, call->change, chosen);
     return function ? state_->run(*function, call->settings, call->change) : function.error();
 }
 
-result<receipt> client::deposit(text user, whole_number value, const change_options& options) const {
+change_result client::deposit(text user, whole_number value, const change_options& options) const {
     const auto call = state_->to_call(user, value, options, "amount", allowed::payment);
     return call ? state_->run(&accounts::deposit, call->settings, call->change) : call.error();
 }
 
-result<receipt> client::transfer(text source, text target, whole_number value,
-                                 const change_options& options) const {
+change_result client::transfer(text source, text target, whole_number value,
+                               const change_options& options) const {
     const auto from = state_->to_call(source, value, options, "amount", allowed::payment);
     const auto to = state_->to_call(target);
     if (!from || !to) return from ? to.error() : from.error();
     const auto& [keys, sent, key] = from->change;
     auto request = accounts::request_of(keys, -sent, key, from->settings.floor);
     request.budgets.push_back(accounts::request_of(to->change.keys, sent).budgets.front());
-    if (auto sorted = accounts::sort_budgets(request.budgets); !sorted) return sorted.error();
+    if (auto sorted = accounts::sort_budgets(request.budgets); !sorted) return escape_message(sorted.error());
     const auto moved = state_->run(&accounts::move, from->settings, request);
     if (!moved) return moved.error();
-    return static_cast<const receipt&>(*moved);
+    return result<receipt>(static_cast<const receipt&>(*moved));
 }
 
 result<std::optional<amount>> client::balance(text user) const {

@@ -85,6 +85,9 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         quotas, which pay in this order. On a cluster, all names need a common hash tag, as in
         ``{acme}:team:ml``.
 
+        **Python keeps only the last of equal keys in a dict.** If a customer can name an item twice, add up
+        the amounts first, e.g. with `collections.Counter`. Otherwise you reserve less than you deliver.
+
         Args:
             budget: what pays, or a dict with an amount for each budget.
             amount: what to reserve, in whole units such as cents or tokens, at most 10^15-1. Omit it after a
@@ -98,10 +101,11 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             hold: seconds after which the reservation expires and its money returns.
             floor: lowest balance that may be left, also by a `confirm` without a `floor`. The members of a
                 tuple never fall below 0. Default: the client's `floor`.
-            idempotency_ttl: how long the server stores the result. Default: that of the client.
+            idempotency_ttl: how many seconds the server stores the result. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account, or a cancelled
@@ -110,6 +114,8 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             another call is working on this request, or has charged it (`result.state` is ``confirmed``).
 
         Raises:
+            OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
+                work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
             IdempotencyMismatchError: the id was used with other budgets or another amount.
             ReservationError: `with` was used, and nothing is reserved, or the id is a repetition.
             ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
@@ -168,6 +174,10 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             client.move({"ann": -30, "bob": +30})
             client.move({"user:ann": -5, "team:red": -5, monthly: -5})  # from all three, or none
 
+        **Python keeps only the last of equal keys in a dict.** If the buyer is the seller, ``{tees: -1,
+        buyer: -1000, seller: 900}`` loses the payment and creates money, and `move` cannot notice it. So
+        refuse ``buyer == seller``, and add up repeated items first, e.g. with `collections.Counter`.
+
         Args:
             changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and
                 quotas. Stocks, quotas and tuples can only pay; see `refund` and `Stock.add`.
@@ -175,14 +185,20 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
                 returns the first result, with ``replayed=True``, in whatever order the budgets are named.
             floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the
                 client's `floor`.
-            idempotency_ttl: how long the server recognizes this key. Default: that of the client.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
-            timeout: total time of the call.
+            timeout: total time of the call, in seconds.
 
         Returns:
             A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``refunded`` or
             ``retry_later`` (see the client's `backlog`). `refused_by` is a budget that refused the move.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+            ValueError: no change is negative. To add money, use `deposit`.
         """
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
@@ -203,7 +219,14 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
         acks: Acks | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Move an amount from one account to another. The same as `move` with two changes."""
+        """Move an amount from one account to another. The same as `move` with two changes.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
         changes = transfer_changes(source, target, amount)
         return self.move(
             changes,

@@ -51,9 +51,12 @@ with buyer.client.reserve({user!r}, 30, "r-1") as reservation:
 with buyer.client.reserve({user!r}, 30, "r-0"):
     pass
 with buyer.client.reserve({user!r}, 30, "r-2"):
-    with buyer.client.reserve({user!r}, 30, "r-2"):  # a repetition must not cancel the first call's money
-        pass
-    assert buyer.client.balance({user!r}) == 58
+    try:
+        with buyer.client.reserve({user!r}, 30, "r-2"):
+            raise SystemExit("the block of a repetition has run")
+    except redislock.ReservationError as error:
+        assert error.result.replayed
+    assert buyer.client.balance({user!r}) == 58  # a repetition must not cancel the first call's money
 assert buyer.client.balance({user!r}) == 58  # no block ends a shared reservation
 try:
     with buyer.client.reserve({user!r}, 1000, "r-3"):
@@ -91,8 +94,10 @@ with measured.reserve({{stock: 1, stock.limit("bob", 2): 1}}, "c-1") as reservat
     assert reservation.confirm()
 assert not stock.order(100, "o-4") and not measured.withdraw(stock, 100)
 assert (stock.level(), measured.stock("nothing").level()) == (13, None)
-with redislock.Client() as client, client.lock(measured.keys(stock)["lock"].encode()):
+with redislock.Client() as client:
+    held = client._run(client._locks.acquire([measured.keys(stock)["lock"].encode()], "m", b"other", 60, 0))
     assert stock.order(1, "o-5", strategy="lock", wait=0.01).status == "lock_busy"
+    client._run(client._locks.release(held))
 try:
     with stock.reserve(100, "o-6"):
         raise SystemExit("nothing was reserved")
