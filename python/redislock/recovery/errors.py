@@ -19,8 +19,9 @@ class FormatError(RefusedError):
     def __init__(self, place: str, detail: str) -> None:
         super().__init__(
             f"another version of redislock has written {place} ({detail}); use that version. To change to "
-            "this one, let a relay of that version restore Redis if necessary, stop all relays, run "
-            "`redislock recovery disable`, and then `redislock recovery enable` with a new, empty database"
+            "this one without recovery, just use a new database. With recovery, let a relay of that version "
+            "restore Redis if necessary, and stop all relays. Then run `redislock recovery disable` with "
+            "that version, and `redislock recovery enable` with this version and a new, empty database"
         )
 
 

@@ -83,9 +83,10 @@ def disable(relay: Relay) -> str:
     except redislock.Error as error:  # if Redis has failed, the next line raises that error
         relay.stream.call("switch_off")
         warning = "" if was_open else "Check the balances on Redis: they may be old or half restored. "
+        command = "`disable` of their version" if isinstance(error, FormatError) else "this command"
         raise RefusedError(
             f"recovery is off for {relay.stream.key} on Redis, but its copy is not marked as stale. Stop all "
-            "relays, and start none until this command has succeeded with their database, because they could "
+            f"relays, and start none until {command} has succeeded with their database, because they could "
             f"restore old balances. If the copy is lost for good, `{refusals.ENABLE}` makes a new one. "
             f"{warning}The cause: {error}"
         ) from None

@@ -40,7 +40,10 @@ def test_relay_and_commands_refuse_and_write_nothing(other_version, make_relay, 
 
 
 def test_advice_of_the_message_works(other_version, make_relay, own_server, cli, bank, raw, database):
-    invoke("recovery", "disable", "--url", own_server.url, "--database", database)
+    result = invoke("recovery", "disable", "--url", own_server.url, "--database", database)
+    message = " ".join(result.output.split())
+    assert "disable` with that version" in message
+    assert "until this command has succeeded" not in message
     assert not raw.exists(HASH)
     cli("recovery", "enable", "--database", f"{database}2")
     assert bank.balance("ann") == 99
