@@ -224,10 +224,12 @@ def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
     given = postgres_parameters(url)
     seconds = max(2, int(timeout))
     limits = {"connect_timeout": seconds, "keepalives_idle": seconds, "tcp_user_timeout": 1000 * seconds}
+    has_several_hosts = "," in given.get("host", "") + given.get("hostaddr", "")
+    primary = {"target_session_attrs": "read-write"} if has_several_hosts else {}
 
     def open_connection() -> _Connection:
         # Prepared statements would keep plans that were made while the tables were small.
-        parameters = {**limits, **given, "client_encoding": "UTF8"}
+        parameters = {**limits, **primary, **given, "client_encoding": "UTF8"}
         connection = _Connection.connect(**parameters, autocommit=True, prepare_threshold=None)
         connection.seconds = seconds
         return connection

@@ -163,7 +163,7 @@ def primary_and_standby():
         (standby.data / ".s.PGSQL.5432.lock").unlink()  # that of the primary's socket
         standby.start()
         both = primary.url.replace("&port=5432", f",{standby.data}&port=5432,5432")
-        yield primary, standby, f"{both}&target_session_attrs=read-write"
+        yield primary, standby, both
 
 
 def wait_for_standby(primary, standby):
