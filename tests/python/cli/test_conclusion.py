@@ -92,6 +92,16 @@ def test_sweep_names_the_largest_share_that_gave_up():
     assert "watch gave up as much as 9.0%" in advise(cell(*WATCH, users=1), cell(*WATCH, **giving_up(9)))
 
 
+def test_strategy_without_successes_is_slower():
+    assert advise(cell(*LUA), cell("watch", 0)).startswith("Use lua: it is faster than watch")
+    for rate in (10, 30):
+        alone = cell("lock", 10, users=1), cell("watch", rate, users=1)
+        advice = advise(*alone, cell(*LOCK), cell("watch", 0))
+        assert advice.startswith("Use lock: it is faster than watch")
+        assert "tie" not in advice
+    assert advise(cell("lua", 0), cell("watch", 0)) == "No money was lost."
+
+
 def test_sweep_gives_a_range():
     many = cell(*LUA), cell(*LOCK)
     assert "lua: it is 1.5 to 6.5 times as" in advise(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from math import inf
 from statistics import geometric_mean
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -140,7 +141,7 @@ def _group(cells: Sequence[Cell]) -> dict[str, _Rates]:
     for each in cells:
         report = each.report
         # In an open loop, --rate limits the throughput. Refused withdrawals are cheaper than others.
-        if report.throughput and not report.settings.rate and not each.refused_statuses():
+        if not report.settings.rate and not each.refused_statuses():
             servers[BACKEND_TITLES[backend_of(report.url) or "redis"]][each.strategy][each.point] = each
     return servers
 
@@ -150,16 +151,14 @@ def _recommend(rates: _Rates, where: str) -> Iterator[str]:
     others: list[str] = []
     for condition, with_history in (("", True), ("if you need no history of changes, ", False)):
         names = [each for each in rates if STRATEGIES[each].writes_history == with_history]
-        if not names:
+        if not any(cell.report.throughput for each in names for cell in rates[each].values()):
             continue
         best = _choose(rates, names)
         factors = {each: _ratios(rates, best, each) for each in others + names if each != best}
         if not any(_is_faster(rates, each, best) for each in others):
             ties = [name for name, each in factors.items() if set(each) == {1.0}]
             reasons = [
-                f"{_show(each)} times as fast as {name}"
-                for name, each in factors.items()
-                if each and name not in ties
+                _compare_with(name, each) for name, each in factors.items() if each and name not in ties
             ]
             advice = f"{where}{condition}use {best}"
             reason = f": it is {_join(reasons)}" if reasons else ""
@@ -179,7 +178,11 @@ def _choose(rates: _Rates, names: Sequence[str]) -> str:
 
 
 def _is_faster(rates: _Rates, one: str, other: str) -> bool:
-    return geometric_mean(_ratios(rates, one, other) or [1.0]) > 1
+    """Compare how often only one of them had successes, and then their rates."""
+    ratios = _ratios(rates, one, other)
+    if lead := ratios.count(inf) - ratios.count(0):
+        return lead > 0
+    return geometric_mean([each for each in ratios if 0 < each < inf] or [1.0]) > 1
 
 
 def _ratios(rates: _Rates, one: str, other: str) -> list[float]:
@@ -195,13 +198,20 @@ def _ratios(rates: _Rates, one: str, other: str) -> list[float]:
 def _ratio(one: Cell, other: Cell) -> float:
     """Return how many times as fast a strategy is; 1 if the difference may be chance."""
     (low, high), (other_low, other_high) = map(_range, (one, other))
-    overlap = low <= other_high and other_low <= high
-    return 1.0 if overlap else one.report.throughput / other.report.throughput
+    if low <= other_high and other_low <= high:
+        return 1.0
+    return one.report.throughput / other.report.throughput if other.report.throughput else inf
 
 
 def _range(cell: Cell) -> tuple[float, float]:
     rate = cell.report.throughput
     return cell.spread("throughput") or (rate * (1 - _UNCERTAINTY), rate * (1 + _UNCERTAINTY))
+
+
+def _compare_with(name: str, ratios: Sequence[float]) -> str:
+    if inf in ratios:
+        return f"faster than {name} (which had a run without a successful withdrawal)"
+    return f"{_show(ratios)} times as fast as {name}"
 
 
 def _show(ratios: Sequence[float]) -> str:
