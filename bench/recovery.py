@@ -15,6 +15,7 @@ from bench import loops
 from bench.work import AMOUNT, BALANCE, user_name
 from redislock import Client
 from redislock import asyncio as redislock_asyncio
+from redislock._servers.postgres import isolated_url
 from redislock.recovery.relay import Relay
 from redislock.recovery.switching import enable
 from redislock.testing import TemporaryPostgres
@@ -38,7 +39,7 @@ def open_relay(url: str, *, postgres: bool = False, recovery: bool = True) -> It
         raw.flushall()
     with contextlib.ExitStack() as stack:
         if postgres:
-            database = stack.enter_context(TemporaryPostgres(durable=True)).url
+            database = isolated_url(stack.enter_context(TemporaryPostgres(durable=True)))
         else:
             database = f"sqlite:///{stack.enter_context(tempfile.TemporaryDirectory())}/bank.db"
         client = stack.enter_context(Client(url, change_stream=True, timeout=TIMEOUT))

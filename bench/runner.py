@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from bench import machine, work
 from bench.job import Job, Sample
 from redislock._servers.group import ServerGroup
+from redislock._servers.postgres import isolated_url
 from redislock.testing import TemporaryCluster, TemporaryPostgres, TemporarySentinel, TemporaryServer
 
 if TYPE_CHECKING:
@@ -76,10 +77,11 @@ def _run(row: Row, client: Client, server: Any, options: argparse.Namespace) -> 
     server_core, client_core = machine.choose_cores()
     for each in members:
         machine.pin_server(each.pid, server_core)
+    url = isolated_url(server) if isinstance(server, TemporaryPostgres) else members[0].url
     job = Job(
         module=client.module,
         kind=client.kind,
-        url=members[0].url + client.parameters,
+        url=url + client.parameters,
         server_pids=[each.pid for each in members if client.server != "postgres"],  # it has more processes
         core=client_core,
         warmup=options.warmup,

@@ -41,7 +41,8 @@ CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-16", "rec
 
 
 @pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts", "recovery-copy"])
-def test_benchmarks_run(bench, name):
+def test_benchmarks_run(bench, name, monkeypatch):
+    monkeypatch.setenv("PGHOSTADDR", "127.0.0.9")  # must not redirect the benchmarks of PostgreSQL
     row = bench("rows").ROWS[name]
     row = dataclasses.replace(row, accounts=min(row.accounts, 8), users=min(row.users, 8))
     # Calls that begin in the warm-up are not measured. If the server pauses, there may be no others.
