@@ -4,7 +4,7 @@ The strategies take turns: all users withdraw with one of them for a second, the
 strategies do not compete for the CPU. The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or
 REDIS_URL. The other settings are arguments, environment variables or fields of the web UI:
 
-    --strategies       STRATEGIES       default: lua,lock,watch; there are also increx and naive
+    --strategies       STRATEGIES       default: lua,lock,watch; there is also naive
     --user-id          USER_ID          one account for everything; default: load-test-lua,
                                         load-test-lock, load-test-watch and load-test-reads
     --withdraw-amount  WITHDRAW_AMOUNT  amount of each withdrawal, default 3

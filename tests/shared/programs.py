@@ -18,7 +18,15 @@ import pytest
 # These variables configure redislock. Programs do not inherit them, because the developer may have set them.
 VARIABLES = ("REDISLOCK_URL", "REDIS_CONN", "REDIS_URL", "REDISLOCK_PREFIX", "REDISLOCK_MAX_RETRIES")
 # Short names that only the Locust files and the web application read.
-SHORT_NAMES = ("KEY_PREFIX", "MAX_RETRIES", "INIT_BALANCE", "USER_ID", "WITHDRAW_AMOUNT", "AMOUNT_JITTER")
+SHORT_NAMES = (
+    "KEY_PREFIX",
+    "MAX_RETRIES",
+    "INIT_BALANCE",
+    "USER_ID",
+    "WITHDRAW_AMOUNT",
+    "AMOUNT_JITTER",
+    "STRATEGIES",
+)
 
 LIMIT = 100  # seconds until a program counts as hanging
 _HELPERS = [str(Path(__file__).parents[1] / each) for each in ("shared", "faults")]

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 DEFAULT_BALANCE: Final = 1_000_000_000
 _DEFAULT_USER: Final = "load-test"
+_declared: set[Argument] = set()  # a locustfile may have its own argument with the same name
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,6 +58,7 @@ class Argument:
         name = f"--{self.name.replace('_', '-')}"
         default = read_default(self.option)[1] if self.option else self.default
         parser.add_argument(name, env_var=self.variable, type=str, default=default, help=self.help)
+        _declared.add(self)
 
     def text(self, environment: Environment, form: Mapping[str, str] | None = None) -> str:
         """Return the value, or the default if it is empty. If there is a form, its value takes precedence."""
@@ -133,12 +135,13 @@ class Workload:
         RETRIES.integer(environment, form)
         if set("{}") & set(KEY_PREFIX.text(environment, form)):
             raise ConfigurationError(f"{KEY_PREFIX.shown} must not contain braces")
+        strategies = STRATEGIES.text(environment, form) if STRATEGIES in _declared else STRATEGIES.default
         return cls(
             user=USER_ID.text(environment, form) or default_user,
             amount=WITHDRAW_AMOUNT.integer(environment, form) or cls.amount,
             jitter=AMOUNT_JITTER.integer(environment, form) or cls.jitter,
             balance=INIT_BALANCE.integer(environment, form),
-            strategies=_parse_strategies(STRATEGIES.text(environment, form)),
+            strategies=_parse_strategies(strategies),
         )
 
     def draw(self) -> int:
@@ -154,7 +157,8 @@ class Workload:
 
 
 def _parse_strategies(text: str) -> tuple[Any, ...]:
-    names, known = tuple(each.strip() for each in text.split(",")), get_args(Strategy)
+    names = tuple(each.strip() for each in text.split(","))
+    known = [each for each in get_args(Strategy) if each != "increx"]  # it needs a client without a history
     if len(set(names) & set(known)) < len(names):
         raise ConfigurationError(
             f"{STRATEGIES.shown} must be some of {','.join(known)}, each at most once, not {text!r}"

@@ -41,6 +41,7 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         ("WITHDRAW_AMOUNT", str(10**15)),
         ("STRATEGIES", "lua,sql"),
         ("STRATEGIES", "lua,lua"),
+        ("STRATEGIES", "increx"),
         ("AMOUNT_JITTER", "±1"),
         ("MAX_RETRIES", "often"),
         ("MAX_RETRIES", "0" * 20 + "2000000"),
@@ -93,3 +94,16 @@ def test_invalid_user_class_is_reported_before_anything_starts(body, expected):
             {body}
     """
     assert re.search(expected, run_locust(file=None, source=source, code=2).message())
+
+
+def test_locustfile_can_have_its_own_option_strategies(server):
+    source = """
+        from locust import events
+        from redislock.locust import RedisLockUser
+
+        events.init_command_line_parser.add_listener(lambda parser: parser.add_argument("--strategies"))
+
+        class Reader(RedisLockUser):
+            tasks = [lambda user: user.client.health()]
+    """
+    assert run_locust("--strategies", "mine", "--host", server.url, file=None, source=source).ok("health")
