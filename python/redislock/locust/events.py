@@ -30,6 +30,7 @@ def listen() -> None:
     """Add the listeners of this package. Called once, when the package is imported."""
     locust.events.init.add_listener(_on_init)  # type: ignore[no-untyped-call]
     _follow_runners()
+    _protect_web_uis()
     extend_reports()
     keep_two_digits()
 
@@ -46,6 +47,19 @@ def _follow_runners() -> None:
         return runner
 
     Environment._create_runner = create_runner  # type: ignore[method-assign,assignment]  # noqa: SLF001
+
+
+def _protect_web_uis() -> None:
+    """Also refuse requests from other sites if a program does not fire the event `init`."""
+    create = Environment.create_web_ui
+
+    def create_web_ui(environment: Environment, *args: Any, **kwargs: Any) -> Any:
+        ui = create(environment, *args, **kwargs)
+        if any(_redislock_classes(environment)):
+            web.protect(environment)
+        return ui
+
+    Environment.create_web_ui = create_web_ui  # type: ignore[method-assign,assignment]
 
 
 def _on_init(environment: Environment, *, started: bool = False, **_: object) -> None:

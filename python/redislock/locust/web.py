@@ -50,9 +50,9 @@ def extend(
     ui = environment.web_ui
     if ui is None or ui.app is None:
         return
+    protect(environment)
     options = environment.parsed_options
     page = flask.Blueprint("redislock", __name__, url_prefix=(options and options.web_base_path) or None)
-    page.before_app_request(_refuse_other_sites)
 
     @page.route("/withdrawals")
     @ui.auth_required_if_enabled  # type: ignore[untyped-decorator]
@@ -84,6 +84,12 @@ def extend(
     accept_shown_hosts(environment)
     ui.app.register_blueprint(page)
     ui.template_args.setdefault("extended_tabs", []).append({"title": "Withdrawals", "key": "withdrawals"})
+
+
+def protect(environment: Environment) -> None:
+    """Let the web UI, if there is one, refuse requests from other sites."""
+    if environment.web_ui is not None and environment.web_ui.app is not None:
+        environment.web_ui.app.before_request(_refuse_other_sites)
 
 
 def _refuse_other_sites() -> flask.Response | None:
