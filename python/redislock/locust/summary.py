@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 
 NOTE: Final = (
-    "rate: successful requests per second; if strategies take turns, of their own turns.\n"
-    "mean, p99, max: their latencies in milliseconds. gave up: after conflicts or a timeout."
+    "rate: successful requests per second. If strategies take turns, each counts only its own seconds.\n"
+    "mean, p99, max: latencies of successes, in milliseconds. gave up: after conflicts or a timeout."
 )
 _ALWAYS_SHOWN: Final = (ERROR, "gave up")
 
