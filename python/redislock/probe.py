@@ -64,12 +64,12 @@ def delete_keys(client: redislock.Client, keys: Sequence[str]) -> None:
 def identify_database(client: redislock.Client, key: str) -> str:
     """Return the `run_id` of the server that stores `key`, with the number of the client's database.
 
-    The result is empty if the server cannot be reached or does not tell. This writes nothing.
+    The result is empty if the server does not tell. This writes nothing, and raises errors of connections.
     """
     script = "return string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')"
     try:
         run_id = client._run(_core.Probe(client._options).command(["EVAL", script, "1", key]))
-    except redislock.Error:
+    except redislock.ServerError:
         return ""
     return f"{run_id}/{client._options.db}" if run_id else ""
 

@@ -46,8 +46,8 @@ def _move(changes: Changes, **_: Any) -> Changes:
     return changes
 
 
-def _reset(user: AccountOrStock, *_: Any, **__: Any) -> Changes:
-    return {user: None}
+def _reset(user: AccountOrStock, *_: Any, if_missing: bool = False, **__: Any) -> Changes:
+    return {} if if_missing else {user: None}  # checked accounts exist from the start of the run
 
 
 def _expiry(user: AccountOrStock, at: datetime | None, **_: Any) -> Changes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from redislock import Client
+from redislock import Client, Error
 from redislock.probe import identify_database
 
 MASTER_PLACES: Final = "redislock_places"
@@ -21,6 +21,8 @@ class Place(NamedTuple):
     """Identifies the server and its database. Empty if the server does not tell."""
     key: str
     """The key of an example account. It contains the prefix."""
+    error: str = ""
+    """Why the server could not be asked."""
 
     @classmethod
     def of(cls, client: object) -> Place:
@@ -28,7 +30,10 @@ class Place(NamedTuple):
         if not isinstance(client, Client):
             return cls("", "", "")
         key = client.keys("USER")["balance"]
-        return cls(client.url, identify_database(client, key), key)
+        try:
+            return cls(client.url, identify_database(client, key), key)
+        except Error as error:
+            return cls(client.url, "", key, str(error))
 
     def same_as(self, other: Place) -> bool | None:
         """Return whether both places contain the same accounts, or None if the servers do not tell."""

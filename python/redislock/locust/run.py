@@ -223,11 +223,13 @@ class Run:
         runner.server.send_to_client = send_with_places
 
     def compare_with_master(self, own: Place, master: Place) -> None:
-        """In a worker: raise StopTest if the master checks other accounts. Warn if this is unknown."""
+        """In a worker: raise StopTest if it cannot use the master's accounts. Warn if this is unknown."""
         same, runner = own.same_as(master), self._environment.runner
         if same or runner is None:
             return
         problem = "the servers do not tell whether this is the same" if same is None else "these differ"
+        if own.error and not master.error:  # otherwise, the master reports its own error
+            same, problem = False, f"the worker cannot use its server: {own.error}"
         variable = "REDISLOCK_URL" if own.key == master.key else "REDISLOCK_URL and REDISLOCK_PREFIX"
         text = (
             f"a worker uses {own}, and the master checks {master}; {problem}. Set {variable} on each worker"
@@ -295,14 +297,17 @@ class Run:
         except redislock.Error as error:
             self._conclude(f"not possible: the balances cannot be read: {error}")
             return
-        if check is None:
+        if not self.accounts.is_open:
             return
         if missing := self._workers - self._closed_workers:
             workers = f"{len(missing)} of {len(self._workers)} workers"
             self._conclude(f"not possible: {workers} ended without sending their counts")
-        elif not check:
+        elif check is not None and not check:
             lost = f"{check.summary}: "  # the detail repeats it if only one account is wrong
             self._conclude(lost + check.detail.replace(lost, ""), check)
+        elif check is None or self.accounts.skipped:
+            user = self.accounts.skipped[0]
+            self._conclude(f"not possible: {user} was reset or changed by an unknown amount")
         elif not self.totals.has_changes and (self.totals.empty or not self.totals.has_successes):
             self._conclude("not possible: no withdrawal succeeded")
         else:
@@ -353,12 +358,9 @@ def consistency_check(environment: Environment) -> Consistency:
     RuntimeError, with the reason, if the `accounts` of the user classes were not checked.
     """
     run = run_of(environment)
-    if run.check is not None and not (run.passed and run.accounts.skipped):
+    if run.check is not None:
         return run.check
-    if run.accounts.skipped:
-        reason = f"the account {run.accounts.skipped[0]} was reset or changed by an unknown amount"
-    else:
-        reason = run.conclusion or "give a user class `accounts`, and stop the runner first"
+    reason = run.conclusion or "give a user class `accounts`, and stop the runner first"
     raise RuntimeError(f"no consistency check: {reason}")
 
 

@@ -269,10 +269,16 @@ def test_missing_account_fails_the_run(server, user):
     assert run.failures == run.requests
 
 
-def test_account_that_was_reset_is_not_checked(server, user):
-    run = run_user(f"self.client.init({user!r}, 7)", accounts={user: 100}, REDIS_CONN=server.url)
-    assert re.search(f"{user} was reset .*; not checked", run.log)
-    assert "consistency check:" not in run.log
+@pytest.mark.parametrize("names", [["ann"], ["ann", "bob"]])
+def test_account_that_was_reset_fails_the_run(server, user, names):
+    variables = {"REDIS_CONN": server.url, "REDISLOCK_PREFIX": user}
+    run = run_user("self.client.init('ann', 7)", accounts=dict.fromkeys(names, 100), code=1, **variables)
+    assert "consistency check: not possible: ann was reset" in run.log
+
+
+def test_init_if_missing_is_no_reset(server, user):
+    task = f"self.client.init({user!r}, 7, if_missing=True); self.client.withdraw({user!r}, 1)"
+    assert "consistency check: passed" in run_user(task, accounts={user: START}, REDIS_CONN=server.url).log
 
 
 @in_one_and_two_processes

@@ -127,6 +127,13 @@ def test_worker_with_other_accounts_fails_the_run(run_with_worker, server, own_s
 
 
 @pytest.mark.ci
+def test_worker_without_a_server_fails_the_run(run_with_worker):
+    last_line = run_with_worker(1, REDISLOCK_URL="redis://:secret@127.0.0.1:1").splitlines()[-1]
+    assert "cannot connect to 127.0.0.1:1" in last_line
+    assert "Set REDISLOCK_URL" in last_line
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("rule", ["+info", "-info"])
 def test_worker_with_another_url_of_the_same_server_runs(run_with_worker, own_server, own_raw, rule):
     own_raw.execute_command("ACL", "SETUSER", "bob", rule)
@@ -180,7 +187,7 @@ def show(environment):
         (BUYER, "first = run(events=locust.events); run(events=locust.events); show(first)", None, "passed"),
         (BUYER, "show(run(LocalRunner))", 1, "create_local_runner"),
         (BUYER, "show(run(host='redis://127.0.0.1:1'))", 1, "could not create the account ann"),
-        (BUYER.replace("withdraw_lua", "init"), "show(run())", None, "ann was reset"),
+        (BUYER.replace("withdraw_lua", "init"), "show(run())", 1, "ann was reset"),
         (BUYER, "show(Environment(user_classes=[Buyer]))", None, "stop the runner"),
     ],
     ids=["correct", "loss", "with init", "shared events", "own runner", "no server", "reset", "no run"],
@@ -189,3 +196,17 @@ def test_locust_as_a_library(server, user, users, program, code, text):
     exit_code, check = run_program(users + LIBRARY + program, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
     assert exit_code == code
     assert text in check
+
+
+@pytest.mark.parametrize("init", [False, True])
+def test_web_ui_of_a_program_refuses_other_sites(init):
+    program = f"""
+environment = Environment(user_classes=[Buyer], events=locust.events)
+runner = environment.create_local_runner()
+browser = environment.create_web_ui("127.0.0.1", 0, delayed_start=True).app.test_client()
+if {init}:
+    environment.events.init.fire(environment=environment, runner=runner)
+sites = "http://localhost", "http://other.example"
+print([browser.get("/exceptions", headers=dict(Origin=each)).status_code for each in sites])
+"""
+    assert run_program(BUYER + LIBRARY + program) == [200, 403]
