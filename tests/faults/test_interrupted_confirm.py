@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 
 import pytest
+from interruptions import interrupt_each_call
 from programs import run_python
 from runtimes import make_runtime
 from waiting import at_most, in_background, wait_until
@@ -122,6 +123,47 @@ async def test_closing_waits_for_a_task_that_was_just_cancelled(server, user, re
         await asyncio.sleep(0)
         task.cancel()
     assert read() == (50, 0)
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+async def test_closing_the_client_does_not_lose_the_charge(server, user, read, has_begun):
+    async def answer(reservation):
+        async with reservation:
+            try:
+                await asyncio.sleep(60)
+            finally:
+                await reservation.confirm(50)
+
+    async with redislock.asyncio.Client(server.url, timeout=30) as client:
+        task = asyncio.create_task(answer(await client.reserve(user, 60, "r")))
+        await asyncio.sleep(0)
+        task.cancel()
+        if has_begun:
+            await asyncio.sleep(0)
+    assert read() == (50, 0)
+    with pytest.raises(redislock.OutcomeUnknownError, match="finished in the background"):
+        await task
+    with pytest.raises(redislock.ClosedError):
+        await client.confirm(user, "r", 50)
+
+
+async def test_block_of_another_account_with_the_same_id_is_cancelled(rt, proxy, user, read):
+    async with rt.holding(rt.client.reserve(user, 60, "r")):
+        proxy.hold_new_connections()
+        await interrupt(rt, lambda: rt.client.confirm(f"not {user}", "r"))
+    found = read()
+    proxy.release()
+    assert found == (100, 0)
+
+
+def test_exception_of_a_signal_handler_at_any_point_loses_no_charge():
+    with redislock.Client("memory://") as client:
+        client.init("ann", 1000)
+        reservations = [client.reserve("ann", 2, each, hold=600) for each in range(200)]
+        reservations[-1].confirm(1)  # imports modules
+        for number, interrupted in interrupt_each_call(lambda number: reservations[number].confirm(1)):
+            if interrupted not in ("<lambda>", "confirm"):  # otherwise it has not begun
+                wait_until(lambda number=number: client.outcome("ann", number).state == "confirmed")
 
 
 ENDING = """

@@ -22,7 +22,7 @@ from redislock._base.state_lock import state_lock
 from redislock._base.waiters import find_unpatched, hub_of_this_thread
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Hashable
 
 # All in seconds.
 _POLL_INTERVAL: Final = 0.005
@@ -34,9 +34,10 @@ _TIME_TO_LOG: Final = 1.0  # after a timeout
 class Confirmation(NamedTuple):
     """A call of `confirm`. Its times are those of `time.monotonic`."""
 
-    reservation_id: str
+    names: frozenset[Hashable]
+    """Each of them identifies the reservation."""
     description: str
-    """For the log: the budgets and the amount."""
+    """For the log: the id, the budgets and the amount."""
     make_operation: Callable[[float], _core.Operation]
     """Takes the timeout."""
     deadline: float
@@ -52,7 +53,7 @@ class BackgroundConfirmations:
 
     def _reset(self) -> None:
         self._unsent: collections.deque[Confirmation] = collections.deque()
-        self._unfinished_ids: collections.Counter[str] = collections.Counter()
+        self._unfinished: collections.Counter[Hashable] = collections.Counter()
         self._driver: _core.LoopDriver | None = None
         self._is_running = False
         self._is_closing = False
@@ -60,23 +61,24 @@ class BackgroundConfirmations:
 
     def add(self, confirmation: Confirmation) -> None:
         """Finish a confirmation in the background. If no thread can do this any more, finish it now."""
+        start_thread = find_unpatched("start_new_thread")
         with state_lock:
             _in_use.add(self)
-            self._unsent.append(confirmation)
-            self._unfinished_ids[confirmation.reservation_id] += 1
             self._last_deadline = max(self._last_deadline, confirmation.deadline)
-            was_running, self._is_running = self._is_running, True
-        if was_running:
-            return
-        if not _is_exiting:
-            with contextlib.suppress(RuntimeError):  # since Python 3.12, also in functions of `atexit`
-                find_unpatched("start_new_thread")(self._run, (_IDLE_TIME,))
+            self._unfinished.update(confirmation.names)
+            self._unsent.append(confirmation)
+            if self._is_running:
                 return
+            with contextlib.suppress(RuntimeError):  # since Python 3.12, also in functions of `atexit`
+                self._is_running = True  # no other call may follow: a signal handler could raise after it
+                if not _is_exiting:
+                    start_thread(self._run, (_IDLE_TIME,))
+                    return
         self._run(idle_time=0)
 
-    def is_confirming(self, reservation_id: str) -> bool:
-        """Return whether a confirmation with this id is unfinished."""
-        return reservation_id in self._unfinished_ids
+    def is_confirming(self, names: frozenset[Hashable]) -> bool:
+        """Return whether a confirmation with one of these names is unfinished."""
+        return any(each in self._unfinished for each in names)
 
     def close(self) -> None:
         """Wait for all confirmations, each within its timeout. Other greenlets continue meanwhile."""
@@ -115,8 +117,8 @@ class BackgroundConfirmations:
 
     def _work_until_idle(self, idle_time: float) -> None:
         idle_until = 0.0
-        while self._unfinished_ids or (time.monotonic() < idle_until and not self._is_closing):
-            if self._unfinished_ids:
+        while self._unfinished or (time.monotonic() < idle_until and not self._is_closing):
+            if self._unfinished:
                 idle_until = time.monotonic() + idle_time
             while self._unsent and self._unsent[0].send_at <= time.monotonic():
                 self._send(self._unsent.popleft())
@@ -143,15 +145,15 @@ class BackgroundConfirmations:
         elif outcome.status != "ok":
             _log(confirmation, f"returned {outcome.status}")
         with state_lock:
-            self._unfinished_ids[confirmation.reservation_id] -= 1
-            if not self._unfinished_ids[confirmation.reservation_id]:
-                del self._unfinished_ids[confirmation.reservation_id]
+            for name in confirmation.names:
+                self._unfinished[name] -= 1
+                if not self._unfinished[name]:
+                    del self._unfinished[name]
 
 
 def _log(confirmation: Confirmation, outcome: str) -> None:
     with contextlib.suppress(Exception):  # a filter that raises must not end the thread
-        text = "the interrupted confirm of %r (%s) has %s"
-        logger.error(text, confirmation.reservation_id, confirmation.description, outcome)
+        logger.error("the interrupted confirm of %s has %s", confirmation.description, outcome)
 
 
 def _pause_thread() -> None:

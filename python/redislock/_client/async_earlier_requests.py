@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from redislock._base.client_parts import ClientParts
 from redislock._base.confirmations import Confirmation
 from redislock._base.durations import to_seconds
-from redislock._base.errors import Error
-from redislock._base.text import to_name
+from redislock._base.errors import ClosedError, Error, OutcomeUnknownError
 from redislock._client.account_types import OpenReservation, OpenReservations
-from redislock._client.budgets import read_result
+from redislock._client.budgets import names_of_request, read_result
 
 if TYPE_CHECKING:
     from redislock import _core
@@ -20,6 +19,9 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._client.budgets import AccountOrStock, Budget
+
+    # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
+    ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], Acks | None, Seconds | None]
 
 
 class EarlierRequestMethods(ClientParts):
@@ -83,28 +85,25 @@ class EarlierRequestMethods(ClientParts):
                 those of `reserve`, or an order got a `floor`.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
-        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
+        call, was_closed = (budget, reservation_id, amount, overrides, acks, timeout), self._waiter._closed
         try:
-            return read_result(await self._run(operation, acks), budgets)
-        except (Error, TypeError, ValueError, OverflowError):  # the call itself has failed
-            raise
-        except BaseException:
-            if operation.outcome != "PartlyAppliedError":
-                self._confirm_in_background(
-                    budget, reservation_id, amount, overrides, acks=acks, timeout=timeout
-                )
+            return await self._run_confirm(call)
+        except BaseException as error:
+            if not was_closed:
+                self._finish_confirm(call, error)
             raise
 
-    def _confirm_in_background(
-        self,
-        budget: Any,
-        reservation_id: str | int,
-        amount: Any,
-        overrides: dict[str, Any],
-        *,
-        acks: Acks | None,
-        timeout: Seconds | None,
-    ) -> None:
+    async def _run_confirm(self, call: ConfirmCall) -> Result:
+        budget, reservation_id, amount, overrides, acks, timeout = call
+        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
+        return read_result(await self._run(operation, acks), budgets)
+
+    def _finish_confirm(self, call: ConfirmCall, error: BaseException) -> None:
+        """Repeat a call in the background if `error` has interrupted it, or if the client was closed."""
+        is_closed = self._waiter._closed and type(error) in (ClosedError, OutcomeUnknownError)
+        if isinstance(error, Error | TypeError | ValueError | OverflowError) and not is_closed:
+            return
+        budget, reservation_id, amount, overrides, acks, timeout = call
         # The caller may change its dicts.
         budget, amount = (dict(each) if isinstance(each, Mapping) else each for each in (budget, amount))
 
@@ -112,14 +111,21 @@ class EarlierRequestMethods(ClientParts):
             operation, _ = self._accounts.confirm(budget, reservation_id, amount, time_left, overrides)
             return operation.with_acks(acks)
 
-        named = list(budget) if isinstance(budget, dict) else budget
+        make_operation(1.0)  # checks the arguments, in case the interruption came first
+        payer = list(budget) if isinstance(budget, dict) else budget
+        charge = "as reserved" if amount is None else amount
         confirmation = Confirmation(
-            reservation_id=to_name("reservation_id", reservation_id),
-            description=f"budget {named!r}, amount {'as reserved' if amount is None else amount}",
+            names=names_of_request(budget, reservation_id),
+            description=f"{reservation_id!r} (budget {payer!r}, amount {charge})",
             make_operation=make_operation,
             deadline=time.monotonic() + (to_seconds("timeout", timeout) or self._options.timeout),
         )
         self._confirmations.add(confirmation)
+        if is_closed:
+            raise OutcomeUnknownError(
+                f"the client was closed, so the confirm of {confirmation.description} is finished in the "
+                "background; to learn its result, repeat it with another client"
+            ) from None
 
     async def cancel(
         self,

@@ -9,7 +9,7 @@ from redislock._base.result import BudgetName, Result
 from redislock._coordination.quota_base import BaseQuota
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Hashable, Sequence
 
     from redislock._core import BudgetReply
 
@@ -73,19 +73,25 @@ def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
     )
 
 
+def names_of_request(budget: Any, request_id: str | int) -> frozenset[Hashable]:
+    """Return the id with each account, stock and quota, because other budgets can use the same id."""
+    sources = sources_of(list(budget) if isinstance(budget, dict) else [budget])
+    return frozenset((_name_of(each), _name_of(request_id)) for each in sources)
+
+
+def _name_of(source: Any) -> Any:
+    return source if isinstance(source, BudgetName | str) else str(operator.index(source))
+
+
 def _is_limit(budget: Any) -> bool:
     return isinstance(budget, BudgetName) and budget.kind.startswith("limit:")
 
 
 def _find_stored(stored: list[list[tuple[str, str]]], passed: Sequence[Any]) -> tuple[list[Any], list[Any]]:
     """Return budgets and sources of a stored request, as the caller has named them if possible."""
-
-    def name_of(source: Any) -> Any:
-        return source if isinstance(source, BudgetName | str) else str(operator.index(source))
-
     names = [[BudgetName(name, kind) if kind else name for name, kind in budget] for budget in stored]
-    sources = {name_of(each): each for each in sources_of(passed)}
-    budgets = {name_of(sources_of([each])[-1]): each for each in passed}
+    sources = {_name_of(each): each for each in sources_of(passed)}
+    budgets = {_name_of(sources_of([each])[-1]): each for each in passed}
     return (
         [budgets.get(each[-1], each[-1]) for each in names],
         [sources.get(each, each) for budget in names for each in budget],

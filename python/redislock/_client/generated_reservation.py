@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import Error, PartlyAppliedError, ReservationError
 from redislock._base.pickling import OnlyCopyable
-from redislock._base.text import to_name
-from redislock._client.budgets import read_result
+from redislock._client.budgets import names_of_request, read_result
 
 if TYPE_CHECKING:
     from typing import Self
@@ -179,7 +178,8 @@ class Reservation(OnlyCopyable):
     ) -> Result:
         """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`.
 
-        It is finished in the background if the caller is cancelled, so you can call it in a `finally` clause.
+        It is finished in the background if the caller is cancelled or the client is closed. So you can call
+        it in a `finally` clause.
 
         Durations are in seconds.
 
@@ -193,21 +193,20 @@ class Reservation(OnlyCopyable):
                 f"nothing was charged, because the `with` block of {self._label} has ended and has cancelled "
                 "it; the block must enclose the work and confirm(), for a stream inside the generator"
             )
+        call = self._budget, self._id, amount, {"floor": floor, "memo": memo}, self._acks, timeout
         needed = self._cleanup.needed
         self._ended, self._cleanup.needed = True, False  # even if the reply is lost
         try:
-            result = self._client.confirm(
-                self._budget, self._id, amount, floor=floor, memo=memo, acks=self._acks, timeout=timeout
-            )
-        except (TypeError, ValueError, OverflowError) as error:
-            if not isinstance(error, Error):  # an argument was invalid, and nothing was changed
-                self._ended, self._cleanup.needed = False, needed
+            return self._client._run_confirm(call)
+        except BaseException as error:
+            self._client._finish_confirm(call, error)
+            if isinstance(error, TypeError | ValueError | OverflowError) and not isinstance(error, Error):
+                self._ended, self._cleanup.needed = False, needed  # an argument was invalid
             raise
-        return result
 
     def _is_being_confirmed(self) -> bool:
-        """Return whether an interrupted `client.confirm` with this id is still running."""
-        return self._client._confirmations.is_confirming(to_name("reservation_id", self._id))
+        """Return whether an interrupted `client.confirm` of this reservation is still running."""
+        return self._client._confirmations.is_confirming(names_of_request(self._budget, self._id))
 
     def _error(self, message: str) -> ReservationError:
         error = ReservationError(message)
