@@ -72,7 +72,7 @@ local function reply_not_held(reply)
 end
 
 -- An owner that already reads may read again although a writer waits. The writer waits for this owner, so queueing
--- behind it would be a deadlock. This reads all holders, so call it only if others wait.
+-- behind it would be a deadlock. This reads all holders, so call it only if the reader would have to wait.
 local function reads_already()
   local owner = owner_of(token)
   if kind ~= 'r' or not owner or not is_free(locks[1], 'r', 0) then return false end
@@ -103,7 +103,7 @@ if not may_take then
     may_take = may_take and not queued
   end
 end
-if may_take or reads_already() then
+if may_take or not waiting and reads_already() then
   local taken = take_all()
   if taken then return reply_held(taken) end
 end
@@ -124,7 +124,7 @@ end
 ticket = ticket or tonumber(ARGV[10])
 if ticket == 0 then ticket = next_ticket(locks) end
 for _, lock in ipairs(locks) do enqueue(lock, token, request, ticket) end
-local handed_over = hand_over(locks[1], token)
+local handed_over = hand_over(locks[1], token) or reads_already() and take_all()
 if handed_over then return reply_held(handed_over) end
 
 if request.detects then

@@ -287,6 +287,12 @@ local function skip_unclaimed(lock, offset)
   return offset
 end
 
+-- Whether no waiting process can get the lock now, but it is too early to remove all waiters.
+local function are_all_silent(lock)
+  local silence = now - tonumber(redis.call('ZRANGE', lock.alive, -1, -1, 'WITHSCORES')[2] or 0)
+  return silence > alive_within and silence <= forgotten_after
+end
+
 -- Hands a free lock over to the first waiters, for a short time in which they must claim it. Waiters whose process
 -- is silent are skipped and keep their positions. `caller` is the token of the script's caller, which needs no
 -- message. Returns two values: the caller's fencing token if it got the lock, and false if no living waiter is left in
@@ -296,7 +302,10 @@ local function hand_over(lock, caller)
   local offset = 0
   if redis.call('TYPE', lock.name).ok == 'string' then return nil, true end  -- a mutex that is held
   while true do
-    if offset >= waiters_per_page then offset = skip_unclaimed(lock, offset) end
+    if offset >= waiters_per_page then
+      if are_all_silent(lock) then return caller_fence, false end
+      offset = skip_unclaimed(lock, offset)
+    end
     local tokens = redis.call('ZRANGE', lock.queue, offset, offset + waiters_per_page - 1)
     if #tokens == 0 then return caller_fence, false end
     offset = offset + #tokens
@@ -313,6 +322,7 @@ local function hand_over(lock, caller)
           offset = offset - 1
         elseif now - refreshed_at > forgotten_after then
           for _, each in ipairs(requested_locks(lock, request)) do dequeue(each, token) end
+          notify(request, 'again')  -- its next refresh does not show the removal if another waiter has joined before
           offset = offset - 1
         elseif now - refreshed_at <= alive_within and not held then
           if not is_free(lock, request.kind, request.limit) then return caller_fence, true end

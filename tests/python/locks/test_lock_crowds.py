@@ -40,6 +40,34 @@ def test_release_hands_over_in_order_without_reading_all_unclaimed_permits(scrip
     assert max(work) < 2 * work[10]
 
 
+def test_reader_behind_one_that_has_not_claimed_the_lock(scripts, names):
+    def work_beside(name, count):
+        add_holders(scripts, name, "r", count)
+        scripts.acquire(name, A, "w", waiter=1, detect=False)
+        scripts.acquire(name, B, "r", waiter=2, detect=False)
+        scripts.release(name, A, "w")
+        with scripts.counting() as work:
+            assert scripts.acquire(name, A, "r", waiter=3)[0] == b"held"
+        return work
+
+    assert work_beside(names[0], 10) == work_beside(names[1], 200)
+
+
+def test_release_while_the_process_of_all_waiters_is_silent(scripts, names):
+    def work_beside(name, count):
+        scripts.acquire(name, A, "p")
+        for number in range(1, count):
+            scripts.acquire(name, make_token(f"w{number}"), "p", waiter=number, detect=False)
+        scripts.backdate_refresh(name)
+        with scripts.counting() as work:
+            assert scripts.release(name, A, "p")
+        scripts.refresh(name)
+        assert scripts.holders(name) == {make_token("w1")}
+        return work
+
+    assert work_beside(names[0], 10) == work_beside(names[1], 200)
+
+
 def test_waiter_that_was_silent_gets_its_turn_among_unclaimed_read_locks(scripts, names):
     scripts.acquire(names[0], A, "w")
     readers = [make_token(f"r{each}") for each in range(30)]

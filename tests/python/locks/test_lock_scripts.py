@@ -32,6 +32,16 @@ def messages(bytes_client):
 # ---- Waiters that do not claim their lock
 
 
+def test_waiter_that_was_silent_for_long_is_removed_and_notified(scripts, names, messages):
+    """Its process may be alive, if the server was busy. Without the message, it would wait for 20 s."""
+    scripts.acquire(names[0], A)
+    scripts.acquire(names[0], B, waiter=1)
+    scripts.backdate_refresh(names[0], milliseconds=4000)
+    scripts.release(names[0], A)
+    assert scripts.queue(names[0]) == []
+    assert messages() == [(CHANNEL, [b"1", b"again"])]
+
+
 def test_waiter_that_does_not_claim_its_lock_is_removed_and_notified(scripts, names, messages):
     scripts.acquire(names[0], A)
     ticket = int(scripts.acquire(names[0], B, waiter=1)[1])
