@@ -78,8 +78,8 @@ class AccountMethods(ClientParts):
         Args:
             user: the account.
             amount: in the smallest unit of the currency, from 1 to 10^15-1.
-            idempotency_key: a unique name for this deposit. A second call with the same key adds nothing and
-                returns the first result, with ``replayed=True``.
+            idempotency_key: a unique name for this deposit. A second call with the same key and account adds
+                nothing and returns the first result, with ``replayed=True``.
             idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
                 day.
             memo: a note for the history and the change stream, at most 256 bytes.
@@ -88,7 +88,8 @@ class AccountMethods(ClientParts):
 
         Returns:
             A result with status ``ok``, ``missing`` (no such account), ``overflow`` (the balance would exceed
-            2^53-1) or ``retry_later`` (see the client's `backlog`).
+            2^53-1), ``retry_later`` (see the client's `backlog`) or ``refunded`` (a repetition of a deposit
+            that `refund` has reversed since).
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an

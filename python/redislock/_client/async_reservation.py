@@ -178,7 +178,8 @@ class Reservation(OnlyCopyable):
         """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`.
 
         It is finished in the background if the caller is cancelled or the client is closed. So you can call
-        it in a `finally` clause.
+        it in a `finally` clause. At shutdown, wait for such tasks, and then close the client: a process that
+        SIGTERM kills charges nothing.
 
         Durations are in seconds.
 

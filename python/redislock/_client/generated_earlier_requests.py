@@ -56,6 +56,12 @@ class EarlierRequestMethods(ClientParts):
         it. The logger ``redislock`` reports an error, or any status but ``ok``. To learn the result, repeat
         `confirm` with the same amount. Do not call `cancel`, which could come first.
 
+        **A process that a signal kills does not wait**, and uvicorn ends in this way after SIGTERM. So at
+        shutdown, wait for the tasks of your requests, and then close the client.
+
+        A repetition returns the first result, even after a partial refund. Before you deliver the goods
+        again, ask `outcome` what was `refunded`.
+
         Args:
             budget: one of the request's budgets, or the dict that was given to `reserve`.
             reservation_id: the id that was given to `reserve`.
@@ -204,7 +210,8 @@ class EarlierRequestMethods(ClientParts):
         created again. All of this counts as refunded.
 
         If the request has added to accounts, like a deposit or a transfer, they pay it back from their
-        balances. Such a refund changes all budgets or none, and its refusal is not stored.
+        balances. Such a refund changes all budgets or none, and its refusal is not stored. Their open
+        reservations can still be confirmed, so cancel them after a chargeback.
 
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
