@@ -57,7 +57,6 @@ std::string kind_or_mutex(char letter) {
     return {known ? letter : 'm'};
 }
 
-// Returns plain dicts, because only the command line uses them.
 py::object locks_as_dicts(const std::vector<locks::lock_info>& listing) {
     py::list found;
     for (const auto& each : listing) {
@@ -74,7 +73,8 @@ py::object locks_as_dicts(const std::vector<locks::lock_info>& listing) {
         }
         found.append(py::dict("name"_a = py::bytes(each.name),
                               "now"_a = static_cast<double>(each.now_ms) / 1e3, "fence"_a = each.fence,
-                              "holders"_a = holders, "waiters"_a = waiters, "waiting"_a = each.waiting));
+                              "holders"_a = holders, "waiters"_a = waiters, "holding"_a = each.holding,
+                              "waiting"_a = each.waiting));
     }
     return found;
 }
@@ -84,6 +84,13 @@ py::object locks_as_dicts(const std::vector<locks::lock_info>& listing) {
 std::string to_bytes(const py::handle& object, const char* name) {
     if (PyBytes_Check(object.ptr()) != 0) return py::reinterpret_borrow<py::bytes>(object);
     return to_text(py::reinterpret_borrow<py::object>(object), name);
+}
+
+std::vector<std::string> to_list_of_bytes(const py::object& objects, const char* name) {
+    std::vector<std::string> bytes;
+    for (const auto& each : py::reinterpret_borrow<py::iterable>(objects))
+        bytes.push_back(to_bytes(each, name));
+    return bytes;
 }
 
 locks::kind to_kind(const py::object& object) {
@@ -97,9 +104,7 @@ locks::kind to_kind(const py::object& object) {
 
 target to_target(const key_space& space, const py::object& names, const py::object& kind,
                  const py::object& limit = py::int_(1)) {
-    std::vector<std::string> bytes;
-    for (const auto& each : py::reinterpret_borrow<py::iterable>(names))
-        bytes.push_back(to_bytes(each, "name"));
+    const auto bytes = to_list_of_bytes(names, "name");
     const std::uint32_t max_holders = to_count(limit, "limit", {1, 1'000'000});
     return unwrap(target::make(bytes, to_kind(kind), max_holders, space));
 }
@@ -247,14 +252,20 @@ public:
     operation_ptr holder(const py::object& name, const py::object& timeout) const {
         return make<bytes_or_none>(timeout, locks::holder, space().key_of(to_bytes(name, "name")));
     }
-    operation_ptr list(const py::object& names, const py::object& timeout) const {
+    operation_ptr list(const py::object& names, const py::object& timeout, const py::object& first,
+                       const py::object& tokens) const {
         std::vector<std::string> bytes;
         if (!names.is_none()) {
-            for (const auto& each : py::reinterpret_borrow<py::iterable>(names))
-                bytes.push_back(to_bytes(each, "name"));
+            bytes = to_list_of_bytes(names, "name");
             if (bytes.empty()) throw py::value_error("names must not be empty; use None for all locks");
         }
-        return make<locks_as_dicts>(timeout, locks::list, space(), std::move(bytes));
+        locks::selection wanted;
+        if (!first.is_none()) {
+            wanted.max_holders = to_count(first, "first", {0, 1'000'000});
+            wanted.max_waiters = 0;
+            wanted.tokens = to_list_of_bytes(tokens, "token");
+        }
+        return make<locks_as_dicts>(timeout, locks::list, space(), std::move(bytes), std::move(wanted));
     }
     operation_ptr wait_lost(const python_held_lock& lock, const py::object& seconds) const {
         const nanos limit = seconds.is_none() ? never : to_nanos(seconds, "timeout", true);
@@ -304,19 +315,31 @@ void register_lock_functions(py::module_& m) {
           "Takes at most one second. Afterwards, no lock can be waited for.");
 }
 
+void define_lock_queries(factory_class<locks_factory, 0>& type) {
+    const auto none = py::none();
+    type.def("holder", &locks_factory::holder, "name"_a, "timeout"_a = none,
+             "Read the token that holds a mutex. The result is None if the mutex is free.")
+        .def("list", &locks_factory::list, "names"_a = none, "timeout"_a = none, py::kw_only(),
+             "first"_a = none, "tokens"_a = py::tuple(),
+             "List holders and waiters of these locks; None: of all locks that are held or waited for.\n\n"
+             "With `first`, list only that many holders, those among `tokens`, and the holder of a mutex.\n"
+             "The server then only counts the other holders and the waiters.");
+}
+
 }  // namespace
 
 void register_locks(py::module_& m) {
     const auto none = py::none();
     register_cleanup(m);
     register_lock_functions(m);
-    factory_class<locks_factory, 0>(
+    factory_class<locks_factory, 0> type(
         m, "Locks", "lock.",
         "Makes operations on locks; does no I/O.\n\n"
         "Every method checks its arguments and returns an Operation for a driver. `kind` is 'm' for a\n"
         "mutex, 'p' for a permit of a semaphore, 'r' for a reader, 'w' for a writer. Durations are in\n"
-        "seconds. `timeout` limits each round trip; default: the timeout of the options.")
-        .def(py::init<const client_options&, const py::object&, const py::object&>(), "options"_a,
+        "seconds. `timeout` limits each round trip; default: the timeout of the options.");
+    define_lock_queries(type);
+    type.def(py::init<const client_options&, const py::object&, const py::object&>(), "options"_a,
              "warn_after"_a = none, "prefix"_a = "")
         .def("acquire", &locks_factory::acquire, "names"_a, "kind"_a, "token"_a, "lease"_a, "wait"_a,
              py::kw_only(), "limit"_a = 1, "fair"_a = true, "detect"_a = true, "renew"_a = false,
@@ -353,10 +376,6 @@ void register_locks(py::module_& m) {
              "The result is False if the lock was lost.")
         .def("extend_token", &locks_factory::extend_token, "names"_a, "kind"_a, "token"_a, "seconds"_a,
              "add"_a, "timeout"_a = none, "Extend the lease of a lock by its token, like `extend`.")
-        .def("holder", &locks_factory::holder, "name"_a, "timeout"_a = none,
-             "Read the token that holds a mutex. The result is None if the mutex is free.")
-        .def("list", &locks_factory::list, "names"_a = none, "timeout"_a = none,
-             "List holders and waiters of these locks; None: of all locks that are held or waited for.")
         .def("wait_lost", &locks_factory::wait_lost, "lock"_a, "seconds"_a,
              "Wait until a HeldLock is lost. The result is False after `seconds`, or if it was released.")
         .def_property_readonly(

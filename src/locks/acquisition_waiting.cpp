@@ -114,7 +114,8 @@ engine::task<result<done>> acquisition::wait_for_message() {
 engine::task<result<done>> acquisition::warn() {
     warned_ = true;
     ctx_.set_timeout(std::min(options_.round_trip, time_left()));
-    const auto found = co_await inspect(ctx_, target_->locks);
+    const selection wanted{.max_holders = described_holders, .max_waiters = 0, .tokens = {token_}};
+    const auto found = co_await inspect(ctx_, target_->locks, wanted);
     ctx_.restart_timeout(never);  // after a timeout, the caller continues to wait
     if (!found) co_return done{};
     for (const auto& lock : *found) {  // meanwhile, this caller may have got the lock

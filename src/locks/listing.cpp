@@ -37,7 +37,9 @@ lock_info decode(const std::string& name, const std::vector<wire::reply>& replie
     if (replies.size() < 4) return lock;
     lock.now_ms = to_number(replies[0].text);
     lock.fence = to_number(replies[1].text);
-    for (std::size_t i = 2; i + 2 < replies.size(); i += 3) {
+    lock.holding = static_cast<std::uint64_t>(std::max<std::int64_t>(to_number(replies[2].text), 0));
+    lock.waiting = static_cast<std::uint64_t>(std::max<std::int64_t>(to_number(replies[3].text), 0));
+    for (std::size_t i = 4; i + 2 < replies.size(); i += 3) {
         std::string_view words = replies[i + 2].text;
         const auto kind = take_until(' ', words);
         if (replies[i].text == "holder") {
@@ -49,7 +51,6 @@ lock_info decode(const std::string& name, const std::vector<wire::reply>& replie
             lock.waiters.push_back({replies[i + 1].text, kind.empty() ? 'm' : kind[0], to_number(words)});
         }
     }
-    lock.waiting = static_cast<std::uint64_t>(std::max<std::int64_t>(to_number(replies.back().text), 0));
     return lock;
 }
 
@@ -81,13 +82,15 @@ engine::task<result<std::set<std::string>>> find_names(engine::context& ctx, con
 
 }  // namespace
 
-engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks) {
+engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks,
+                                                     selection wanted) {
     std::vector<lock_info> found;
     std::size_t locks_per_call = 50;
     while (!locks.empty()) {
         const auto part = locks.first(std::min(locks_per_call, locks.size()));
         const auto keys = all_keys(part);
-        auto page = co_await ctx.execute_script(engine::resend::read, scripts::inspect, keys);
+        auto page = co_await ctx.execute_script(engine::resend::read, scripts::inspect, keys,
+                                                wanted.max_holders, wanted.max_waiters, wanted.tokens);
         if (is_cross_slot(page) && locks_per_call > 1) {
             locks_per_call = 1;
             continue;
@@ -101,7 +104,7 @@ engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::
 }
 
 engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_space space,
-                                                  std::vector<std::string> names) {
+                                                  std::vector<std::string> names, selection wanted) {
     const bool all = names.empty();
     if (all) {
         auto found = co_await find_names(ctx, space);
@@ -113,21 +116,20 @@ engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_spac
         std::vector<lock_keys> part;
         for (std::size_t i = from; i < std::min(from + names_per_part, names.size()); ++i)
             part.emplace_back(names[i], space);
-        auto found = co_await inspect(ctx, part);
+        auto found = co_await inspect(ctx, part, wanted);
         if (!found) co_return found;
         for (auto& each : *found) {
-            if (!all || !each.holders.empty() || each.waiting > 0) listed.push_back(std::move(each));
+            if (!all || each.holding > 0 || each.waiting > 0) listed.push_back(std::move(each));
         }
     }
     co_return listed;
 }
 
 std::string describe(const lock_info& lock) {
-    constexpr std::size_t most = 3;
     constexpr std::size_t longest_name = 200;
     std::string text = "the lock '" + lock.name.substr(0, longest_name) + "'";
     if (lock.holders.empty()) return text + ", which is free now";
-    for (std::size_t i = 0; i < std::min(most, lock.holders.size()); ++i) {
+    for (std::size_t i = 0; i < std::min(described_holders, lock.holders.size()); ++i) {
         const auto& holder = lock.holders[i];
         text += (i == 0 ? ", held by " : " and ") + owner_of(holder.token);
         // A fencing token contains the time of the acquisition in microseconds. The latest one of a mutex may
@@ -136,7 +138,7 @@ std::string describe(const lock_info& lock) {
         const auto since = std::max<std::int64_t>((lock.now_ms - holder.fence / 1000) / 1000, 0);
         if (holder.fence > 0) text += " for " + std::to_string(since) + " s";
     }
-    return lock.holders.size() > most ? text + " and others" : text;
+    return lock.holding > described_holders ? text + " and others" : text;
 }
 
 }  // namespace redislock::locks

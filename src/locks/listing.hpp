@@ -28,20 +28,32 @@ struct waiter_info {
 
 struct lock_info {
     std::string name;
-    std::int64_t now_ms = 0;  ///< the server's time
-    std::int64_t fence = 0;   ///< the last fencing token
-    std::vector<holder_info> holders;
-    std::vector<waiter_info> waiters;  ///< the first 100
+    std::int64_t now_ms = 0;           ///< the server's time
+    std::int64_t fence = 0;            ///< the last fencing token
+    std::vector<holder_info> holders;  ///< those that the `selection` asks for
+    std::vector<waiter_info> waiters;  ///< the same
+    std::uint64_t holding = 0;         ///< number of all holders
     std::uint64_t waiting = 0;         ///< number of all waiters
 };
 
+/// Whom to list for each lock. The server's work grows with them. The holder of a mutex is always listed.
+struct selection {
+    std::int64_t max_holders = -1;  ///< -1: all
+    std::int64_t max_waiters = 100;
+    std::vector<std::string> tokens;  ///< are listed, too, if they hold the lock
+};
+
+/// How many holders `describe` names.
+inline constexpr std::size_t described_holders = 3;
+
 /// Returns these locks, even if they are free or belong to redis-py. `locks` must outlive the task.
-engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks);
+engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks,
+                                                     selection wanted);
 
 /// The same for the locks in `names`. If `names` is empty, returns all locks of this library and this prefix
 /// that are held or waited for.
 engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_space space,
-                                                  std::vector<std::string> names);
+                                                  std::vector<std::string> names, selection wanted);
 
 /// "the lock 'orders', held by web-1 pid 4711 for 65 s", for the log.
 std::string describe(const lock_info& lock);

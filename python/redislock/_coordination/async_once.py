@@ -202,8 +202,10 @@ class Once(BaseOnce[T]):
 
     async def _is_held_by(self, locks: list[_core.HeldLock], *, has_sent: bool) -> bool:
         """Return whether this server stores one of these locks."""
-        [listed] = await self._run(self._locks.list([self._lock_key]).continuing(has_sent))
-        return not {each.token for each in locks}.isdisjoint(each["token"] for each in listed["holders"])
+        tokens = {each.token for each in locks}
+        operation = self._locks.list([self._lock_key], first=0, tokens=tokens)
+        [listed] = await self._run(operation.continuing(has_sent))
+        return not tokens.isdisjoint(each["token"] for each in listed["holders"])
 
     async def _start_turn(self, hint: Any) -> OnceTurn[T]:
         await self._check_not_running_here()

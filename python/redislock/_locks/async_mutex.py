@@ -95,7 +95,8 @@ class BaseLock(NotPicklable):
         if wait is None and target.options.detect_deadlocks and target.options.thread_local:
             own = party.blocking_locks(target.keys, target.kind)
             stopped = party.locks_of_other_tasks(target.keys, target.kind)
-            if (own or stopped) and find_waiter() is owner:  # if another task waits, the owner can release
+            could_block = len(own) + len(stopped) >= target.limit
+            if could_block and find_waiter() is owner:  # if another task waits, the owner can release
                 await self._check_own_locks(party, own, stopped)
         operation = target.acquire(token or target.make_token(party.id), wait, stored_as)
         try:
@@ -157,7 +158,7 @@ class BaseLock(NotPicklable):
         """Raise `DeadlockError` if the caller would wait for its `own` locks, or those of `stopped` tasks."""
         target = self._target
         try:
-            holders = await self._tokens()
+            holders = await self._held_tokens({each.token for each in own + stopped})
         except Error:  # the acquisition that follows reports it
             return
         for name, tokens in zip(target.names, holders, strict=False):
@@ -235,19 +236,21 @@ class BaseLock(NotPicklable):
 
     async def locked(self) -> bool:
         """Return whether any caller holds the lock; for a semaphore, whether all permits are taken."""
-        return any(len(each) >= self._target.limit for each in await self._tokens())
+        target = self._target
+        listing = await target.run(target.locks.list(target.keys, first=0))
+        return any(each["holding"] >= target.limit for each in listing)
 
     @for_caller
     async def owned(self) -> bool:
         """Return whether the caller holds the lock, according to the server."""
         held = self._states.of(self._owner()).latest()
-        return held is not None and all(held.token in each for each in await self._tokens())
+        return held is not None and all(await self._held_tokens({held.token}))
 
-    async def _tokens(self) -> list[set[bytes]]:
-        """Return the tokens of the holders of each name."""
+    async def _held_tokens(self, tokens: set[bytes]) -> list[set[bytes]]:
+        """Return for each name which of these tokens hold it."""
         target = self._target
-        listing = await target.run(target.locks.list(target.keys))
-        return [{each["token"] for each in lock["holders"]} for lock in listing]
+        listing = await target.run(target.locks.list(target.keys, first=0, tokens=tokens))
+        return [tokens & {each["token"] for each in lock["holders"]} for lock in listing]
 
     async def __aenter__(self) -> HeldLock:
         caller, block = self._states.of(find_owner()), block_here()

@@ -12,7 +12,7 @@ from redislock._base.errors import ClosedError, LockError, LockNotOwnedError
 from redislock._base.pickling import NotPicklable
 from redislock._base.state_lock import state_lock
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
-from redislock._locks.holders import describe_holders
+from redislock._locks.holders import MAX_NAMED, describe_holders
 from redislock._locks.scope import lifetime_of
 from redislock._locks.target import TokenLock
 
@@ -35,7 +35,8 @@ def explained(target: Target, error: LockError) -> LockError:
     """Add to the text of an error who holds the lock, if the server says so in time. Return the error."""
     facts = repr(target.label)
     with contextlib.suppress(Exception):  # the caller needs the error, whatever happens here
-        facts = describe_holders(target.run(target.locks.list(target.keys, _EXPLAIN_TIMEOUT)))
+        operation = target.locks.list(target.keys, first=MAX_NAMED, timeout=_EXPLAIN_TIMEOUT)
+        facts = describe_holders(target.run(operation))
     error.message = f"{error.message}{' ' if str(error.message).endswith('.') else ': '}{facts}"
     error.args = (error.message,)
     return error

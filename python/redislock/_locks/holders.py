@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 _TOKEN: Final = re.compile(rb"([^:/ ]+):(\d{1,10}):([^:/ ]+):([^:/ ]*)/[0-9a-f]{32}(?:/(.+))?", re.DOTALL)
 _SCOPES: Final = {"t": "thread", "a": "task", "g": "greenlet"}
-_MAX_NAMED: Final = 3
+MAX_NAMED: Final = 3
 """Maximum number of holders of a lock that an error names."""
 
 
@@ -86,9 +86,9 @@ def _describe_lock(lock: Mapping[str, Any]) -> str:
     name, holders = f"'{readable(lock['name'])}'", lock["holders"]
     if not holders:
         return f"{name} is free now"
-    named = [_describe_holder(each, lock["now"]) for each in holders[:_MAX_NAMED]]
-    if len(holders) > _MAX_NAMED:
-        named.append(f"{len(holders) - _MAX_NAMED:,} more")
+    named = [_describe_holder(each, lock["now"]) for each in holders]
+    if (others := lock["holding"] - len(holders)) > 0:
+        named.append(f"{others:,} more")
     return f"{name} is held by {' and '.join(named)}"
 
 
