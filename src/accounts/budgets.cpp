@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <unordered_set>
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
@@ -12,6 +13,16 @@
 
 namespace redislock::accounts {
 namespace {
+
+// Reads two items of a page of list.lua. The member is 'AMOUNT ID' or 'AMOUNT@LAST ID'.
+std::optional<open_reservation> decode_open_reservation(std::string_view member,
+                                                        std::string_view milliseconds) {
+    std::string_view amount = take_until(' ', member);
+    const auto reserved = parse_canonical(take_until('@', amount));
+    const auto duration = parse_canonical(milliseconds);
+    if (!reserved || !duration || *duration > never / millisecond) return {};
+    return open_reservation{std::string(member), *reserved, *duration * millisecond};
+}
 
 // The record of a reservation must outlive the reservation.
 call reservation_call(const engine::script& script, const settings& settings, const request& request) {
@@ -195,22 +206,23 @@ budget_outcome move(engine::context& ctx, const settings& settings, const reques
 engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx,
                                                                       const settings& settings,
                                                                       const account_keys& keys) {
-    const call listing{.script = &scripts::list, .action = "reservations", .policy = engine::resend::read};
+    call listing{.script = &scripts::list, .action = "reservations", .policy = engine::resend::read};
     const request account = request_of(keys);
-    const auto reply = co_await run_call(ctx, settings, account, listing);
-    if (!reply) co_return reply.error();
-    if (reply->type != wire::reply::kind::array || reply->items.size() % 2 != 0)
-        co_return script_error(*reply);
     std::vector<open_reservation> reservations;
-    for (std::size_t i = 0; i < reply->items.size(); i += 2) {
-        std::string_view id = reply->items[i].text;  // 'AMOUNT ID' or 'AMOUNT@LAST ID'
-        std::string_view amount = take_until(' ', id);
-        const auto reserved = parse_canonical(take_until('@', amount));
-        const auto duration = parse_canonical(reply->items[i + 1].text);
-        if (!reserved || !duration || *duration > never / millisecond)
-            co_return wrong_type_error(keys.reservations());
-        reservations.push_back({std::string(id), *reserved, *duration * millisecond});
-    }
+    std::unordered_set<std::string> members;  // a reservation that is extended meanwhile is on two pages
+    do {
+        const auto page = co_await run_call(ctx, settings, account, listing);
+        if (!page) co_return page.error();
+        const auto& items = page->items;
+        if (page->type != wire::reply::kind::array || items.size() == 1) co_return script_error(*page);
+        for (std::size_t i = 0; i + 1 < items.size(); i += 2) {
+            auto found = decode_open_reservation(items[i].text, items[i + 1].text);
+            if (!found) co_return wrong_type_error(keys.reservations());
+            if (members.insert(items[i].text).second) reservations.push_back(std::move(*found));
+        }
+        const bool has_next_page = items.size() % 2 != 0;
+        listing.options = has_next_page ? items.back().text : "";
+    } while (!listing.options.empty());
     co_return reservations;
 }
 

@@ -63,7 +63,7 @@ budget_outcome find(engine::context& ctx, const settings& settings, const reques
 /// missing or retry_later.
 budget_outcome move(engine::context& ctx, const settings& settings, const request& request);
 
-/// The reservations of an account that have not expired, the first to expire first.
+/// The reservations of an account that have not expired, the first to expire first. Reads them in pages.
 engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx,
                                                                       const settings& settings,
                                                                       const account_keys& keys);

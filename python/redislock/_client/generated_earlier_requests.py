@@ -264,6 +264,11 @@ class EarlierRequestMethods(ClientParts):
         return found if found.replayed else None
 
     def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
-        """Return the open reservations of an account or a stock. Their `total` is not part of the balance."""
+        """Return the open reservations of an account or a stock. Their `total` is not part of the balance.
+
+        They are read in pages of 1,000, so the result is no snapshot. A reservation that stays open during
+        the call appears exactly once. One that begins or ends meanwhile may be missing. `expires_in` counts
+        from the first page. `timeout` is in seconds, for all pages together.
+        """
         found = self._run(self._accounts.reservations(user, timeout))
         return OpenReservations(OpenReservation(*each) for each in found)
