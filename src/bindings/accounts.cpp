@@ -237,24 +237,17 @@ private:
 
 void define_reply(py::module_& m) {
     using reply = accounts::budget_receipt;
-    define_class<reply>(m, "BudgetReply", "A result, with lists in the order of the request.")
+    define_class<reply>(m, "BudgetReply", "The reply to a request for budgets.")
         .def_property_readonly("status", [](const reply& self) { return self.status; })
-        .def_property_readonly("replayed", [](const reply& self) { return self.replayed; })
-        .def_property_readonly("elapsed", [](const reply& self) { return seconds(self.elapsed); })
-        .def_property_readonly("expires_in", [](const reply& self) { return seconds(self.expires_in); })
         .def_property_readonly("state",
                                [](const reply& self) {
                                    return accounts::request_state_names[static_cast<std::size_t>(self.state)];
                                })
         .def_property_readonly("stored_budgets",
                                [](const reply& self) { return budgets_as_lists(self.budgets); })
-        .def_readonly("balances", &reply::balances)
-        .def_readonly("amounts", &reply::amounts)
-        .def_readonly("shortfalls", &reply::shortfalls)
-        .def_readonly("paid", &reply::paid)
-        .def_readonly("refunded", &reply::refunded)
+        .def("to_result", &budget_result_as_object, "budgets"_a, "sources"_a, "only"_a,
+             "Return a Result. `only` is the budget for `balance` and `amount`, or None.")
         .def_readonly("used", &reply::used)
-        .def_readonly("refused_by", &reply::refused_by)
         .def_readonly("server_ms", &reply::server_ms)
         .def_readonly("has_other_period", &reply::has_other_period);
 }

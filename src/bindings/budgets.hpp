@@ -31,4 +31,9 @@ passed_request to_request(const accounts::client_state& client, amounts kind, co
 accounts::charges to_charges(const accounts::client_state& client, const py::object& amount,
                              range one_number);
 
+/// A `redislock.Result`. `budgets` and their `sources` are the keys of its dicts, in the order of the
+/// receipt. `only` is the budget for the fields `balance` and `amount`, or None. Defined in results.cpp.
+py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::sequence& budgets,
+                                   const py::sequence& sources, const py::object& only);
+
 }  // namespace redislock::bindings

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <array>
 
+#include "bindings/budgets.hpp"
 #include "bindings/value_type.hpp"
 
 namespace redislock::bindings {
@@ -63,6 +64,48 @@ py::dict dict_of(py::handle budget, const py::object& number) {
     py::dict numbers;
     if (budget && !number.is_none()) numbers[budget] = number;
     return numbers;
+}
+
+// {budget: number} for each number that is known and differs from `omitted`.
+template <class Number>
+py::dict numbers_by_budget(const py::sequence& budgets, const std::vector<Number>& numbers,
+                           std::optional<amount> omitted = {}) {
+    py::dict found;
+    for (std::size_t i = 0; i < std::min(numbers.size(), budgets.size()); ++i) {
+        const std::optional<amount> number = numbers[i];
+        if (number && number != omitted) found[py::object(budgets[i])] = *number;
+    }
+    return found;
+}
+
+py::object entry_or(const py::dict& numbers, py::handle budget, const py::object& otherwise) {
+    PyObject* found = PyDict_GetItemWithError(numbers.ptr(), budget.ptr());
+    if (PyErr_Occurred() != nullptr) throw py::error_already_set();
+    return found != nullptr ? py::reinterpret_borrow<py::object>(found) : otherwise;
+}
+
+// For a tuple, the sum of its members.
+py::object amount_of_budget(const py::dict& amounts, const py::object& budget) {
+    if (budget.is_none() || amounts.empty()) return py::none();
+    const py::object zero = py::int_(0);
+    if (!py::isinstance<py::tuple>(budget)) return entry_or(amounts, budget, zero);
+    py::object sum = zero;
+    for (const auto each : budget) sum = sum + entry_or(amounts, each, zero);
+    return sum;
+}
+
+// A result with the fields that do not depend on the kind of request. The caller must set all others.
+py::object begin_result(const receipt& receipt) {
+    const result_class& fields = *result_fields;
+    auto result = py::reinterpret_steal<py::object>(
+        PyType_GenericAlloc(reinterpret_cast<PyTypeObject*>(fields.type.ptr()), 0));
+    if (!result) throw py::error_already_set();
+    const auto state = accounts::request_state_names[static_cast<std::size_t>(receipt.state)];
+    fields.status.set(result, py::cast(receipt.status));
+    fields.state.set(result, state.empty() ? py::none() : py::cast(state));
+    fields.elapsed.set(result, py::float_(seconds(receipt.elapsed)));
+    fields.replayed.set(result, py::bool_(receipt.replayed));
+    return result;
 }
 
 // Clamps the time: a corrupt history could contain years that datetime does not support.
@@ -153,18 +196,13 @@ py::handle status_member(status value) { return status_members[static_cast<std::
 
 py::object result_as_object(const receipt& receipt, py::handle budget) {
     const result_class& fields = *result_fields;
-    auto result = py::reinterpret_steal<py::object>(
-        PyType_GenericAlloc(reinterpret_cast<PyTypeObject*>(fields.type.ptr()), 0));
-    if (!result) throw py::error_already_set();
+    auto result = begin_result(receipt);
     const py::object balance = py::cast(receipt.balance);
     const py::object amount = py::cast(receipt.amount);
     const bool has_refused = receipt.status == status::insufficient || receipt.status == status::missing ||
                              receipt.status == status::overflow;
-    const auto state = accounts::request_state_names[static_cast<std::size_t>(receipt.state)];
-    fields.status.set(result, py::cast(receipt.status));
     fields.balance.set(result, balance);
     fields.amount.set(result, amount);
-    fields.state.set(result, state.empty() ? py::none() : py::cast(state));
     fields.refused_by.set(result,
                           has_refused && budget ? py::reinterpret_borrow<py::object>(budget) : py::none());
     fields.balances.set(result, dict_of(budget, balance));
@@ -174,8 +212,29 @@ py::object result_as_object(const receipt& receipt, py::handle budget) {
     fields.expires_in.set(result, py::float_(0.0));
     fields.created.set(result, py::bool_(receipt.created));
     fields.attempts.set(result, py::int_(receipt.attempts));
-    fields.elapsed.set(result, py::float_(seconds(receipt.elapsed)));
-    fields.replayed.set(result, py::bool_(receipt.replayed));
+    return result;
+}
+
+py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::sequence& budgets,
+                                   const py::sequence& sources, const py::object& only) {
+    const result_class& fields = *result_fields;
+    auto result = begin_result(receipt);
+    const py::object none = py::none();
+    const py::dict balances = numbers_by_budget(budgets, receipt.balances);
+    const py::dict amounts = numbers_by_budget(sources, receipt.amounts);
+    const bool is_outcome_of_charge = !receipt.paid.empty();
+    fields.balance.set(result, entry_or(balances, only, none));
+    fields.amount.set(result, amount_of_budget(amounts, only));
+    fields.refused_by.set(result, receipt.refused_by ? py::object(budgets[*receipt.refused_by]) : none);
+    fields.balances.set(result, balances);
+    fields.amounts.set(result, amounts);
+    fields.shortfalls.set(result, numbers_by_budget(budgets, receipt.shortfalls, 0));
+    fields.paid.set(result, numbers_by_budget(sources, receipt.paid));
+    fields.refunded.set(result,
+                        is_outcome_of_charge ? numbers_by_budget(sources, receipt.refunded) : py::dict());
+    fields.expires_in.set(result, py::float_(seconds(receipt.expires_in)));
+    fields.created.set(result, py::bool_(false));
+    fields.attempts.set(result, py::int_(1));
     return result;
 }
 

@@ -47,30 +47,12 @@ def update_quotas(budgets: Sequence[Any], server_ms: int) -> None:
 
 def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
     """Return the result of an operation of `_core.Accounts`, for budgets in the order of the reply."""
-    budgets, sources, stored, refused_by = passed, sources_of(passed), reply.stored_budgets, reply.refused_by
+    budgets, sources, stored = passed, sources_of(passed), reply.stored_budgets
     if stored is not None:  # the caller did not name all budgets, or named other accounts in a tuple
         budgets, sources = _find_stored(stored, passed)
-    balances = {
-        budget: each for budget, each in zip(budgets, reply.balances, strict=False) if each is not None
-    }
-    amounts = dict(zip(sources, reply.amounts, strict=False))
     own = passed if len(passed) == 1 else [each for each in passed if not _is_limit(each)]
-    has_one = len(own) == 1
-    return Result(
-        reply.status,
-        balances.get(next(iter(own))) if has_one else None,
-        amount=sum(amounts.get(each, 0) for each in sources_of(own)) if has_one and amounts else None,
-        state=reply.state or None,
-        refused_by=None if refused_by is None else budgets[refused_by],
-        balances=balances,
-        amounts=amounts,
-        shortfalls={budget: each for budget, each in zip(budgets, reply.shortfalls, strict=False) if each},
-        paid=dict(zip(sources, reply.paid, strict=False)),
-        refunded=dict(zip(sources, reply.refunded, strict=False)) if reply.paid else {},  # only for `outcome`
-        expires_in=reply.expires_in,
-        elapsed=reply.elapsed,
-        replayed=reply.replayed,
-    )
+    result: Result = reply.to_result(budgets, sources, own[0] if len(own) == 1 else None)
+    return result
 
 
 def _is_limit(budget: Any) -> bool:

@@ -316,3 +316,19 @@ def test_package_lists_its_libraries():
     versions = {each["name"]: each["version"] for each in json.loads(path.read_text())["components"]}
     assert versions["hiredis"] == redislock.build_info()["hiredis"]
     assert ("openssl" in versions) == redislock.build_info()["tls"]
+
+
+def test_requests_do_not_call_the_slow_constructor(blocking_client, user, monkeypatch):
+    client, other = blocking_client, f"{user}-2"
+    client.init(user, 100)
+    client.init(other, 0)
+    with monkeypatch.context() as patch:
+        patch.delattr(Result, "__init__")
+        results = [
+            client.reserve(user, 10, "r").result,
+            client.confirm(user, "r"),
+            client.transfer(user, other, 5),
+        ]
+    assert [each.balances for each in results] == [{user: 90}, {user: 90}, {user: 85, other: 5}]
+    for each in results:  # all fields are set
+        assert each == Result(**each.as_dict())
