@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os.path
 import re
 import secrets
 import urllib.parse
@@ -194,13 +195,14 @@ class Stream:
 
     def scan(self, view: View, layout: str) -> Iterator[list[str]]:
         """Yield lists of the keys that match a layout and belong to this stream. A key can appear twice."""
-        for encoded in layout.split(","):
-            pattern, cursor = urllib.parse.unquote_to_bytes(encoded).decode("latin-1"), ""
-            while cursor != "0":
-                found = self.call("scan", view, cursor=cursor or "0", pattern=pattern)
-                cursor = found["cursor"]
-                if keys := [each for each in found["keys"] if not self.tag or _hash_tag(each) == self.tag]:
-                    yield keys
+        patterns = _Patterns(layout)
+        cursor = ""
+        while cursor != "0":
+            found = self.call("scan", view, cursor=cursor or "0", pattern=patterns.common)
+            cursor = found["cursor"]
+            matching = filter(patterns.matches, found["keys"])
+            if keys := [each for each in matching if not self.tag or _hash_tag(each) == self.tag]:
+                yield keys
 
     def has_keys(self, view: View, layout: str) -> bool:
         """Return whether Redis has any key that a relay would copy."""
@@ -232,6 +234,44 @@ def find_streams(client: redislock.Client) -> list[str]:
 def quote_pattern(text: str) -> str:
     """Return a pattern for SCAN that matches only this text."""
     return re.sub(r"[][*?\\]", r"\\\g<0>", text)
+
+
+class _Patterns:
+    """Matches keys with all patterns of a layout, by the rules of SCAN, which accepts only one pattern.
+
+    Each character of a key stands for one byte. Layouts contain no sets like ``[a-z]``, and each of their
+    patterns needs at least one character.
+    """
+
+    def __init__(self, layout: str) -> None:
+        texts = [urllib.parse.unquote_to_bytes(each).decode("latin-1") for each in layout.split(",")]
+        # A symbol is one character, with the backslash that quotes it.
+        patterns: list[list[str]] = [re.findall(r"\\?.", each, re.DOTALL) for each in texts]
+        if any("[" in symbols for symbols in patterns):
+            raise redislock.ConfigurationError(f"the layout {layout!r} is damaged: a '[' is not quoted")
+        start = "".join(os.path.commonprefix(patterns))  # noqa: RUF071  # these are not paths
+        self.common = start.rstrip("\\") + "*"  # a backslash would quote the star
+        """A pattern for SCAN that matches at least the same keys."""
+        self._regex = re.compile("|".join(map(_to_regex, patterns)), re.DOTALL)
+
+    def matches(self, key: str) -> bool:
+        """Return whether any of the patterns matches the key."""
+        return self._regex.fullmatch(key) is not None
+
+
+def _to_regex(symbols: list[str]) -> str:
+    """Translate a pattern for SCAN to a regular expression."""
+    parts = [""]  # what stands between the stars
+    for symbol in symbols:
+        if symbol == "*":
+            parts.append("")
+        else:
+            parts[-1] += "." if symbol == "?" else re.escape(symbol[-1])
+    if len(parts) == 1:
+        return parts[0]
+    first, *middle, last = parts
+    # An atomic group keeps the first occurrence of its part. Trying later ones would be slow for long keys.
+    return first + "".join(f"(?>.*?{each})" for each in middle) + ".*" + last
 
 
 def _hash_tag(key: str) -> str:

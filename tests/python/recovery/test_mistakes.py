@@ -113,7 +113,7 @@ def test_older_snapshot_does_not_undo_a_repair(bank, relay, raw, own_server, cop
 
 def test_half_deleted_accounts_are_not_used(bank, relay, own_server, monkeypatch, ann_has_100):
     def scan_one_page(*arguments):
-        yield next(scan(*arguments))
+        yield [key for key in next(scan(*arguments)) if key.endswith(":balance")]
         interrupt()
 
     bank.reserve("ann", 60, "job")
