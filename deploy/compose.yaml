@@ -93,6 +93,7 @@ services:
 
   relay:
     <<: *redislock
+    # To monitor it, run: redislock health --json --stream lamp
     command: [redislock, relay, --stream, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
     environment:
       REDIS_CONN: redis://valkey:6379/0

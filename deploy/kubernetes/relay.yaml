@@ -1,5 +1,6 @@
 ---
 # Moves orders from the change stream to PostgreSQL. One relay is enough: Kubernetes restarts it if it dies.
+# To monitor it, run: redislock health --json --stream lamp
 apiVersion: apps/v1
 kind: Deployment
 metadata:

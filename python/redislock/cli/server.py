@@ -170,20 +170,25 @@ def _report_ends(servers: dict[str, TemporaryServer]) -> None:
 def health(
     client: redislock.Client,
     stream: Stream = None,
+    all_streams: Annotated[
+        bool, flag("Also find and check all named streams. This scans all keys.", "--all-streams")
+    ] = False,
     features: Annotated[
         bool, flag("Try which features work on this server. This changes none of your data.", "--features")
     ] = False,
 ) -> Output:
     """Check a server and the relay, and warn of what can lose money.
 
-    Without --stream, it reads all keys in small steps to find the streams. Exit code 3 if the server cannot
-    be reached.
+    It checks named streams only with --stream or --all-streams. Exit code 3 if the server cannot be reached.
 
     Examples:
         redislock health
+        redislock health --stream orders
         redislock health --features
         redislock health --url redis://:password@db.example:6379 --json
     """
+    if all_streams and stream is not None:
+        invalid("--all-streams", "cannot be combined with --stream; use one of them")
     found = client.health()
     data = {"url": client.url, **found.as_dict()}
     if not found:
@@ -200,21 +205,32 @@ def health(
         if problem := probe.try_scripts():
             warnings.append(_describe_feature("withdraw", problem))
         else:
-            _add_relays(client, stream, data, lines, warnings)
+            _add_relay(client, stream, data, lines, warnings)
+            if all_streams:
+                _add_named_streams(client, data, lines, warnings)
     except (redislock.ServerError, redislock.NotReplicatedError) as error:
         warnings.append(f"the state of the relay is unknown: {error}")
+    if stream is None and not all_streams:
+        data["note"] = "named streams were not checked; use --stream NAME or --all-streams"
+        lines.append(data["note"])
     return Output(data | {"warnings": warnings}, lambda: _print_health(lines, warnings))
 
 
-def _add_relays(
+def _add_relay(
     client: redislock.Client, stream: str | None, data: dict[str, Any], lines: list[str], warnings: list[str]
 ) -> None:
-    """Add the status of this stream. Without a name, also add that of each stream that has one."""
+    """Add the status of this stream, or of the default stream."""
     if relay := read_status(client, stream):
         data["relay"] = relay._asdict()
         lines.append(relay.describe())
         warnings += relay.warnings(stream)
-    for name in find_streams(client) if stream is None else ():
+
+
+def _add_named_streams(
+    client: redislock.Client, data: dict[str, Any], lines: list[str], warnings: list[str]
+) -> None:
+    """Add the status of each stream that has a name. This scans all keys."""
+    for name in find_streams(client):
         if relay := read_status(client, name):
             data.setdefault("streams", {})[name] = relay._asdict()
             lines.append(f"stream {name}: {relay.describe()}")

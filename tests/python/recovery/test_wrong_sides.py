@@ -363,6 +363,19 @@ def test_full_stream_refuses_quotas(own_server, relay, raw):
         assert quota.acquire().used == 101
 
 
+def test_health_scans_only_for_all_streams(cli, make_relay, raw):
+    make_relay(stream="{eu}", switch_on=True)
+    raw.config_resetstat()
+    assert "named streams were not checked" in cli("health")
+    assert "--all-streams" in json.loads(cli("health", "--json", "--features"))["note"]
+    named = json.loads(cli("health", "--json", "--stream", "{eu}"))
+    assert (named["relay"]["recovery"], "note" in named) == (True, False)
+    assert "use one of them" in cli("health", "--all-streams", "--stream", "{eu}", code=2)
+    assert "cmdstat_scan" not in raw.info("commandstats")
+    assert "not checked" not in cli("health", "--all-streams")
+    assert raw.info("commandstats")["cmdstat_scan"]["calls"] == 1
+
+
 def test_health_finds_the_streams(cli, own_server, make_relay, raw):
     waiting = make_relay(stream="{eu}", switch_on=True)
     make_relay(stream="{us}", switch_on=True)
@@ -370,8 +383,8 @@ def test_health_finds_the_streams(cli, own_server, make_relay, raw):
     assert make_relay(stream="lamps").drain(30)
     raw.delete(waiting.stream.hash)  # only its relay shows that this stream exists
     waiting._report()
-    assert set(json.loads(cli("health", "--json"))["streams"]) == {"{eu}", "{us}", "lamps"}
-    output = cli("health")
+    assert set(json.loads(cli("health", "--all-streams", "--json"))["streams"]) == {"{eu}", "{us}", "lamps"}
+    output = cli("health", "--all-streams")
     assert "stream {eu}: all calls wait" in output
     assert "redislock relay --database URL --stream '{us}'" in output
     assert "{us}" not in cli("health", "--stream", "{eu}")
@@ -386,8 +399,8 @@ def test_health_finds_the_streams_of_all_nodes(cluster, make_relay, user):
     tags = {"{eu}", "{us}", "{asia}"}
     for tag in tags:
         make_relay(cluster.url, prefix=user, stream=tag, switch_on=True)
-    report = invoke("health", "--json", "--url", cluster.url, "--prefix", user, code=OK).stdout
-    assert set(json.loads(report)["streams"]) == tags
+    report = invoke("health", "--all-streams", "--json", "--url", cluster.url, "--prefix", user, code=OK)
+    assert set(json.loads(report.stdout)["streams"]) == tags
 
 
 def test_relay_without_a_copy_says_that_it_restores_nothing(cli, database):
