@@ -320,7 +320,7 @@ def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
             assert client.balance("ann") == 94
             redis_client.incrby("redislock:{ann}:balance", 7)
             for side in ("database", "redis"):
-                invoke_as("relay", "reconcile", "--trust", side, "--yes", "--database", database)
+                invoke_as("relay", "reconcile", "--trust", side, "--yes", "--force", "--database", database)
             invoke_as("relay", "reconcile", "--database", database)
             assert client.balance("ann") == 94
         assert "up to date" in invoke_as("monitor", "health")
