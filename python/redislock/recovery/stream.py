@@ -249,7 +249,8 @@ class _Patterns:
         patterns: list[list[str]] = [re.findall(r"\\?.", each, re.DOTALL) for each in texts]
         if any("[" in symbols for symbols in patterns):
             raise redislock.ConfigurationError(f"the layout {layout!r} is damaged: a '[' is not quoted")
-        self.common = "".join(os.path.commonprefix(patterns)) + "*"  # noqa: RUF071  # these are no paths
+        start = "".join(os.path.commonprefix(patterns))  # noqa: RUF071  # these are not paths
+        self.common = start.rstrip("\\") + "*"  # a backslash would quote the star
         """A pattern for SCAN that matches at least the same keys."""
         self._regex = re.compile("|".join(map(_to_regex, patterns)), re.DOTALL)
 
