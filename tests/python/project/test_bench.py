@@ -148,3 +148,18 @@ def test_wrong_balance_is_detected(bench):
             work.checked_accounts(task) as sample,
         ):
             sample["ok"] = 1
+
+
+def test_growth_runs_all_calls_of_its_saved_result(bench):
+    growth = bench("growth")
+    saved = json.loads(growth.RESULT.read_text(encoding="utf-8"))["microseconds"]
+    measured = growth.measure((2, 3), rounds=1)
+    assert list(map(list, measured.values())) == list(map(list, saved.values()))
+
+
+def test_the_table_of_growth_shows_the_saved_result(bench):
+    growth = bench("growth")
+    saved = json.loads(growth.RESULT.read_text(encoding="utf-8"))
+    table = growth.render("<!-- growth -->\n<!-- growth end -->", saved)
+    assert "`withdraw`" in table
+    assert table in growth.PAGE.read_text(encoding="utf-8")
