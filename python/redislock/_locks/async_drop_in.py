@@ -29,6 +29,8 @@ class Lock(BaseDropIn):
         >>> async with r.lock("report", timeout=10, lock_class=redislock.asyncio.Lock):
         ...     await write_report()
 
+    Changing `name`, `redis`, `thread_local`, `local` or a script such as `lua_extend` raises AttributeError.
+
     Args:
         redis: a redis-py client, whose connection settings are used, a `redislock.asyncio.Client`, or a URL.
         name: the key at which the lock is stored. The `prefix` of a redislock client is ignored.

@@ -23,6 +23,10 @@ if TYPE_CHECKING:
     from redislock._locks.states import State
     from redislock._locks.target import Name
 
+# Attributes of redis-py's lock to which an assignment would have no effect.
+_FIXED = ("name", "redis", "thread_local")
+_SCRIPTS = ("lua_extend", "lua_reacquire", "lua_release")
+
 
 class Local:
     """The attribute `lock.local` of redis-py, with the token of the caller."""
@@ -72,7 +76,7 @@ class BaseDropIn(NotPicklable):
     def __init__(  # noqa: PLR0917  # redis-py's order
         self,
         redis: Any,
-        name: Name,
+        name: Name | int,
         timeout: float | None = None,
         sleep: float = 0.1,
         blocking: bool = True,
@@ -87,13 +91,14 @@ class BaseDropIn(NotPicklable):
         reentrant: bool = False,
         detect_deadlocks: bool = False,
     ) -> None:
+        for script in _SCRIPTS:
+            _refuse_script(script, getattr(type(self), script, None))
         self.redis = redis
         self.name = name
         self.sleep = sleep
         self.blocking = blocking
         self.blocking_timeout = blocking_timeout
         self.thread_local = bool(thread_local)
-        self.raise_on_release_error = raise_on_release_error
         options = LockOptions(
             lease=_to_lease(timeout),
             wait=None,
@@ -109,11 +114,23 @@ class BaseDropIn(NotPicklable):
         client = client_for(self._api, redis)
         run = runner_for(self._api, redis, client)
         self._encoding = client._encoding
-        self._mutex = self._mutex_class(client, (name,), options, locks=client._locks_without_prefix, run=run)
+        key: Any = str(int(name)) if isinstance(name, int) and not isinstance(name, bool) else name
+        self._mutex = self._mutex_class(client, (key,), options, locks=client._locks_without_prefix, run=run)
         self._target = self._mutex._target
         self._timeout = timeout
         self._assigned_token: str | bytes | None = None
         self.on_lost = on_lost
+        self.raise_on_release_error = raise_on_release_error
+
+    def __setattr__(self, attribute: str, value: Any) -> None:
+        if attribute in _SCRIPTS:
+            _refuse_script(attribute, value)
+        elif "_target" in vars(self):  # before that, the constructor assigns its arguments
+            if attribute in _FIXED and value != getattr(self, attribute):
+                raise AttributeError(f"{attribute} cannot be changed: create another lock with this value")
+            if attribute == "raise_on_release_error":
+                self._target.options = self._target.options._replace(raise_on_release_error=value)
+        super().__setattr__(attribute, value)
 
     @property
     def timeout(self) -> float | None:
@@ -231,6 +248,15 @@ class BaseDropIn(NotPicklable):
             return additional_time, not replace_ttl
         left = 0.0 if replace_ttl else held.remaining or 0.0
         return max(left + additional_time, 0.0), False
+
+
+def _refuse_script(attribute: str, script: object) -> None:
+    if script is not None:
+        method = attribute.replace("lua_", "do_")
+        raise AttributeError(
+            f"{attribute} cannot be replaced, because redislock runs its own scripts: "
+            f"override {method} in a subclass, or use redis-py's lock"
+        )
 
 
 def _to_lease(timeout: float | None) -> float | None:

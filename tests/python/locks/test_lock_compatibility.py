@@ -144,3 +144,35 @@ async def test_do_acquire_and_do_extend_can_be_overridden_for_asyncio(server, na
             assert await asyncio.wait_for(lock.extend(5), 5)
             assert lock.remaining > 13
         assert not await lock.locked()
+
+
+@pytest.mark.parametrize("lock_class", [redislock.Lock, redislock.asyncio.Lock])
+@pytest.mark.parametrize(
+    "attribute", ["name", "redis", "thread_local", "local", "lua_extend", "lua_reacquire", "lua_release"]
+)
+def test_assignment_that_would_have_no_effect_raises(lock_class, attribute, name):
+    lock = lock_class("memory://", name)
+    with pytest.raises(AttributeError, match=attribute):
+        setattr(lock, attribute, "other")
+
+
+def test_script_of_a_subclass_is_refused(raw, name):
+    class WithScript(redislock.Lock):
+        lua_extend = raw.register_script("return 1")
+
+    with pytest.raises(AttributeError, match="override do_extend"):
+        WithScript(raw, name)
+
+
+def test_assignment_to_raise_on_release_error_takes_effect(raw, name):
+    lock = redislock.Lock(raw, name, raise_on_release_error=False)
+    lock.raise_on_release_error = True
+    with pytest.raises(redislock.LockError), lock:
+        raw.delete(name)
+
+
+def test_integer_name_has_the_same_key_as_in_redis_py(raw):
+    number = time.time_ns()
+    with redislock.Lock(raw, number) as lock:
+        assert lock.name == number
+        assert raw.lock(number).locked()
