@@ -202,6 +202,12 @@ class BaseLock(NotPicklable):
                 "Cannot acquire a lock again with lease=None or more acks: ask for them the first time",
             )
         if lease is not None and granted is not None and not native.lost:
+            if target.options.auto_renew and not first.options.auto_renew:
+                raise target.error(
+                    LockError,
+                    "Cannot acquire a lock again with renewal, because its lease is not renewed: "
+                    "pass auto_renew=True the first time, or auto_renew=False now",
+                )
             certain = granted if first.options.auto_renew else native.remaining or 0.0
             if lease > certain + _ROUNDING and not await first.run(first.extend(native, lease, add=False)):
                 raise first.not_owned("acquire again", native)

@@ -348,3 +348,15 @@ async def test_only_mutexes_accept_a_token_from_the_caller(rt, name):
     for kind in "prw":
         with pytest.raises(ValueError, match="token is what a mutex stores"):
             locks.acquire([name], kind, b"own", 5, 0, stored_as=b"worker")
+
+
+async def test_entering_again_with_renewal_raises_only_if_the_lease_is_not_renewed(rt, name):
+    def lock(**options):
+        return rt.client.lock(name, reentrant=True, **options)
+
+    async with rt.holding(lock(auto_renew=False)):
+        with pytest.raises(redislock.LockError, match="auto_renew=True the first time"):
+            await rt.result(lock().acquire())
+    for first in (lock(), lock(lease=None)):
+        async with rt.holding(first) as held, rt.holding(lock(auto_renew=False)), rt.holding(lock()) as again:
+            assert again.fence == held.fence
