@@ -73,7 +73,7 @@ class Once(BaseOnce[T]):
             OutcomeUnknownError: the result may not be stored. Check with `peek` before you repeat the call.
             TimeoutError: another caller was still running it after `wait` seconds, or with asyncio, `fn` was
                 cancelled after `max_hold` seconds.
-            LockLostError: the lease ended while `fn` was running, and another caller has started it again.
+            LockLostError: the lock was lost while `fn` was running, and the result was not stored.
                 This error, and all others that are raised after `fn` has ended, have its result in `result`.
             RuntimeError: the caller already runs this work, and would wait for itself.
             DeadlockError: the blocking client would wait for another task of the event loop that it stops.

@@ -260,7 +260,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _check_stored(self, stored: bool) -> None:
         if not stored:
             raise LockLostError(
-                f"once {self._key!r}: the lease ended while the work was running here, and another caller "
-                "has started it again; this result was not stored",
+                f"once {self._key!r}: the lock was lost while the work was running here, so this result "
+                "was not stored; another caller may run the work, too",
                 self._name(),
             )

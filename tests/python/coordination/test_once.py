@@ -307,3 +307,12 @@ def test_argument_that_is_an_enum_names_the_same_work():
         charge("pro")
         charge(enum.Enum("Plans", {"PRO": "pro"}, type=str).PRO)
     assert runs == ["pro"]
+
+
+def test_error_for_a_lock_that_redis_has_lost_says_only_what_is_known(blocking_client, raw, name):
+    @blocking_client.once(name, ttl=60)
+    def lose_lock():
+        raw.delete(*raw.keys(f"*{name}*"))
+
+    with pytest.raises(redislock.LockLostError, match=r"lock was lost.*another caller may"):
+        lose_lock()
