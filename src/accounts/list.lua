@@ -8,14 +8,6 @@
 
 local PAGE_SIZE = 1000
 
-local function encode_member(member)
-  return (string.gsub(member, '[%% ]', {['%'] = '%25', [' '] = '%20'}))
-end
-
-local function decode_member(text)
-  return (string.gsub(text, '%%2[05]', {['%25'] = '%', ['%20'] = ' '}))
-end
-
 -- Compares bytes, as a sorted set does for equal scores. Lua's `>` depends on the server's locale.
 local function sorts_after(member, other)
   for i = 1, math.min(#member, #other) do
@@ -39,12 +31,12 @@ local function load_page(request, key)
   local options = request.options
   local began_at = tonumber(options.began_at or request.now)
   local first = call('ZCOUNT', key, '-inf', request.now_text)  -- those before it have expired
-  if options.score then first = math.max(first, rank_after(key, options.score, decode_member(options.member))) end
+  if options.score then first = math.max(first, rank_after(key, options.score, percent_decode(options.member))) end
   local items = call('ZRANGE', key, digits(first), digits(first + PAGE_SIZE - 1), 'WITHSCORES')
   local last_member, last_score = items[#items - 1], items[#items]
   for i = 2, #items, 2 do items[i] = digits(items[i] - began_at) end
   if #items == 2 * PAGE_SIZE then
-    items[#items + 1] = 'score=' .. last_score .. ' member=' .. encode_member(last_member) .. ' began_at=' .. digits(began_at)
+    items[#items + 1] = 'score=' .. last_score .. ' member=' .. percent_encode(last_member) .. ' began_at=' .. digits(began_at)
   end
   return items
 end

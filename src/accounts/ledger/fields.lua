@@ -20,6 +20,15 @@ local function decode(text)
   return fields
 end
 
+-- A value must not contain spaces.
+local function percent_encode(text)
+  return (string.gsub(text, '[%% ]', {['%'] = '%25', [' '] = '%20'}))
+end
+
+local function percent_decode(text)
+  return (string.gsub(text, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end))
+end
+
 -- An integer as text. Lua itself would round it to 14 digits. '%d' is faster, but has only 32 bits on some servers.
 local function digits(number)
   return string.format(number > -2e9 and number < 2e9 and '%d' or '%.0f', number)

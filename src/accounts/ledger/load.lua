@@ -23,7 +23,7 @@ local function stop(reply)
 end
 
 local function stop_at_key(status, key)
-  stop(encode({status = status, key = string.gsub(key, '[%% ]', {['%'] = '%25', [' '] = '%20'})}))
+  stop(encode({status = status, key = percent_encode(key)}))
 end
 
 -- Runs a command, and stops if Redis refuses it.

@@ -38,10 +38,6 @@ local function list_writes(request)
   return #log > 0 and cjson.encode(log)
 end
 
-local function percent_decode(text)
-  return (string.gsub(text, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end))
-end
-
 -- The buyer of an item is the `user` of the order, or else the user of the item's limit, 'SKU~limit:PER:USER'.
 local function buyer_of(request, stock)
   if request.new_record and request.new_record.buyer then return request.new_record.buyer end
