@@ -37,8 +37,8 @@ public:
     engine::request_ptr make_read();
     /// Sends it. An error reply to WATCH is an error.
     engine::task<result<engine::batch_replies>> read(engine::request_ptr request);
-    /// Sends MULTI ... EXEC. If one of several commands between them fails, the error is partly_applied. After
-    /// other errors, except outcome_unknown, nothing was applied.
+    /// Sends MULTI ... EXEC. If one of several commands between them fails, the error is partly_applied.
+    /// After other errors, except outcome_unknown, nothing was applied.
     engine::task<result<exec_reply>> commit(engine::request_ptr transaction);
 
 private:

@@ -33,7 +33,7 @@ accounts::charges to_charges(const accounts::client_state& client, const py::obj
 
 /// A `redislock.Result`. `budgets` and their `sources` are the keys of its dicts, in the order of the
 /// receipt. `only` is the budget for the fields `balance` and `amount`, or None. Defined in results.cpp.
-py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::sequence& budgets,
-                                   const py::sequence& sources, const py::object& only);
+py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::object& budgets,
+                                   const py::object& sources, const py::object& only);
 
 }  // namespace redislock::bindings

@@ -215,8 +215,8 @@ py::object result_as_object(const receipt& receipt, py::handle budget) {
     return result;
 }
 
-py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::sequence& budgets,
-                                   const py::sequence& sources, const py::object& only) {
+py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::object& budgets,
+                                   const py::object& sources, const py::object& only) {
     const result_class& fields = *result_fields;
     auto result = begin_result(receipt);
     const py::object none = py::none();
@@ -225,7 +225,8 @@ py::object budget_result_as_object(const accounts::budget_receipt& receipt, cons
     const bool is_outcome_of_charge = !receipt.paid.empty();
     fields.balance.set(result, entry_or(balances, only, none));
     fields.amount.set(result, amount_of_budget(amounts, only));
-    fields.refused_by.set(result, receipt.refused_by ? py::object(budgets[*receipt.refused_by]) : none);
+    fields.refused_by.set(result,
+                          receipt.refused_by ? py::object(budgets[py::int_(*receipt.refused_by)]) : none);
     fields.balances.set(result, balances);
     fields.amounts.set(result, amounts);
     fields.shortfalls.set(result, numbers_by_budget(budgets, receipt.shortfalls, 0));
