@@ -2,16 +2,16 @@
 
     python docs/figures/make_locks.py
 
-The style is that of the diagrams of `redislock race`, for light and dark pages.
+The style is that of the diagrams of `redislock explain`, for light and dark pages.
 """
 
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from redislock.demos.race.diagram import _STYLE as STYLE
-from redislock.demos.race.diagram import _arrow as arrow
-from redislock.demos.race.diagram import _text as text
+from redislock.demos.explain.diagram import _STYLE as STYLE
+from redislock.demos.explain.diagram import _arrow as arrow
+from redislock.demos.explain.diagram import _text as text
 
 PICTURE = Path(__file__).with_name("lock-fence.svg")
 TITLE = "The storage rejects the fencing token of a holder whose lease has ended"

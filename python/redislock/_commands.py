@@ -31,8 +31,8 @@ from redislock.cli.compare import command as compare
 from redislock.cli.locks import command as locks
 from redislock.cli.locks import unlock
 from redislock.demos.bank import command as bank
+from redislock.demos.explain import command as explain_command
 from redislock.demos.flash_sale import command as flash_sale
-from redislock.demos.race import command as race
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -52,7 +52,7 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 _PANELS: Final = {
-    "Compare and demonstrate": (compare, race, bank, flash_sale),
+    "Compare and demonstrate": (compare, explain_command, bank, flash_sale),
     "Accounts and stock": (accounts,),
     "Database": (recovery,),
     "Locks": (locks, unlock),

@@ -1,7 +1,7 @@
-"""Finds or starts the server for `compare`, `race` and the scenarios.
+"""Finds or starts the server for `compare`, `explain` and the scenarios.
 
 The Redis server is that of `--url`, ``REDISLOCK_URL`` or ``REDIS_CONN``. Otherwise a temporary server is
-started for the run. If no server program is installed, all commands except `race` use ``memory://``.
+started for the run. If no server program is installed, all commands except `explain` use ``memory://``.
 ``REDIS_URL`` is ignored, because other programs set it for servers that should not be used for tests.
 """
 

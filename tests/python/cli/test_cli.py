@@ -94,7 +94,7 @@ def test_version():
 
 
 COMMANDS = {
-    "Compare and demonstrate": ["compare", "race", "bank", "flash-sale"],
+    "Compare and demonstrate": ["compare", "explain", "bank", "flash-sale"],
     "Accounts and stock": ["init", "balance", "deposit", "withdraw", "history", "refund", "outcome", "stock"],
     "Database": ["relay", "reconcile", "recovery"],
     "Locks": ["locks", "unlock"],
@@ -168,7 +168,7 @@ def test_closed_output_pipe_ends_the_command_silently(server, user, blocking_cli
         ("history", user, "--limit", "900"),
         ("history", user, "--json"),
         ("balance", user),
-        ("race", "naive"),
+        ("explain", "naive"),
         ("stock",),
         ("bank", "--help"),
         ("--help",),
@@ -202,8 +202,8 @@ def test_progress_bar_fits_beside_its_text(terminal):
 @pytest.mark.parametrize(
     "arguments",
     [
-        ("race", "naive"),
-        ("race", "naive", "--json"),
+        ("explain", "naive"),
+        ("explain", "naive", "--json"),
         ("compare", "--count", "10", "--warmup", "0", "--strategies", "lua", "--json", "-"),
         ("--version",),
     ],

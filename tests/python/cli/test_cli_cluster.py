@@ -48,8 +48,8 @@ def test_compare_with_two_processes(cli):
     assert "lua: consistency check passed" in output
 
 
-def test_race_refuses_a_node_of_a_cluster(cluster):
-    result = invoke("race", "--url", f"redis://127.0.0.1:{cluster.nodes[0].port}")
+def test_explain_refuses_a_node_of_a_cluster(cluster):
+    result = invoke("explain", "--url", f"redis://127.0.0.1:{cluster.nodes[0].port}")
     assert "cannot use a cluster" in error_message(result)
 
 

@@ -124,7 +124,7 @@ def test_server_from_the_environment(compare, server):
 
 
 @pytest.mark.usefixtures("clean_environment")
-@pytest.mark.parametrize("command", ["compare", "race", "bank", "flash-sale"])
+@pytest.mark.parametrize("command", ["compare", "explain", "bank", "flash-sale"])
 def test_demonstrations_prefer_redislock_url_and_ignore_redis_url(command, server, monkeypatch):
     monkeypatch.setenv("REDIS_URL", server.url)
     assert server_from_environment() is None

@@ -163,24 +163,24 @@ USAGE_ERRORS = [
     ("compare --strategies atomic --sql-url mysql://u:s3same@x/y", "postgresql://user:password@"),
     ("compare --strategies for_update --sql-url sqlite:///x.db", "for_update", "not run on SQLite"),
     ("compare --strategies atomic --processes 2", "--processes", "one process"),
-    # race
-    ("race sql", "lua, lock, watch, for_update"),
-    *((f"race naive --buyers {each}", "--buyers", "2 to 26", repr(each)) for each in ("1", "27")),
-    ("race naive --balance -1", "--balance", "from 0"),
-    *((f"race naive --amount {each}", "--amount", "integer from 1") for each in (0, 2.5)),
-    ("race naive --timeout 0", "--timeout", "greater than 0"),
-    ("race naive --svg /nowhere/race.svg", "/nowhere does not exist"),
-    ("race naive --svg /", "/ is a folder"),
-    ("race naive --svg ''", "an empty name"),
-    ("race naive --svg -", "must be a file"),
-    ("race naive --prefix a{b", "prefix"),
-    ("race naive --url http://x", "scheme must be redis"),
-    *((f"race {each} --lose-reply", "--lose-reply", "strategy lua") for each in ("", "lock", "atomic")),
-    ("race --svg race.svg", "name its strategy"),
-    (f"race for_update --url {NOWHERE}", "for_update", "not run on Redis"),
-    ("race lua --url postgresql://x/y", "lua", "not run on PostgreSQL"),
-    ("race version --url sqlite:///x.db", "SQLite", "no row locks"),
-    ("race atomic --url postgresql://u:s3same@h:port/d", "postgresql://user:password@"),
+    # explain
+    ("explain sql", "lua, lock, watch, for_update"),
+    *((f"explain naive --buyers {each}", "--buyers", "2 to 26", repr(each)) for each in ("1", "27")),
+    ("explain naive --balance -1", "--balance", "from 0"),
+    *((f"explain naive --amount {each}", "--amount", "integer from 1") for each in (0, 2.5)),
+    ("explain naive --timeout 0", "--timeout", "greater than 0"),
+    ("explain naive --svg /nowhere/race.svg", "/nowhere does not exist"),
+    ("explain naive --svg /", "/ is a folder"),
+    ("explain naive --svg ''", "an empty name"),
+    ("explain naive --svg -", "must be a file"),
+    ("explain naive --prefix a{b", "prefix"),
+    ("explain naive --url http://x", "scheme must be redis"),
+    *((f"explain {each} --lose-reply", "--lose-reply", "strategy lua") for each in ("", "lock", "atomic")),
+    ("explain --svg race.svg", "name its strategy"),
+    (f"explain for_update --url {NOWHERE}", "for_update", "not run on Redis"),
+    ("explain lua --url postgresql://x/y", "lua", "not run on PostgreSQL"),
+    ("explain version --url sqlite:///x.db", "SQLite", "no row locks"),
+    ("explain atomic --url postgresql://u:s3same@h:port/d", "postgresql://user:password@"),
     # bank
     ("bank --reset --keep", "omit --keep"),
     ("bank --reset --strategy atomic", "SQL database with --url"),
@@ -227,7 +227,7 @@ each_command = pytest.mark.parametrize(
         *("health", "init ann 1", "balance ann", "deposit ann 1", "withdraw ann 1 --strategy lock"),
         *("history ann", "outcome ann k-1", "refund ann k-1", "stock level tee"),
         *("locks", "locks --json", "locks --watch 1", "unlock a --force"),
-        *("compare", "race lua", "bank", "flash-sale"),
+        *("compare", "explain lua", "bank", "flash-sale"),
     ],
 )
 
@@ -324,7 +324,7 @@ def test_program_prints_an_error_as_one_line():
     assert re.fullmatch(r"redislock: cannot connect to 127\.0\.0\.1:1.*\n", result.stderr)
 
 
-# --- Ctrl-C. The files of compare, race and serve test what these commands clean up.
+# --- Ctrl-C. The files of compare, explain and serve test what these commands clean up.
 
 LONG_PLAN = """
 [[user]]

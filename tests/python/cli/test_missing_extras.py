@@ -15,8 +15,11 @@ DATABASE = "--database sqlite:///orders.db"
 @pytest.mark.parametrize(
     ("command", "extra"),
     [
-        *((f"{each} atomic", "sql") for each in ("race", "bank -s", "flash-sale -s", "compare --strategies")),
-        *((f"{each} --url postgresql:///shop", "sql") for each in ("race", "bank", "flash-sale")),
+        *(
+            (f"{each} atomic", "sql")
+            for each in ("explain", "bank -s", "flash-sale -s", "compare --strategies")
+        ),
+        *((f"{each} --url postgresql:///shop", "sql") for each in ("explain", "bank", "flash-sale")),
         *(
             (f"flash-sale {each}", "sql")
             for each in (DATABASE, "--delivery outbox", "--crash 1", "--backlog 5")
@@ -48,7 +51,7 @@ def test_flash_sale_runs_without_a_database(server, user, raw, monkeypatch):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("command", ["compare --count 100 --warmup 0", "race", "bank", "flash-sale"])
+@pytest.mark.parametrize("command", ["compare --count 100 --warmup 0", "explain", "bank", "flash-sale"])
 def test_every_demonstration_runs(command):
     source = """
         sys.modules.update(dict.fromkeys(sys.argv.pop(1).split()))

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 import redislock
-from redislock.demos.race import redis as redis_race
+from redislock.demos.explain import redis as redis_race
 
 READ = ("EXISTS reservations", "GET balance", "TIME")
 READS = ("EXISTS reservations", "GET balance", "LLEN history", "TIME")
@@ -203,7 +203,7 @@ def test_interruption_after_a_lost_reply_is_no_loss_of_money(url, user, monkeypa
 
 def test_race_needs_only_its_own_keys_and_harmless_commands(own_server, own_raw):
     # Redis checks the commands in scripts, too. KEYS, FLUSHALL and FLUSHDB are in @dangerous.
-    rules = "on >secret ~shop:race-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
+    rules = "on >secret ~shop:explain-* +@all -@dangerous -scan -script -randomkey +info +config|get +client"
     own_raw.execute_command("ACL", "SETUSER", "shop", *rules.split())
     own_raw.set("shop:{shared}:balance", 7)
     url = own_server.url.replace("://", "://shop:secret@")

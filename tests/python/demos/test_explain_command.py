@@ -1,4 +1,4 @@
-"""`redislock race` from start to end.
+"""`redislock explain` from start to end.
 
 Exit codes: 1 a safe strategy lost money, 2 usage or output error, 3 server error, 130 Ctrl-C.
 """
@@ -17,9 +17,9 @@ from command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
 from rich.console import Console
 from waiting import in_background, wait_until
 
-from redislock.demos.race import redis as redis_race
-from redislock.demos.race import timeline
-from redislock.demos.race.diagram import draw
+from redislock.demos.explain import redis as redis_race
+from redislock.demos.explain import timeline
+from redislock.demos.explain.diagram import draw
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 
@@ -27,12 +27,12 @@ STRATEGIES = ["naive", "lua", "lock", "watch"]
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def race(*arguments, code=None):
-    return invoke("race", *arguments, code=code)
+def explain(*arguments, code=None):
+    return invoke("explain", *arguments, code=code)
 
 
 def test_naive_loses_an_update_on_a_private_server():
-    result = race("naive", code=OK)
+    result = explain("naive", code=OK)
     lines = result.stdout.splitlines()
     assert "-server" in lines[0]
     assert "temporary" in lines[0]
@@ -61,7 +61,7 @@ def test_naive_loses_an_update_on_a_private_server():
     ],
 )
 def test_safe_strategies_lose_no_update(server, raw, user, strategy, expected):
-    result = race(strategy, "--url", server.url, "--prefix", user, code=OK)
+    result = explain(strategy, "--url", server.url, "--prefix", user, code=OK)
     assert expected in result.stdout
     assert "withdrew 2 of 5; balance 3\nconsistency check: passed\n" in result.stdout
     assert "LOST" not in result.stdout
@@ -69,12 +69,12 @@ def test_safe_strategies_lose_no_update(server, raw, user, strategy, expected):
 
 
 def test_race_with_four_buyers(server):
-    result = race("watch", "--url", server.url, "--buyers", "4", code=OK)
+    result = explain("watch", "--url", server.url, "--buyers", "4", code=OK)
     assert "D: ok after 4 attempts, balance 1" in result.stdout
 
 
 def test_json_output(server):
-    result = race("lock", "--url", server.url, "--balance", "9", "--amount", "2", "--json", code=OK)
+    result = explain("lock", "--url", server.url, "--balance", "9", "--amount", "2", "--json", code=OK)
     report = json.loads(result.stdout)
     assert report["server"]["url"].startswith(server.url)
     assert report["server"]["temporary"] is False
@@ -94,20 +94,20 @@ def test_loss_by_a_safe_strategy_fails_the_command(server, monkeypatch):
         return type(report)(**{**vars(report), "strategy": "lua"})
 
     monkeypatch.setattr(redis_race, "run", run_naive)
-    result = race("lua", "--url", server.url, code=REFUSED)
+    result = explain("lua", "--url", server.url, code=REFUSED)
     assert "consistency check: account shared: lost 1: balance is 4, expected 3" in result.stdout
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
 def test_failed_diagram_does_not_affect_the_output(server):
-    result = race("naive", "--url", server.url, "--svg", "/dev/full")
+    result = explain("naive", "--url", server.url, "--svg", "/dev/full")
     assert "consistency check: lost 1 (expected)" in result.stdout
     assert result.stderr == "redislock: /dev/full: No space left on device\n"
     assert result.exit_code == 2
 
 
 def test_without_a_strategy_naive_comes_first(server):
-    result = race("--url", server.url, "--json", code=OK)
+    result = explain("--url", server.url, "--json", code=OK)
     assert [(each["strategy"], each["withdrawn"]) for each in json.loads(result.stdout)] == [
         ("naive", 2),
         ("lua", 2),
@@ -115,7 +115,7 @@ def test_without_a_strategy_naive_comes_first(server):
 
 
 def test_lost_reply_charges_twice_unless_there_is_an_idempotency_key(server):
-    result = race("lua", "--lose-reply", "--url", server.url, code=OK)
+    result = explain("lua", "--lose-reply", "--url", server.url, code=OK)
     without_key, with_key = result.stdout.split("lua with an idempotency key")
     assert "lua without an idempotency key" in without_key
     assert "A: script: 5 - 1 = 4, reply lost" in without_key
@@ -128,7 +128,7 @@ def test_lost_reply_charges_twice_unless_there_is_an_idempotency_key(server):
 
 def test_lost_reply_as_json_and_diagram(server, tmp_path):
     diagram = tmp_path / "race.svg"
-    result = race("lua", "--lose-reply", "--url", server.url, "--json", "--svg", diagram)
+    result = explain("lua", "--lose-reply", "--url", server.url, "--json", "--svg", diagram)
     reports = [(each["lost_reply"], each["end"]) for each in json.loads(result.stdout)]
     assert reports == [("repeat", 2), ("idempotency_key", 3)]
     root = ET.parse(diagram).getroot()
@@ -153,7 +153,7 @@ def test_password_and_database_work_and_the_password_is_never_shown(start_server
         f"unix://shop:s3%40same%2F@{server.socket}?db=3",
     ):
         for arguments in (("watch", "--svg", diagram), ("lua", "--lose-reply", "--json")):
-            result = race(*arguments, "--url", url, code=OK)
+            result = explain(*arguments, "--url", url, code=OK)
             assert re.search('withdrew 2 of 5|"withdrawn": 2', result.stdout)
             assert "same" not in result.output + diagram.read_text(encoding="utf-8")
 
@@ -169,7 +169,7 @@ def test_password_and_database_work_and_the_password_is_never_shown(start_server
     ],
 )
 def test_unsupported_server_is_refused_with_advice(url, reason):
-    for result in (race("lua", "--url", url), invoke("race", REDISLOCK_URL=url)):
+    for result in (explain("lua", "--url", url), invoke("explain", REDISLOCK_URL=url)):
         message = error_message(result)
         assert f"cannot use {reason}" in message
         assert "temporary server" in message
@@ -177,7 +177,7 @@ def test_unsupported_server_is_refused_with_advice(url, reason):
 
 
 def test_without_an_installed_server_the_command_says_how_to_install_one(no_installed_server):
-    assert re.search("redis is not installed; install it .* --url", error_message(race(), FAULT))
+    assert re.search("redis is not installed; install it .* --url", error_message(explain(), FAULT))
 
 
 # --- interrupted races
@@ -206,7 +206,7 @@ def interrupt_race(own_server, own_raw, monkeypatch):
             return step(runner, buyer)
 
         monkeypatch.setattr(redis_race._Runner, "_step", step_or_block)
-        result = race("lock", "--buyers", "26", "--url", own_server.url, *arguments, code=code)
+        result = explain("lock", "--buyers", "26", "--url", own_server.url, *arguments, code=code)
         interruptions[0].result(30)
         assert code == FAULT or own_raw.keys() == []
         return result
@@ -292,7 +292,7 @@ def test_colours_are_optional(monkeypatch, server):
 def test_diagram_shows_the_race(server, tmp_path, strategy):
     files = [tmp_path / "one.svg", tmp_path / "two.svg"]
     for each in files:
-        race(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each), code=OK)
+        explain(strategy, "--url", server.url, "--buyers", "3", "--svg", str(each), code=OK)
     text = files[0].read_text(encoding="utf-8")
     assert files[1].read_text(encoding="utf-8") == text
     root = ET.fromstring(text)
@@ -308,7 +308,7 @@ def test_diagram_shows_the_race(server, tmp_path, strategy):
 
 
 def test_diagram_in_the_documentation_is_up_to_date(server):
-    committed = Path(__file__).parents[3] / "docs" / "figures" / "race-naive.svg"
+    committed = Path(__file__).parents[3] / "docs" / "figures" / "explain-naive.svg"
     assert committed.read_text(encoding="utf-8") == draw(redis_race.run(server.url, strategy="naive"))
 
 

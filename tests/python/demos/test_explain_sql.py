@@ -8,7 +8,7 @@ from command_line import invoke
 from sql_query import query
 
 from redislock import sql
-from redislock.demos.race import sql as sql_race
+from redislock.demos.explain import sql as sql_race
 
 
 def run_race(postgres, strategy, **options):
@@ -78,39 +78,39 @@ def test_race_is_reproducible_and_deletes_its_accounts(postgres, strategy):
     first, second = (run_race(postgres, strategy, buyers=3, balance=2) for _ in range(2))
     assert first.as_dict() == second.as_dict()
     assert (
-        query(postgres.url, "SELECT user_id FROM redislock_accounts WHERE substr(user_id, 1, 5) = 'race-'")
+        query(postgres.url, "SELECT user_id FROM redislock_accounts WHERE substr(user_id, 1, 8) = 'explain-'")
         == []
     )
 
 
-def race(*arguments):
-    return invoke("race", *arguments)
+def explain(*arguments):
+    return invoke("explain", *arguments)
 
 
-def test_race_command(postgres, tmp_path):
-    result = race("for_update", "--url", postgres.url, "--svg", str(tmp_path / "r.svg"))
+def test_command(postgres, tmp_path):
+    result = explain("for_update", "--url", postgres.url, "--svg", str(tmp_path / "r.svg"))
     assert (result.exit_code, result.stderr) == (0, "")
     assert "SAVED: row locked: B gets no reply" in result.stdout
     assert "FOR UPDATE" in (tmp_path / "r.svg").read_text(encoding="utf-8")
-    lost = race("naive", "--url", postgres.url, "--json")
+    lost = explain("naive", "--url", postgres.url, "--json")
     assert lost.exit_code == 0, "a loss by naive is expected"
     assert json.loads(lost.stdout)["consistency"]["lost"] == 1
 
 
 @pytest.mark.ci
-def test_race_command_starts_a_private_postgres():
-    on_temporary = race("version")
+def test_command_starts_a_private_postgres():
+    on_temporary = explain("version")
     assert on_temporary.exit_code == 0
     assert on_temporary.stdout.startswith("PostgreSQL")
 
 
-def test_race_command_creates_missing_tables(postgres):
+def test_command_creates_missing_tables(postgres):
     import psycopg
 
     with psycopg.connect(postgres.url, autocommit=True) as admin:
         admin.execute("DROP DATABASE IF EXISTS bare")
         admin.execute("CREATE DATABASE bare")
     url = postgres.url.replace("/postgres?", "/bare?")
-    assert race("atomic", "--url", url).exit_code == 0
+    assert explain("atomic", "--url", url).exit_code == 0
     with sql.connect(url) as client:
         assert client.health()

@@ -24,7 +24,7 @@ from waiting import in_background, wait_until
 import redislock
 from redislock import Client, load
 from redislock._servers.redis import TemporaryServer
-from redislock.demos.race import redis as redis_race
+from redislock.demos.explain import redis as redis_race
 
 TOP = Path(__file__).parents[3]
 README = (TOP / "README.md").read_text(encoding="utf-8")
@@ -251,7 +251,7 @@ def test_documented_acl_suffices_for_sentinels(sentinel):
         assert client.init("alice", 100)
 
 
-def test_documented_acl_suffices_for_load_and_race(server, monkeypatch):
+def test_documented_acl_suffices_for_load_and_explain(server, monkeypatch):
     add_documented_user(server, "shop")
     monkeypatch.delenv("REDISLOCK_PREFIX", raising=False)
     url = server.url.replace("://", "://shop:secret@")
@@ -260,7 +260,7 @@ def test_documented_acl_suffices_for_load_and_race(server, monkeypatch):
             report = load.run(url, strategy=strategy, users=4, count=50, warmup=0)
             assert report.statuses["ok"]
             assert redis_race.run(url, strategy=strategy).withdrawn == 2
-        assert redis_client.keys("redislock:load-*") + redis_client.keys("redislock:race-*") == []
+        assert redis_client.keys("redislock:load-*") + redis_client.keys("redislock:explain-*") == []
 
 
 def test_documented_acl_suffices_for_stock_and_expiry(server):

@@ -18,7 +18,7 @@ FOLDER = Path(__file__).parents[3] / "docs" / "reference"
 # Only commands and Locust files import the modules in these packages.
 INNER = tuple(
     f"redislock.{each}"
-    for each in ("cli", "demos.bank.", "demos.flash_sale", "demos.race", "load.", "locust.", "recovery")
+    for each in ("cli", "demos.bank.", "demos.flash_sale", "demos.explain", "load.", "locust.", "recovery")
 )
 
 

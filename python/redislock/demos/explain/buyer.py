@@ -15,7 +15,7 @@ import redislock
 from redislock import _core
 from redislock._servers.folder import PrivateFolder
 from redislock._servers.proxy import Proxy
-from redislock.demos.race.model import HISTORY_LIMIT, MAX_BUYERS
+from redislock.demos.explain.model import HISTORY_LIMIT, MAX_BUYERS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""The command `race`: runs withdrawals in one fixed interleaving, and shows where an update is lost."""
+"""The command `explain`: runs withdrawals in one fixed interleaving, and shows where an update is lost."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ from redislock.cli._common import (
 from redislock.cli._group import REFUSED, USAGE, print_warnings
 from redislock.cli._target import Url, open_target, server_from_environment
 from redislock.demos._cli import chosen_strategies, print_reports, runs_on_sql
-from redislock.demos.race.diagram import draw
-from redislock.demos.race.model import MAX_BUYERS, logger
-from redislock.demos.race.timeline import TimelinePrinter
+from redislock.demos.explain.diagram import draw
+from redislock.demos.explain.model import MAX_BUYERS, logger
+from redislock.demos.explain.timeline import TimelinePrinter
 
 if TYPE_CHECKING:
-    from redislock.demos.race.model import LostReply, Race
+    from redislock.demos.explain.model import LostReply, Race
 
 app = typer.Typer()
 
 
 @app.command()
-def race(
+def explain(
     strategy: Annotated[
         str | None,
         argument(
@@ -80,14 +80,14 @@ def race(
     server cannot be used; 130 after Ctrl-C, which prints the steps so far.
 
     Examples:
-        redislock race
-        redislock race watch --buyers 3 --svg race.svg
-        redislock race lua --lose-reply
-        redislock race lock --url redis://db.example:6379 --json
-        redislock race for_update
+        redislock explain
+        redislock explain watch --buyers 3 --svg race.svg
+        redislock explain lua --lose-reply
+        redislock explain lock --url redis://db.example:6379 --json
+        redislock explain for_update
     """
     if lose_reply and strategy != "lua":
-        invalid("--lose-reply", "needs the strategy lua: redislock race lua --lose-reply")
+        invalid("--lose-reply", "needs the strategy lua: redislock explain lua --lose-reply")
     strategies = chosen_strategies(strategy, url)
     if url is not None and backend_of(url) == "sqlite":
         invalid("--url", "a race needs Redis or PostgreSQL; SQLite has no row locks")
@@ -119,11 +119,11 @@ def race(
         options.update(timeout=timeout, on_interrupted=finish)
         for name in strategies:
             if on_sql:
-                from redislock.demos.race import sql as sql_race
+                from redislock.demos.explain import sql as sql_race
 
                 finish(sql_race.run(target.url, strategy=name, **options))
             else:
-                from redislock.demos.race import redis as redis_race
+                from redislock.demos.explain import redis as redis_race
 
                 for each in lost_replies:
                     finish(
@@ -141,7 +141,7 @@ def _check_svg(svg: str | None, strategy: str | None) -> None:
 
 def _check_server(url: str | None, *, on_sql: bool) -> None:
     """Before connecting, end the command if a race cannot use the server of --url or the environment."""
-    from redislock.demos.race import redis as redis_race
+    from redislock.demos.explain import redis as redis_race
 
     if not on_sql and (url is not None or server_from_environment() is not None):
         with open_client(url, None, DEFAULT_TIMEOUT) as client:

@@ -6,14 +6,14 @@ import textwrap
 from html import escape
 from typing import TYPE_CHECKING, Final
 
-from redislock.demos.race.model import NO_REPLY
-from redislock.demos.race.timeline import describe_interruption, show_balance
+from redislock.demos.explain.model import NO_REPLY
+from redislock.demos.explain.timeline import describe_interruption, show_balance
 from redislock.load.chart_styles import STYLES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from redislock.demos.race.model import Race, Step
+    from redislock.demos.explain.model import Race, Step
 
 _COLUMN: Final = 230  # distance between two lifelines
 _EDGE: Final = 105  # distance between the border and the first lifeline

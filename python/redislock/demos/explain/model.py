@@ -24,7 +24,7 @@ NO_REPLY: Final = "reply lost"
 
 LostReply = Literal["repeat", "idempotency_key"]
 
-logger = logging.getLogger("redislock.race")
+logger = logging.getLogger("redislock.explain")
 
 
 class StepText(NamedTuple):

@@ -20,18 +20,18 @@ from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
 from redislock._base.options import environment_prefix
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock._servers.resp import decode
-from redislock.demos.race.buyer import open_buyers
-from redislock.demos.race.model import USER, Race, Step, logger, name_buyers
-from redislock.demos.race.redis_steps import RoundTrip, StepDescriber
-from redislock.demos.race.runner import Runner
+from redislock.demos.explain.buyer import open_buyers
+from redislock.demos.explain.model import USER, Race, Step, logger, name_buyers
+from redislock.demos.explain.redis_steps import RoundTrip, StepDescriber
+from redislock.demos.explain.runner import Runner
 from redislock.probe import delete_keys
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from redislock import Result
-    from redislock.demos.race.buyer import Buyer
-    from redislock.demos.race.model import LostReply
+    from redislock.demos.explain.buyer import Buyer
+    from redislock.demos.explain.model import LostReply
 
 __all__ = ["check_url", "run"]
 
@@ -87,7 +87,7 @@ def run(
         raise ValueError(f"lost_reply needs the strategy lua, not {strategy}")
     race = Race(strategy, balance, amount, name_buyers(buyers), lost_reply=lost_reply)
     base = environment_prefix() if prefix is None else prefix
-    working_prefix = f"{base}:race-{secrets.token_hex(6)}"
+    working_prefix = f"{base}:explain-{secrets.token_hex(6)}"
     with Client(url, prefix=working_prefix, timeout=timeout) as client:
         check_url(client.url)
         # This loads the script, and writes nothing, because the account does not exist yet.
@@ -118,7 +118,7 @@ def check_url(url: str) -> None:
 def _refuse(unsupported: str) -> NoReturn:
     raise ConfigurationError(
         f"a race cannot use {unsupported}; name a single server without TLS (redis://host:port or "
-        "unix:///path), or run `redislock race` without a URL, so that it starts a temporary server"
+        "unix:///path), or run `redislock explain` without a URL, so that it starts a temporary server"
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from redislock._servers.resp import ErrorReply, to_text
-from redislock.demos.race.model import NO_REPLY, StepText, describe_lost_update
+from redislock.demos.explain.model import NO_REPLY, StepText, describe_lost_update
 
 __all__ = ["RoundTrip", "StepDescriber"]
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from redislock import Client, Result, sql
-    from redislock.demos.race.model import Race, Step
+    from redislock.demos.explain.model import Race, Step
 
 __all__ = ["Runner"]
 

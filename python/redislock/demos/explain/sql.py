@@ -22,9 +22,9 @@ import redislock
 from redislock import Error, sql
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
-from redislock.demos.race.model import HISTORY_LIMIT, Race, Step, logger, name_buyers
-from redislock.demos.race.runner import Runner
-from redislock.demos.race.sql_steps import Statement, Turn
+from redislock.demos.explain.model import HISTORY_LIMIT, Race, Step, logger, name_buyers
+from redislock.demos.explain.runner import Runner
+from redislock.demos.explain.sql_steps import Statement, Turn
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -48,10 +48,10 @@ def run(
     timeout: float = 5.0,
     on_interrupted: Callable[[Race], object] | None = None,
 ) -> Race:
-    """Do the same as `redislock.demos.race.redis.run`, on PostgreSQL."""
+    """Do the same as `redislock.demos.explain.redis.run`, on PostgreSQL."""
     balance = check_integer("balance", balance, 0, MAX_BALANCE)
     race = Race(strategy, balance, amount, name_buyers(buyers))
-    user = f"race-{secrets.token_hex(6)}"
+    user = f"explain-{secrets.token_hex(6)}"
     with sql.connect(
         url, timeout=_NO_TIMEOUT, lock_wait=_NO_TIMEOUT, lock_lease=_NO_TIMEOUT, history_limit=HISTORY_LIMIT
     ) as client:

@@ -6,7 +6,7 @@ import dataclasses
 import re
 from typing import TYPE_CHECKING, Any
 
-from redislock.demos.race.model import USER, StepText, describe_lost_update
+from redislock.demos.explain.model import USER, StepText, describe_lost_update
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -10,7 +10,7 @@ from rich.text import Text
 from redislock.cli._common import make_console
 
 if TYPE_CHECKING:
-    from redislock.demos.race.model import Race, Step
+    from redislock.demos.explain.model import Race, Step
 
 _MIN_COLUMN: Final = 26  # width of a buyer's column in characters
 _MAX_COLUMN: Final = 44
