@@ -13,7 +13,7 @@ from redislock._servers.postgres import TemporaryPostgres, isolated_url, libpq_o
 from redislock._servers.process import ServerError
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST
-from redislock.testing._race.postgres_wire import Channel, Message, Session
+from redislock.testing._race.postgres_wire import Backend, Channel, Message, Session
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 _CONFIG: Final = {"deadlock_timeout": "1ms", "autovacuum": "off"}
 _ENCRYPTION_REQUESTS: Final = ((80877103).to_bytes(4), (80877104).to_bytes(4))  # TLS and GSSAPI
 _CANCEL_REQUEST: Final = (80877102).to_bytes(4)
-_ASK_FOR_PASSWORD: Final = Message("R", (3).to_bytes(4))
-_WRONG_PASSWORD: Final = Message("E", b"SFATAL\0C28P01\0Mrace: wrong password\0\0")
+_ASK_FOR_PASSWORD: Final = Message(Backend.AUTHENTICATION, (3).to_bytes(4))
+_WRONG_PASSWORD: Final = Message(Backend.ERROR_RESPONSE, b"SFATAL\0C28P01\0Mrace: wrong password\0\0")
 
 
 class PostgresProxy(Proxy):
@@ -55,12 +55,13 @@ class PostgresProxy(Proxy):
                 raise ConnectionError
         server.send([first])
         replies: dict[str, bytes] = {}
-        while "Z" not in replies:  # after an error or a cancel request, the server closes the connection
+        # After an error or a cancel request, the server closes the connection.
+        while Backend.READY_FOR_QUERY not in replies:
             client.send([reply := server.read()])
             replies[reply.kind] = reply.body
         words = first.body[4:].decode(errors="replace").split("\0")
         options = dict(zip(words[::2], words[1::2], strict=False))
-        pid = int.from_bytes(replies["K"][:4])
+        pid = int.from_bytes(replies[Backend.BACKEND_KEY_DATA][:4])
         return Session(client, server, options.get("database") or options["user"], pid)
 
 

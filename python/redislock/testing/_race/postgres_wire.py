@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import enum
 import re
 import select
 import struct
@@ -27,9 +28,62 @@ _HARMLESS: Final = re.compile(
     re.IGNORECASE | re.DOTALL,
 )
 _END: Final = re.compile(r"\s*(COMMIT|END|ROLLBACK|ABORT)\b", re.IGNORECASE)
-_ENDS: Final = "QSHFX"  # a client waits after these messages: Query, Sync, Flush, FunctionCall, Terminate
-_FINAL_REPLIES: Final = "123TnCIs"  # the server's last reply to Parse, Bind, Close, Describe or Execute
 _LARGE_REQUEST: Final = 8000  # bytes; a socket of macOS takes no more before the server reads
+
+
+class Frontend(enum.StrEnum):
+    """The kinds of messages that a client sends."""
+
+    BIND = "B"
+    CLOSE = "C"
+    COPY_DONE = "c"
+    COPY_FAIL = "f"
+    DESCRIBE = "D"
+    EXECUTE = "E"
+    FLUSH = "H"
+    FUNCTION_CALL = "F"
+    PARSE = "P"
+    QUERY = "Q"
+    SYNC = "S"
+    TERMINATE = "X"
+
+
+class Backend(enum.StrEnum):
+    """The kinds of messages that the server sends."""
+
+    AUTHENTICATION = "R"
+    BACKEND_KEY_DATA = "K"
+    BIND_COMPLETE = "2"
+    CLOSE_COMPLETE = "3"
+    COMMAND_COMPLETE = "C"
+    COPY_IN_RESPONSE = "G"
+    DATA_ROW = "D"
+    EMPTY_QUERY_RESPONSE = "I"
+    ERROR_RESPONSE = "E"
+    NO_DATA = "n"
+    PARAMETER_DESCRIPTION = "t"
+    PARSE_COMPLETE = "1"
+    PORTAL_SUSPENDED = "s"
+    READY_FOR_QUERY = "Z"
+    ROW_DESCRIPTION = "T"
+
+
+# A client waits after these messages.
+_ENDS: Final = {Frontend.QUERY, Frontend.SYNC, Frontend.FLUSH, Frontend.FUNCTION_CALL, Frontend.TERMINATE}
+_EXTENDED_QUERY: Final = {Frontend.PARSE, Frontend.BIND, Frontend.DESCRIBE, Frontend.EXECUTE, Frontend.CLOSE}
+# The server's last reply to each message of an extended query is one of these.
+_FINAL_REPLIES: Final = {
+    Backend.PARSE_COMPLETE,
+    Backend.BIND_COMPLETE,
+    Backend.CLOSE_COMPLETE,
+    Backend.ROW_DESCRIPTION,
+    Backend.NO_DATA,
+    Backend.COMMAND_COMPLETE,
+    Backend.EMPTY_QUERY_RESPONSE,
+    Backend.PORTAL_SUSPENDED,
+}
+_PREPARED_STATEMENT: Final = "S"  # in Describe: the name is not that of a portal
+_IDLE: Final = b"I"  # in ReadyForQuery: no transaction is open
 
 
 class Message(NamedTuple):
@@ -139,20 +193,20 @@ class Session:
         """Return the statements that a request executes, with their parameters."""
         statements = []
         for message in request:
-            if message.kind == "P":  # Parse
+            if message.kind == Frontend.PARSE:
                 (name, text), rest = message.texts(2)
                 self._prepared[name] = _Prepared(text, rest.numbers(4))
-            elif message.kind == "D":  # Describe
+            elif message.kind == Frontend.DESCRIBE:
                 (name,), _ = message.texts(1)
-                statement = self._prepared.get(name[1:]) if name[:1] == "S" else None
+                statement = self._prepared.get(name[1:]) if name[:1] == _PREPARED_STATEMENT else None
                 self._described = statement or _Prepared()
-            elif message.kind == "B":
+            elif message.kind == Frontend.BIND:
                 self._bind(message)
-            elif message.kind in "QE":  # Query, Execute
+            elif message.kind in {Frontend.QUERY, Frontend.EXECUTE}:
                 (text,), _ = message.texts(1)
-                statements.append(text if message.kind == "Q" else self._portals.get(text, ""))
+                statements.append(text if message.kind == Frontend.QUERY else self._portals.get(text, ""))
         # Outside of a transaction, Sync commits the statements that the client has sent with Flush.
-        commits = request[-1].kind == "S" and self._has_statements and not self.in_transaction
+        commits = request[-1].kind == Frontend.SYNC and self._has_statements and not self.in_transaction
         return statements or ["COMMIT"] * commits
 
     def needs_turn(self, statements: Sequence[str]) -> bool:
@@ -170,14 +224,14 @@ class Session:
         else:
             self.server.send(request)
         # After Flush, the server does not say that it is ready. Then each message gets one final reply.
-        is_flush = request[-1].kind == "H"
-        missing = 0 if self._has_failed else sum(each.kind in "PBDEC" for each in request)
+        is_flush = request[-1].kind == Frontend.FLUSH
+        missing = 0 if self._has_failed else sum(each.kind in _EXTENDED_QUERY for each in request)
         replies: list[Message] = []
         while missing > 0 or not is_flush:
             replies.append(reply := self.server.read())
             missing -= reply.kind in _FINAL_REPLIES
-            self._has_failed = is_flush and reply.kind == "E"
-            if reply.kind in "ZG" or self._has_failed:
+            self._has_failed = is_flush and reply.kind == Backend.ERROR_RESPONSE
+            if reply.kind in {Backend.READY_FOR_QUERY, Backend.COPY_IN_RESPONSE} or self._has_failed:
                 break
         self._note_replies(request, replies)
         return replies
@@ -185,11 +239,15 @@ class Session:
     def describe(self, replies: Sequence[Message]) -> str:
         """Return the rows or the error in the last replies, or an empty string."""
         for kind, body in replies:
-            if kind == "E":
+            if kind == Backend.ERROR_RESPONSE:
                 fields = {each[:1]: each[1:] for each in body.decode(errors="replace").split("\0")}
                 return f"ERROR {fields['C']}: {fields['M']}"
-        rows = [_show(list(Fields(body).values()), self._columns) for kind, body in replies if kind == "D"]
-        has_none = any(kind == "C" and body.endswith(b" 0\0") for kind, body in replies)
+        rows = [
+            _show(list(Fields(body).values()), self._columns)
+            for kind, body in replies
+            if kind == Backend.DATA_ROW
+        ]
+        has_none = any(kind == Backend.COMMAND_COMPLETE and body.endswith(b" 0\0") for kind, body in replies)
         return "; ".join(", ".join(each) for each in rows) or "no rows" * has_none
 
     def _send_quietly(self, request: Sequence[Message]) -> None:
@@ -208,15 +266,15 @@ class Session:
 
     def _note_replies(self, request: Sequence[Message], replies: Sequence[Message]) -> None:
         for kind, body in replies:
-            if kind == "t":  # ParameterDescription
+            if kind == Backend.PARAMETER_DESCRIPTION:
                 self._described.parameter_types = Fields(body).numbers(4)
-            elif kind == "T":  # RowDescription
+            elif kind == Backend.ROW_DESCRIPTION:
                 self._columns = list(Fields(body).columns())
                 self._described.column_types = [each for each, _ in self._columns]
-            elif kind == "G" and request[-1].kind == "Q":  # CopyInResponse
-                self._ends = "cf"  # the client now sends rows until CopyDone or CopyFail
-            elif kind == "Z":  # ReadyForQuery
-                self.in_transaction, self._ends, self._described = body != b"I", _ENDS, _Prepared()
+            elif kind == Backend.COPY_IN_RESPONSE and request[-1].kind == Frontend.QUERY:
+                self._ends = {Frontend.COPY_DONE, Frontend.COPY_FAIL}  # the client now sends rows
+            elif kind == Backend.READY_FOR_QUERY:
+                self.in_transaction, self._ends, self._described = body != _IDLE, _ENDS, _Prepared()
                 self._has_statements &= self.in_transaction
 
 

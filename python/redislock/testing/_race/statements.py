@@ -11,7 +11,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock.testing._race.model import SQL
-from redislock.testing._race.postgres_wire import Message
+from redislock.testing._race.postgres_wire import Backend, Message
 from redislock.testing._race.tables import Tables
 
 if TYPE_CHECKING:
@@ -29,7 +29,9 @@ _UNSUPPORTED: Final = re.compile(r"(?:\s|/\*.*?\*/|--.*\n)*(COPY|LISTEN)\b", re.
 _POLL: Final = 0.002  # seconds; more than the server's deadlock_timeout
 _CLOSING_TIMEOUT: Final = 3.0  # seconds; the server rolls back only after a client's `close` has returned
 _SETUP_TIMEOUT: Final = 30.0  # seconds for each statement of `setup` and `check`
-_TIMED_OUT: Final = Message("E", b"SFATAL\0C57014\0Mrace: timeout; an open transaction may hold a lock\0\0")
+_TIMED_OUT: Final = Message(
+    Backend.ERROR_RESPONSE, b"SFATAL\0C57014\0Mrace: timeout; an open transaction may hold a lock\0\0"
+)
 _CONFIRMATIONS: Final = 3  # a deadlock ends a moment after the last of its statements has begun to wait
 _IS_BLOCKED: Final = "SELECT pg_blocking_pids(%(pid)s) || pg_safe_snapshot_blocking_pids(%(pid)s) != '{}'"
 _TERMINATE: Final = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid = %s"
