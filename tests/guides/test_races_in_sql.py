@@ -32,7 +32,7 @@ import pytest
 from django.db import transaction
 from django.db.models import F
 
-from shop.models import Account
+from shop.models import Account, Wide
 
 pytestmark = pytest.mark.django_db(transaction=True, serialized_rollback=True)
 
@@ -49,11 +49,28 @@ def test_lost_update(race, withdraw):
     assert time.monotonic() - start < 10
     assert Account.objects.get().balance == 100
 
+def test_report_shows_what_save_changes(race):
+    def withdraw():
+        row = Wide.objects.get()
+        row.column20 -= 30
+        row.save()
+
+    Wide.objects.create(id=1)
+    with pytest.raises(AssertionError, match='A  UPDATE .* "column20" = 70, .* WHERE "shop_wide"."id" = 1'):
+        race(withdraw, withdraw)
+
 def test_single_update(race):
     def withdraw(amount):
         return Account.objects.update(balance=F("balance") - amount)
 
     race(lambda: withdraw(30), lambda: withdraw(50))
+"""
+WIDE_MODEL = """
+class Wide(models.Model):
+    pass
+
+for number in range(40):
+    Wide.add_to_class(f"column{number}", models.IntegerField(default=100))
 """
 
 
@@ -80,11 +97,13 @@ def test_django_with_migrations(page, project, run):
     with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write(SETTINGS)
     (project / "shop" / "__init__.py").touch()
+    with (project / "shop" / "models.py").open("a", encoding="utf-8") as models:
+        models.write(WIDE_MODEL)
     assert " 1 passed" in run(page("races-in-sql.md")["sh"][0])
 
     (project / "shop" / "migrations" / "0002_rows.py").write_text(MIGRATION)
     (project / "test_more.py").write_text(MORE_TESTS)
-    assert " 3 passed" in run("pytest --ds=mysite.settings test_more.py")
+    assert " 4 passed" in run("pytest --ds=mysite.settings test_more.py")
 
     tests = project / "shop" / "test_races.py"
     tests.write_text(tests.read_text().replace(".select_for_update()", ""))

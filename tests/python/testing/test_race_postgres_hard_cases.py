@@ -200,3 +200,20 @@ def test_search_ends_if_a_crashed_caller_cannot_be_stopped(race, run, cause):
         for each in threads:
             each.join(LONG)
     assert not checked
+
+
+@pytest.mark.parametrize("size", [30, 400])
+def test_long_update_shows_the_changed_value_and_the_condition(race, run, size):
+    row = {f"column{number}": "100" for number in range(size)} | {"column0": "O'Brien" + " text" * 1000}
+    changed = f"column{size // 2}"
+    run(f"CREATE TABLE wide AS SELECT 1 AS id, {', '.join(f'100::text AS {name}' for name in row)}")
+
+    def withdraw(amount):
+        values = row | {changed: str(int(run(f"SELECT {changed} FROM wide")) - amount)}
+        with psycopg.connect(race.postgres_url) as db:
+            db.execute(
+                f"UPDATE wide SET {', '.join(f'{name} = %({name})s' for name in row)} WHERE id = 1", values
+            )
+
+    with pytest.raises(AssertionError, match=rf"A  UPDATE wide .* {changed} = 70, .* WHERE id = 1\n"):
+        race(lambda: withdraw(30), lambda: withdraw(50), timeout=LONG)

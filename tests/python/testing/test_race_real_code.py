@@ -2,7 +2,9 @@
 
 import contextlib
 import gc
+import json
 import pickle
+import re
 import time
 import warnings
 
@@ -92,6 +94,25 @@ def test_report_of_a_long_value_shows_where_it_differs(race, r):
     )
     assert "x ann\n" in report
     assert "x ann bob\n" in report
+
+
+@pytest.mark.parametrize(
+    ("layout", "size", "amount"), [("hash", 40, 30), ("hash", 600, 50), ("json", 40, 30)]
+)
+def test_long_command_shows_the_changed_value(race, r, layout, size, amount):
+    field = f"field{size // 2}"
+
+    def save(account):
+        return r.hset("ann", mapping=account) if layout == "hash" else r.set("ann", json.dumps(account))
+
+    def withdraw(amount):
+        account = json.loads(r.get("ann")) if layout == "json" else start | {field: r.hget("ann", field)}
+        save(account | {field: int(account[field]) - amount})
+
+    start = {f"field{number}": 100 for number in range(size)}
+    report = report_of(race, lambda: withdraw(30), lambda: withdraw(amount), setup=lambda: save(start))
+    assert re.search(rf"A  H?SET ann .*{field}\W+70\b", report)
+    assert max(map(len, report.splitlines())) < 2200
 
 
 def test_transaction_is_one_step_with_the_reply_to_exec(race, r):

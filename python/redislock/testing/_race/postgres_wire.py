@@ -294,7 +294,7 @@ def _literal(value: bytes | None, oid: int, is_binary: int) -> str:
     if value is None:
         return "NULL"
     text = _decode(value, oid) if is_binary else value.decode(errors="replace")
-    return text if re.fullmatch(r"-?[\d.]+", text) else f"'{text}'"
+    return text if re.fullmatch(r"-?[\d.]+", text) else "'" + text.replace("'", "''") + "'"
 
 
 def _decode(value: bytes, oid: int) -> str:

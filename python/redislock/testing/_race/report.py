@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bisect
 import collections
 import functools
 import itertools
@@ -37,6 +38,14 @@ _MARKS: Final = {CRASH: "crashes", PAUSE: "is paused"}
 _MAX_LINES: Final = 60
 _MAX_ENTRY: Final = 250  # characters
 _MAX_DATA: Final = 600
+_MAX_REQUEST: Final = 2000  # an ORM writes all columns, and any of them can be the changed one
+_REQUEST_END: Final = 300  # always shown, because WHERE stands there
+_MAX_SCRIPT_CALL: Final = 160
+_MAX_ARGUMENT: Final = 24
+_MAX_LITERAL: Final = 60
+_CONTEXT: Final = 30  # before and after a difference
+# Comments and quoted names match, too, because an apostrophe in them begins no string.
+_LITERAL: Final = re.compile(r"""--[^\n]*|/\*.*?\*/|"[^"]*"|'(?P<value>(?:[^']|'')*)\'""", re.DOTALL)
 
 
 def describe(
@@ -44,8 +53,8 @@ def describe(
 ) -> str:
     """Return the message of a failure. `ends` is from `describe_ends`; `faults` are the active ones."""
     shown = [each for each in run.timeline if isinstance(each, Event) or each.commands or each.move.fault]
+    line_of = functools.partial(_line, run=run, requests=_Requests(run, scripts))
     # Polls repeat a line.
-    line_of = functools.partial(_line, run=run, scripts=scripts)
     groups = [(line, list(group)) for line, group in itertools.groupby(shown, line_of)]
     lines = [
         f"{number:>3}  {line}{' (repeated)' * (len(group) > 1)}"
@@ -84,8 +93,7 @@ def _only_in(data: Sequence[tuple[str, Entry]], other: Sequence[tuple[str, Entry
     for text, entry in data:
         left[text] -= 1
         if left[text] < 0:
-            common = [len(os.path.commonprefix([text, each])) for each, _ in other]  # noqa: RUF071 - no paths
-            start = max(common, default=0) - _MAX_ENTRY // 3
+            start = _first_difference(text, [each for each, _ in other]) - _MAX_ENTRY // 3
             is_cut = len(str(entry)) > _MAX_ENTRY and start > len(entry.key)
             rest = text.partition("\0")[0][max(text.rfind(" ", 0, start), start - _MAX_ENTRY // 10) :]
             found.append(f"{entry.key} = ...{rest}" if is_cut else str(entry))
@@ -98,13 +106,13 @@ def _end(name: str, run: Run, entries: Sequence[str]) -> str:
     return f"  {name}: {results or 'no results'}; {_shorten(data, _MAX_DATA)}"
 
 
-def _line(item: Step | Event, run: Run, scripts: Mapping[bytes, bytes]) -> str:
+def _line(item: Step | Event, run: Run, requests: _Requests) -> str:
     if isinstance(item, Event):
         caller, text = item
         text = text or f"{'' if run.outcomes[caller].raised else 'returns '}{run.outcomes[caller]}"
     else:
         caller, fault = item.move
-        commands = _shorten(" | ".join(_command(each, scripts) for each in item.commands), 160)
+        commands = requests.show(item)
         is_transaction = bool(item.commands) and item.commands[-1][0].upper() == b"EXEC"
         shown = [to_text(each) for each in (item.replies[-1:] if is_transaction else item.replies)]
         replies = " | ".join(_shorten(each, 40 if len(shown) > 1 else 80) for each in shown or ["waits"])
@@ -112,15 +120,66 @@ def _line(item: Step | Event, run: Run, scripts: Mapping[bytes, bytes]) -> str:
     return f"{'    ' * 'ABC'.index(caller)}{caller or '-'}  {text}"
 
 
-def _command(command: Command, scripts: Mapping[bytes, bytes]) -> str:
-    name, *words = map(to_text, command)
-    if command[0] == SQL:  # an ORM casts all parameters, and names all columns
-        text = re.sub(r"::[A-Z]+\b", "", words[0])
-        return re.sub(r"(?s)^(\s*SELECT )(?:(?!\bFROM\b).){50,}(\sFROM\b)", r"\1...\2", text)
-    if name.upper().startswith("EVAL") and words:
-        first_line, *more = to_text(scripts.get(command[1].lower(), command[1])).strip().splitlines() or [""]
-        name, words = f'{name} "{_shorten(first_line, 60)}{" ..." * bool(more)}"', words[1:]
-    return " ".join([name, *(_shorten(each, 24) for each in words)])
+class _Requests:
+    """Shortens the requests of a run, but keeps the place where each differs from similar ones."""
+
+    def __init__(self, run: Run, scripts: Mapping[bytes, bytes]) -> None:
+        self._scripts = scripts
+        steps = run.steps
+        words = [word for step in steps for command in step.commands for word in command]
+        replies = [reply for step in steps for reply in step.replies]
+        texts = {_one_line(to_text(each)) for each in [*words, *replies]}
+        literals = {value for each in texts for value in _LITERAL.findall(each)}
+        self._values = sorted(texts | literals)
+        self._requests = sorted({self._request(each) for each in steps})
+
+    def show(self, step: Step) -> str:
+        """Return the commands of a step as one line."""
+        text = self._request(step)
+        if len(text) <= _MAX_REQUEST:
+            return text
+        return _excerpt(text, _MAX_REQUEST - _REQUEST_END, self._requests, end=_REQUEST_END)
+
+    def _request(self, step: Step) -> str:
+        return _one_line(" | ".join(map(self._command, step.commands)))
+
+    def _command(self, command: Command) -> str:
+        name, *words = map(to_text, command)
+        if command[0] == SQL:  # an ORM casts all parameters, and names all columns
+            text = re.sub(r"::[A-Z]+\b", "", _LITERAL.sub(self._literal, words[0]))
+            return re.sub(r"(?s)^(\s*SELECT )(?:(?!\bFROM\b).){50,}(\sFROM\b)", r"\1...\2", text)
+        if name.upper().startswith("EVAL") and words:
+            script = to_text(self._scripts.get(command[1].lower(), command[1]))
+            first_line, *more = script.strip().splitlines() or [""]
+            title = f'"{_shorten(first_line, 60)}{" ..." * bool(more)}"'
+            arguments = [_shorten(each, _MAX_ARGUMENT) for each in words[1:]]
+            return _shorten(" ".join([name, title, *arguments]), _MAX_SCRIPT_CALL)
+        return " ".join([name, *(_excerpt(each, _MAX_ARGUMENT, self._values) for each in words)])
+
+    def _literal(self, found: re.Match[str]) -> str:
+        return f"'{_excerpt(found['value'], _MAX_LITERAL, self._values)}'" if found["value"] else found[0]
+
+
+def _excerpt(text: str, width: int, sorted_texts: Sequence[str], end: int = 0) -> str:
+    """Return a text's start, its first difference from the most similar text, and `end` last characters."""
+    text = _one_line(text)
+    place = bisect.bisect_left(sorted_texts, text)
+    neighbours = [each for each in sorted_texts[max(0, place - 1) : place + 2] if each != text]
+    difference = _first_difference(text, neighbours)
+    spans = [(len(text) - end, len(text))]
+    if difference >= width // 2:  # otherwise, the start shows it
+        spans.append((difference - _CONTEXT, difference + _CONTEXT))
+    position = width - len("...")
+    shown = text[:position]
+    for start, stop in sorted(spans):
+        shown += f"...{text[start:stop]}" if start > position + len("...") else text[position:stop]
+        position = max(position, stop)
+    return shown
+
+
+def _first_difference(text: str, others: Sequence[str]) -> int:
+    """Return the length of the longest start that a text shares with another one."""
+    return max((len(os.path.commonprefix([text, each])) for each in others), default=0)  # noqa: RUF071 - no paths
 
 
 def _explain(run: Run, step: Step, number: int, faults: Collection[str]) -> str:
@@ -139,5 +198,9 @@ def _explain(run: Run, step: Step, number: int, faults: Collection[str]) -> str:
 
 
 def _shorten(text: str, width: int) -> str:
-    text = " ".join(text.split())
+    text = _one_line(text)
     return text if len(text) <= width else f"{text[: width - 3]}..."
+
+
+def _one_line(text: str) -> str:
+    return " ".join(text.split())
