@@ -29,8 +29,9 @@ MORE_TESTS = """
 import time
 
 import pytest
-from django.db import transaction
-from django.db.models import F
+from asgiref.sync import sync_to_async
+from django.db import connections, transaction
+from django.db.models import F, Func, IntegerField
 
 from shop.models import Account, Wide
 
@@ -58,6 +59,17 @@ def test_report_shows_what_save_changes(race):
     Wide.objects.create(id=1)
     with pytest.raises(AssertionError, match='A  UPDATE .* "column20" = 70, .* WHERE "shop_wide"."id" = 1'):
         race(withdraw, withdraw)
+
+def test_async_callers_share_one_connection(race):
+    async def connection_id():
+        pid = Func(function="pg_backend_pid", output_field=IntegerField())
+        return await Account.objects.values_list(pid, flat=True).aget()
+
+    async def close():
+        await sync_to_async(connections.close_all)()
+
+    race(connection_id, connection_id, order="AB", check=lambda a, b: a == b > 0)
+    race.run(close)
 
 def test_single_update(race):
     def withdraw(amount):
@@ -103,7 +115,7 @@ def test_django_with_migrations(page, project, run):
 
     (project / "shop" / "migrations" / "0002_rows.py").write_text(MIGRATION)
     (project / "test_more.py").write_text(MORE_TESTS)
-    assert " 4 passed" in run("pytest --ds=mysite.settings test_more.py")
+    assert " 5 passed" in run("pytest --ds=mysite.settings test_more.py")
 
     tests = project / "shop" / "test_races.py"
     tests.write_text(tests.read_text().replace(".select_for_update()", ""))

@@ -5,6 +5,7 @@ import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
@@ -217,3 +218,47 @@ def test_long_update_shows_the_changed_value_and_the_condition(race, run, size):
 
     with pytest.raises(AssertionError, match=rf"A  UPDATE wide .* {changed} = 70, .* WHERE id = 1\n"):
         race(lambda: withdraw(30), lambda: withdraw(50), timeout=LONG)
+
+
+@pytest.mark.parametrize(
+    "row", ["5 WHERE NOT EXISTS (SELECT FROM accounts WHERE balance = 5)", "max(balance) + 1 FROM accounts"]
+)
+def test_insert_that_reads_fails_only_in_a_transaction(race, run, row):
+    insert = f"INSERT INTO accounts SELECT {row}"
+
+    def in_transaction():
+        with psycopg.connect(race.postgres_url) as db:
+            db.execute(insert)
+
+    race(lambda: run(insert), lambda: run(insert), timeout=LONG)
+    with pytest.raises(AssertionError, match="no serial order"):
+        race(in_transaction, in_transaction, timeout=LONG)
+
+
+def test_lost_update_of_a_time_needs_a_check(race, run):
+    def extend(days):
+        until = run("SELECT until FROM plans") or datetime.now(UTC)
+        run(f"UPDATE plans SET until = '{until + timedelta(days)}'")
+
+    def check(*_):
+        return run("SELECT until > now() + interval '39 days' FROM plans")
+
+    run("CREATE TABLE plans AS SELECT NULL::timestamptz AS until")
+    race(lambda: extend(10), lambda: extend(30), faults=(), timeout=LONG)
+    with pytest.raises(AssertionError, match=r"(?s)check returned False.*A  SELECT.*B  SELECT.*A  UPDATE"):
+        race(lambda: extend(10), lambda: extend(30), check=check, faults=(), timeout=LONG)
+
+
+def test_depth_of_one_needs_fewer_runs_and_finds_a_lost_update(race, run):
+    def view():
+        with psycopg.connect(race.postgres_url, autocommit=True) as db:
+            for _ in range(5):
+                db.execute("SELECT balance FROM accounts")
+
+    def withdraw():
+        view()
+        run(f"UPDATE accounts SET balance = {run('SELECT balance FROM accounts') - 1}")
+
+    assert race(view, view, depth=1, faults=(), timeout=LONG) < race(view, view, timeout=LONG) / 2
+    with pytest.raises(AssertionError, match="no serial order"):
+        race(withdraw, withdraw, depth=1, faults=(), timeout=LONG)
