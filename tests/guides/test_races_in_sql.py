@@ -29,10 +29,11 @@ MORE_TESTS = """
 import time
 
 import pytest
-from django.db import transaction
-from django.db.models import F
+from asgiref.sync import sync_to_async
+from django.db import connections, transaction
+from django.db.models import F, Func, IntegerField
 
-from shop.models import Account
+from shop.models import Account, Wide
 
 pytestmark = pytest.mark.django_db(transaction=True, serialized_rollback=True)
 
@@ -49,11 +50,39 @@ def test_lost_update(race, withdraw):
     assert time.monotonic() - start < 10
     assert Account.objects.get().balance == 100
 
+def test_report_shows_what_save_changes(race):
+    def withdraw():
+        row = Wide.objects.get()
+        row.column20 -= 30
+        row.save()
+
+    Wide.objects.create(id=1)
+    with pytest.raises(AssertionError, match='A  UPDATE .* "column20" = 70, .* WHERE "shop_wide"."id" = 1'):
+        race(withdraw, withdraw)
+
+def test_async_callers_share_one_connection(race):
+    async def connection_id():
+        pid = Func(function="pg_backend_pid", output_field=IntegerField())
+        return await Account.objects.values_list(pid, flat=True).aget()
+
+    async def close():
+        await sync_to_async(connections.close_all)()
+
+    race(connection_id, connection_id, order="AB", check=lambda a, b: a == b > 0)
+    race.run(close)
+
 def test_single_update(race):
     def withdraw(amount):
         return Account.objects.update(balance=F("balance") - amount)
 
     race(lambda: withdraw(30), lambda: withdraw(50))
+"""
+WIDE_MODEL = """
+class Wide(models.Model):
+    pass
+
+for number in range(40):
+    Wide.add_to_class(f"column{number}", models.IntegerField(default=100))
 """
 
 
@@ -80,11 +109,13 @@ def test_django_with_migrations(page, project, run):
     with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write(SETTINGS)
     (project / "shop" / "__init__.py").touch()
+    with (project / "shop" / "models.py").open("a", encoding="utf-8") as models:
+        models.write(WIDE_MODEL)
     assert " 1 passed" in run(page("races-in-sql.md")["sh"][0])
 
     (project / "shop" / "migrations" / "0002_rows.py").write_text(MIGRATION)
     (project / "test_more.py").write_text(MORE_TESTS)
-    assert " 3 passed" in run("pytest --ds=mysite.settings test_more.py")
+    assert " 5 passed" in run("pytest --ds=mysite.settings test_more.py")
 
     tests = project / "shop" / "test_races.py"
     tests.write_text(tests.read_text().replace(".select_for_update()", ""))
