@@ -63,7 +63,7 @@ def run(project, start_in_project):
 
     def run(script):
         (project / "output.txt").write_text("")
-        start_in_project("sh", "-ec", script, PYTEST_ADDOPTS="", CI="").wait(100)
+        start_in_project("sh", "-ec", script, PYTEST_ADDOPTS="-W error:race:RuntimeWarning", CI="").wait(100)
         return (project / "output.txt").read_text()
 
     return run

@@ -188,7 +188,8 @@ def test_callers_may_wait_for_a_mutex_of_their_process(race, r):
         with mutex:
             r.set("sold", int(r.get("sold") or 0) + 1)
 
-    race(buy, buy, depth=1, faults=(), timeout=LONG)
+    with pytest.warns(RuntimeWarning, match="no run has mixed"):
+        race(buy, buy, depth=1, faults=(), timeout=LONG)
 
 
 def test_invalid_arguments_are_named(race):

@@ -213,8 +213,8 @@ def test_result_that_no_serial_order_gives_warns_once(race, r):
     assert "check= ends this warning" in text
 
 
-@pytest.mark.parametrize("refusal", [TimeoutError("busy"), redislock.Status.lock_busy])
-def test_exceptions_and_refusals_of_redislock_do_not_warn(race, r, refusal):
+@pytest.mark.parametrize("refusal", [redislock.LockError("busy"), redislock.Status.lock_busy])
+def test_refusals_of_redislock_do_not_warn(race, r, refusal):
     def buy():
         if not r.set("lock", 1, nx=True, ex=600):
             if isinstance(refusal, Exception):

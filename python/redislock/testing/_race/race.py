@@ -93,6 +93,7 @@ class Race:
 
         Raises AssertionError with the simplest run whose results and data no serial order gives. It also
         does so if a caller hangs, always raises, raises AssertionError or TypeError, or sends no command.
+        Issues a RuntimeWarning if it may have missed a mistake, for example because no run mixes the callers.
 
         All functions may be coroutine functions. These run in this object's event loop, in another thread.
 

@@ -13,14 +13,14 @@ import time
 import warnings
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
-from redislock import Status
+import redislock
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Move
 from redislock.testing._race.report import describe, describe_ends
 from redislock.testing._race.scheduler import Baseline, signature
 from redislock.testing._race.verdict import SerialRuns, find_defect
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
     from redislock.testing._race.model import Outcome, Plan, Run, Step
 
@@ -30,10 +30,26 @@ _SIMPLEST_FIRST: Final = ("", CRASH, PAUSE, LOST_REPLY)
 _NOT_COMPARED: Final = (
     "the binary values of {} differ between equal runs, so they were not compared. check= ends this warning"
 )
+_NUMBERS_NOT_COMPARED: Final = (
+    "the numbers in {} differ between equal runs, so they were not compared, and a lost update can pass. "
+    "Use constants in setup and load objects inside the callers, or pass check="
+)
+_NOT_MIXED: Final = (
+    "no run has mixed the requests of the callers, so a lost update can pass. Likely causes: a blocked event "
+    "loop, a shared connection, or a mutex"
+)
 _NEW_RESULTS: Final = (
     'no serial order gives these results: {}. A refusal such as "busy" is harmless; any other result may be '
     "wrong. check= ends this warning"
 )
+_REFUSALS: Final = (
+    redislock.ConcurrencyError,
+    redislock.IdempotencyMismatchError,
+    redislock.LockError,
+    redislock.ReservationError,
+    redislock.TimeoutError,  # of `once` and of rate limits
+)
+_LOCK_FAILURES: Final = (redislock.DeadlockError, redislock.LockNotOwnedError)  # subclasses of LockError
 
 
 class _Variant(NamedTuple):
@@ -66,13 +82,23 @@ class Search:
     _users: dict[str, set[str]] = dataclasses.field(default_factory=dict)
     """The callers that have used each key."""
     _new_results: dict[str, str] = dataclasses.field(default_factory=dict)
-    """Returned values that no serial order gives, each with the order that repeats it."""
+    """Values and exceptions that no serial order gives, each with the order that repeats it."""
+    _left_plan: bool = False
     _serial: SerialRuns = dataclasses.field(default_factory=lambda: SerialRuns({}))
     _baseline: Baseline = dataclasses.field(default_factory=Baseline)
 
     def explore(self, first: Plan, depth: int) -> int:
         """Try a plan and its variants with up to `depth` deviations. Return the number of runs."""
         self._learn()
+        try:
+            runs = self._try_variants(first, depth)
+        except AssertionError as failure:
+            _warn(self._warnings(), failure)
+            raise
+        _warn([_NOT_MIXED] * (depth > 0 and _never_mixes(runs)) + self._warnings())
+        return self.runs
+
+    def _try_variants(self, first: Plan, depth: int) -> list[Run]:
         runs = {first: self._try(first)}
         for allowed in ({""}, {"", *(FAULTS[each] for each in self.faults)}):
             level = [_Variant(first)]
@@ -83,17 +109,17 @@ class Search:
                     key=lambda each: _SIMPLEST_FIRST.index(each.new_fault),
                 )
                 runs.update({each.plan: self._try(each.plan) for each in level if each.plan not in runs})
-        self._warn(left_plan=any(each.left_plan for each in runs.values()))
-        return self.runs
+        return list(runs.values())
 
-    def _warn(self, *, left_plan: bool) -> None:
-        texts = ["a run could not follow its order, because the callers' commands vary"] * left_plan
+    def _warnings(self) -> list[str]:
+        texts = ["a run could not follow its order, because the callers' commands vary"] * self._left_plan
+        if not self.check and (names := self._serial.masked_numbers()):
+            texts.append(_NUMBERS_NOT_COMPARED.format(", ".join(sorted(names))))
         if not self.check and (keys := self._serial.masked_binary_keys()):
             texts.append(_NOT_COMPARED.format(", ".join(sorted(keys))))
         if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
             texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
-        for each in texts:
-            warnings.warn(f"race: {each}", RuntimeWarning, stacklevel=5)
+        return texts
 
     def _learn(self) -> None:
         """Make the serial runs, and fail if they show that a search would be meaningless."""
@@ -153,6 +179,7 @@ class Search:
             raise AssertionError(f"the search is incomplete after {self.runs:,} runs: {advice}")
         self._baseline = dataclasses.replace(self._baseline, is_left_behind=self._serial.is_left_behind)
         run = self._run(self.names, plan, self._baseline)
+        self._left_plan |= run.left_plan
         if self.check:
             self._apply_check(self.check, run)
         elif not self._is_serial(run):
@@ -160,7 +187,7 @@ class Search:
         elif not run.fault:
             for name in sorted(self._serial.new_results(run)):
                 if not _is_refusal(run.outcomes[name]):
-                    self._new_results.setdefault(f"{name} returns {run.outcomes[name]}", run.order)
+                    self._new_results.setdefault(f"{name} {_summarize(run.outcomes[name])}", run.order)
         run.outcomes.clear()  # an exception can keep a connection of a pool in use
         return run
 
@@ -234,8 +261,52 @@ def _faults(step: Step, earlier: list[Step]) -> Iterator[tuple[str, Plan]]:
         yield LOST_REPLY, (Move(caller, LOST_REPLY),)
 
 
+def _warn(texts: Iterable[str], failure: Exception | None = None) -> None:
+    """If a filter turns warnings into errors, add them as notes to the failure, or to the first of them."""
+    first = failure
+    for each in texts:
+        try:
+            warnings.warn(f"race: {each}", RuntimeWarning, stacklevel=4)
+        except RuntimeWarning as error:
+            if first is None:
+                first = error
+            else:
+                first.add_note(f"\nRuntimeWarning: {error}")
+    if first is not None and failure is None:
+        raise first
+
+
+def _never_mixes(runs: Iterable[Run]) -> bool:
+    """Return whether two callers send several requests, but no request ever comes between those of another.
+
+    A request that waits for a lock on the server is a step, too.
+    """
+    with_several: set[str] = set()
+    could_mix = False  # stays false if a caller sends a second request only after the others have ended
+    for run in runs:
+        senders = [step.move.caller for step in run.steps if step.commands]
+        turns = [name for name, _ in itertools.groupby(senders)]
+        if len(turns) > len(set(turns)):
+            return False
+        if not run.fault:  # a fault adds retries
+            with_several.update(name for name in turns if senders.count(name) > 1)
+            could_mix |= any(senders.count(name) > 1 for name in turns[:-1])
+    return could_mix and len(with_several) > 1
+
+
+def _summarize(outcome: Outcome) -> str:
+    """Of an exception, keep only the first line. The others can contain process ids, which vary."""
+    if not outcome.raised:
+        return f"returns {outcome}"
+    first_line, has_more, _ = str(outcome).partition("\\n")
+    return first_line + "..." * bool(has_more)
+
+
 def _is_refusal(outcome: Outcome) -> bool:
-    """Return whether a caller has raised an exception, or has returned one of redislock's refusals."""
+    """Return whether a caller has returned or raised one of redislock's refusals."""
     value = outcome.value
-    is_ours = type(value).__module__.partition(".")[0] == "redislock"
-    return outcome.raised or (is_ours and (value != Status.ok if isinstance(value, Status) else not value))
+    if isinstance(value, BaseException):
+        return isinstance(value, _REFUSALS) and not isinstance(value, _LOCK_FAILURES)
+    if isinstance(value, redislock.Status):
+        return value != redislock.Status.ok
+    return type(value).__module__.partition(".")[0] == "redislock" and not value

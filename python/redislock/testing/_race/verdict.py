@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 _BUGS: Final = (AssertionError, TypeError)
 _ROUNDS: Final = 3  # a label also depends on rows that are this many references away
 _WORD: Final = re.compile(r"(?:[\w.+/-]|(?<=\d):(?=\d\d\b))+")  # 12:30:59 is one word
+_NAMED_WORD: Final = re.compile(rf"""(?:({_WORD.pattern})["']?(?:: |(?<=["']):)["']?)?({_WORD.pattern})""")
+_NUMBER: Final = re.compile(r"[+-]?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?")
+_EARLIEST_TIME: Final = 1_500_000_000  # seconds since 1970
 
 
 def find_defect(run: Run, waiters: str = "") -> str:
@@ -68,6 +71,26 @@ class SerialRuns:
         """Return the keys and tables with a binary value that differs between equal runs."""
         entries = (entry for run in self.all for entry in run.data)
         return {self._mask(each.key) for each in entries if set(BINARY.findall(each.value)) - self._stable}
+
+    def masked_numbers(self) -> set[str]:
+        """Return the keys, fields and columns whose numbers differ between equal runs, except ids and times.
+
+        A random token can consist of digits by chance. So all masked words at a position must be numbers.
+        """
+        masked: dict[tuple[str, int], set[str]] = collections.defaultdict(set)
+        for run in self.all:
+            for entry in run.data:
+                key = _hide_ids(entry.key, run.ids)
+                for position, (field, word) in enumerate(
+                    _NAMED_WORD.findall(_hide_ids(entry.value, run.ids))
+                ):
+                    if word not in self._stable:
+                        masked[self._mask(f"{key} ({field})" if field else key), position].add(word)
+        return {
+            name
+            for (name, _), words in masked.items()
+            if all(map(_NUMBER.fullmatch, words)) and min(map(float, words)) < _EARLIEST_TIME
+        }
 
     def _is_overwritten(self, key: str) -> bool:
         """Return whether a caller has read a binary value from a key or table, and then written to it."""

@@ -1,0 +1,240 @@
+"""`race` warns if a test may have tested nothing. Unexpected warnings are errors: see pyproject.toml."""
+
+import contextlib
+import itertools
+import re
+import threading
+import warnings
+from pathlib import Path
+
+import pytest
+import redis
+from nested_pytest import run_pytest
+
+import redislock
+
+OPTIONS = {"faults": (), "depth": 1, "timeout": 60}
+NOT_MIXED = "no run has mixed.*blocked event loop, a shared connection, or a mutex"
+# A request of a caller that has waited inside the process can count for another caller.
+may_leave_order = pytest.mark.filterwarnings("ignore:race. a run could not follow")
+
+
+@pytest.fixture
+def r(race):
+    with redis.Redis.from_url(race.url) as client:
+        yield client
+
+
+@pytest.fixture
+def engine(race):
+    pytest.importorskip("psycopg")
+    sa = pytest.importorskip("sqlalchemy")
+    engine = sa.create_engine(race.postgres_url.replace("://", "+psycopg://"))
+    with engine.begin() as db:
+        db.exec_driver_sql("CREATE TABLE accounts (id int PRIMARY KEY, balance int)")
+        db.exec_driver_sql("INSERT INTO accounts VALUES (1, 100), (2, 100)")
+    yield engine
+    engine.dispose()
+
+
+def search(race, program, **options):
+    return race(lambda: program(30), lambda: program(50), **OPTIONS | options)
+
+
+def subtract(r, amount):
+    r.set("balance", int(r.get("balance") or 0) - amount)
+
+
+def subtract_in_sql(engine, amount):
+    with engine.begin() as db:
+        balance = db.exec_driver_sql("SELECT balance FROM accounts WHERE id = 1").scalar()
+        db.exec_driver_sql("UPDATE accounts SET balance = %s WHERE id = 1", (balance - amount,))
+
+
+# --- Numbers that are left out ---
+
+
+def test_varying_balance_warns_at_the_line_of_the_test_unless_there_is_a_check(race, r):
+    balances = itertools.count(1000, 1000)
+    options = {"setup": lambda: r.set("balance", next(balances))}
+    with pytest.warns(RuntimeWarning, match="numbers in balance differ.*check=") as caught:
+        search(race, lambda amount: subtract(r, amount), **options)
+    assert [each.filename for each in caught] == [__file__]
+    search(race, lambda amount: subtract(r, amount), check=lambda *_: True, **options)
+
+
+def test_warning_names_the_numbers_but_no_times_or_tokens(race, r):
+    numbers = itertools.count()
+
+    def fill():
+        n = next(numbers)
+        r.hset("hash", mapping={"debt": -n - 0.5, "large": 1_499_999_999 - n, "time": 1_500_000_000 + n})
+        r.set("json", f'{{"fixed":77,"credits":{n},"price":"{n}.25"}}')
+        r.zadd("scores", {"ann": n})
+        r.rpush("list", "first", n)
+        r.set("token", f"{n}a" if n % 3 else n)
+
+    with pytest.warns(RuntimeWarning) as caught:
+        search(race, lambda amount: r.incrby("sold", amount), setup=fill)
+    names = "hash (debt), hash (large), json (credits), json (price), list, scores (ann)"
+    assert f"numbers in {names} differ" in str(caught[0].message)
+
+
+@pytest.mark.ci
+def test_orm_objects_that_were_loaded_before_the_search_warn(race, engine):
+    orm = pytest.importorskip("sqlalchemy.orm")
+    base = pytest.importorskip("sqlalchemy.ext.automap").automap_base()
+    base.prepare(autoload_with=engine)
+    sessions, accounts = orm.sessionmaker(engine, expire_on_commit=False), {}
+    for amount in (30, 50):
+        with sessions() as session:
+            accounts[amount] = session.get(base.classes.accounts, 1)
+
+    def withdraw(amount):
+        with sessions.begin() as session:
+            accounts[amount].balance -= amount
+            session.add(accounts[amount])
+
+    with pytest.warns(RuntimeWarning, match=r"numbers in accounts \(balance\) differ"):
+        search(race, withdraw)
+
+
+# --- No run mixes the callers ---
+
+
+@pytest.mark.ci
+@may_leave_order
+@pytest.mark.parametrize("server", ["r", "engine"])
+def test_route_that_blocks_its_event_loop_warns(race, server, request):
+    app, client = pytest.importorskip("fastapi").FastAPI(), request.getfixturevalue(server)
+
+    @app.post("/{amount}")
+    async def withdraw(amount: int):
+        (subtract if server == "r" else subtract_in_sql)(client, amount)
+
+    http = pytest.importorskip("fastapi.testclient").TestClient(app)
+    with http, pytest.warns(RuntimeWarning, match=NOT_MIXED):
+        search(race, lambda amount: http.post(f"/{amount}").status_code)
+
+
+@pytest.mark.ci
+@may_leave_order
+def test_mutex_warns_even_with_a_check_but_not_with_an_order(race, r):
+    mutex = threading.Lock()
+
+    def withdraw(amount):
+        with mutex:
+            if not r.exists("balance"):  # so only one caller of each run sends several requests
+                r.set("balance", amount)
+
+    with pytest.warns(RuntimeWarning, match=NOT_MIXED):
+        search(race, withdraw, check=lambda *_: True)
+    search(race, withdraw, order="AAABB")
+
+
+def test_requests_that_no_order_could_mix_do_not_warn(race, r):
+    search(race, lambda amount: r.set("winner", amount, nx=True) or r.get("winner"))
+
+
+# --- Exceptions that only an overlap raises ---
+
+
+def test_index_error_warns_unless_a_serial_order_raises_it(race, r):
+    def take(_):
+        return (r.lpop("jobs", 1) or [])[0]
+
+    options = {"setup": lambda: r.rpush("jobs", "mail")}
+    with pytest.warns(RuntimeWarning, match=r'A raised IndexError.*order="AABBBA"'):
+        search(race, lambda _: r.llen("jobs") and take(_), **options)
+    search(race, take, **options)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("error", ["UniqueViolation", "DeadlockDetected", "SerializationFailure"])
+def test_error_of_postgres_warns(race, engine, error):
+    def insert(amount):
+        with engine.begin() as db:
+            if not db.exec_driver_sql("SELECT 1 FROM accounts WHERE id = 3").scalar():
+                db.exec_driver_sql("INSERT INTO accounts VALUES (3, %s)", (amount,))
+
+    def update_both(amount):
+        with engine.begin() as db:
+            for row in (1, 2) if amount == 30 else (2, 1):
+                db.exec_driver_sql("UPDATE accounts SET balance = balance - %s WHERE id = %s", (amount, row))
+
+    def withdraw(amount):
+        subtract_in_sql(engine.execution_options(isolation_level="SERIALIZABLE"), amount)
+
+    programs = {"UniqueViolation": insert, "DeadlockDetected": update_both, "SerializationFailure": withdraw}
+    with pytest.warns(RuntimeWarning, match=f"raised .*{error}"):
+        search(race, programs[error])
+
+
+@pytest.mark.parametrize(
+    ("error", "warns"),
+    [
+        (redislock.ConcurrencyError, False),
+        (redislock.IdempotencyMismatchError, False),
+        (redislock.ReservationError, False),
+        (redislock.TimeoutError, False),
+        (redislock.DeadlockError, True),
+        (redislock.LockLostError, True),
+        (redislock.WrongTypeError, True),
+        (TimeoutError, True),
+    ],
+)
+def test_only_refusals_of_redislock_may_be_raised_without_a_warning(race, r, error, warns):
+    def work(_):
+        if not r.set("lock", 1, nx=True):
+            raise error("busy")
+        r.delete("lock")
+
+    with pytest.warns(RuntimeWarning, match=error.__name__) if warns else contextlib.nullcontext():
+        search(race, work)
+
+
+# --- Warnings and failures ---
+
+
+@pytest.mark.parametrize("action", ["always", "error"])
+def test_search_that_warns_and_then_fails_shows_both(race, r, action):
+    def pay(amount):
+        if not r.set("lock", 1, nx=True, ex=600):
+            return "busy"
+        subtract(r, amount)
+        r.delete("lock")
+        return "paid"
+
+    with (
+        warnings.catch_warnings(record=True, action=action) as caught,
+        pytest.raises(AssertionError, match="until its lock had expired") as failure,
+    ):
+        search(race, pay, faults=["pause"])
+    [text] = failure.value.__notes__ if action == "error" else [str(each.message) for each in caught]
+    assert "B returns 'busy'" in text
+
+
+SUITE = """
+import itertools, os, redis
+
+def test_it(race):
+    r, numbers = redis.Redis.from_url(race.url), itertools.count()
+    fill = lambda: r.mset({"balance": next(numbers), "session": b"\\xff" + os.urandom(16)})
+    race(lambda: r.get("a"), lambda: r.get("b"), setup=fill, timeout=60)
+"""
+
+
+@pytest.mark.ci
+def test_settings_of_the_guide_turn_all_warnings_into_a_failure(tmp_path):
+    page = (Path(__file__).parents[3] / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
+    (tmp_path / "test_it.py").write_text(SUITE, encoding="utf-8")
+
+    def run(*arguments):
+        return run_pytest(*arguments, cwd=tmp_path, PYTEST_ADDOPTS="")
+
+    run().assert_outcomes(passed=1)
+    with_option = run("-W", re.search(r"`pytest -W (.*?)`", page)[1])
+    (tmp_path / "pyproject.toml").write_text(re.search(r"```toml\n([^`]*)", page)[1], encoding="utf-8")
+    for result in (with_option, run()):
+        result.assert_outcomes(failed=1)
+        result.stdout.fnmatch_lines(["E *numbers in balance*", "E *binary values of session*"])
