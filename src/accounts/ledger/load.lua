@@ -115,7 +115,7 @@ end
 -- compared with the server. If the connection has none, it sends its layout, and this call compares.
 local function load_guard(request)
   local first, last = request.used_keys + 1, request.last_key  -- the recovery hashes that must not exist
-  if call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
+  if first <= last and call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
   if not request.check then return end
   local guard, failure = request.check.guard, nil
   if not guard then

@@ -54,16 +54,16 @@ struct ledger_test : strategy_test {};
 
 TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
     auto call = run(&init_always);
-    EXPECT_TRUE(
-        reactor.shared().oldest().ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:unused "
-                                            "init a 3 0 1000  60000   replaces=yes trials=yes"))
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(
+        " 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent p:{a}:unused "
+        "init a 3 0 1000  60000   replaces=yes trials=yes"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
     answer({bulk("status=ok balances=3")});
     EXPECT_EQ(call->text(), "ok 3");
     auto if_missing = run(&init_if_missing);
     const auto words = reactor.shared().oldest();
-    EXPECT_NE(words.find(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
+    EXPECT_NE(words.find(" 6 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
         << words;
     EXPECT_TRUE(words.ends_with(" 60000   replaces=yes if_missing=yes trials=yes")) << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
@@ -74,14 +74,14 @@ TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
 TEST_F(ledger_test, deposit_is_sent_again_only_with_a_key) {
     auto call = run(&deposit);
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " 3 p:{a}:balance p:{a}:history p:{a}:reservations deposit a 3 0 1000"))
+        " 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent deposit a 3 0 1000"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
     answer({bulk("status=overflow balances=9007199254740991")});
     EXPECT_EQ(call->text(), "overflow 9007199254740991");
     auto keyed = run(&deposit, make_change("id", max_exact_amount));
-    EXPECT_TRUE(
-        reactor.shared().oldest().ends_with(" p:{a}:once:id deposit a 999999999999999 0 1000 id 86400000"));
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(
+        " p:{a}:once:id p:{a}:absent deposit a 999999999999999 0 1000 id 86400000"));
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(keyed->text(), "=ok 97");
@@ -106,7 +106,7 @@ TEST_F(ledger_test, balance_is_a_read) {
     auto reserved = reactor.submit<balance_call>(&balance, config);
     answer({number(1), bulk("5")});
     EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " 3 p:{a}:balance p:{a}:history p:{a}:reservations balance a 0 0 1000"));
+        " 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent balance a 0 0 1000"));
     answer({bulk("status=ok balances=7")});
     EXPECT_EQ(**reserved->outcome(), 7) << "after expired reservations were returned";
 }
@@ -140,11 +140,12 @@ outcome find_request(engine::context& ctx, const settings& settings, const chang
 
 TEST_F(ledger_test, find_asks_again_with_all_budgets_of_the_request) {
     auto call = run(&find_request, make_change("id"));
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id outcome a 0 0 1000 id 0"))
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent outcome a 0 0 1000 id 0"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::read);
     answer({bulk("status=other_budgets budgets=a;a~stock")});
-    EXPECT_TRUE(reactor.shared().oldest().ends_with("{a}:stock:once:id outcome a;a~stock -,- 0,0 1000 id 0"))
+    EXPECT_TRUE(reactor.shared().oldest().ends_with(
+        "{a}:stock:once:id {a}:absent outcome a;a~stock -,- 0,0 1000 id 0"))
         << reactor.shared().oldest();
     answer({bulk("status=ok balances=3,97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
@@ -181,7 +182,7 @@ TEST_F(ledger_test, default_recovery_hash_is_omitted_if_it_is_in_another_slot) {
     auto call = run(&deposit);
     EXPECT_TRUE(reactor.shared().oldest().ends_with(":reservations p:changes:recovery deposit a 3 0 1000"));
     answer({wire::error_reply("CROSSSLOT Keys in request don't hash to the same slot")});
-    ASSERT_TRUE(reactor.shared().oldest().ends_with(":reservations deposit a 3 0 1000"));
+    ASSERT_TRUE(reactor.shared().oldest().ends_with(":reservations p:{a}:absent deposit a 3 0 1000"));
     answer({bulk("status=ok balances=103")});
     EXPECT_EQ(call->text(), "ok 103");
 }

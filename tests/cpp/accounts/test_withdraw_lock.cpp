@@ -27,7 +27,8 @@ TEST_F(lua_strategy, sends_one_script_call) {
     auto call = run(&withdraw_lua);
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(words.starts_with("EVALSHA ")) << words;
-    EXPECT_TRUE(words.ends_with(" 3 p:{a}:balance p:{a}:history p:{a}:reservations lua a -3 0 1000"))
+    EXPECT_TRUE(
+        words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent lua a -3 0 1000"))
         << words;
     EXPECT_EQ(policy(), engine::resend::never);
     reactor.pass(20 * millisecond);
@@ -40,7 +41,7 @@ TEST_F(lua_strategy, with_a_key_sends_the_record_and_may_be_sent_again) {
     auto call = run(&withdraw_lua, make_change("my id"));
     const auto words = reactor.shared().oldest();
     EXPECT_TRUE(
-        words.ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:my id "
+        words.ends_with(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:my id p:{a}:absent "
                         "lua a -3 0 1000 my id 86400000"))
         << words;
     EXPECT_EQ(policy(), engine::resend::recorded);

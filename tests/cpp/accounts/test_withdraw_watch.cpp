@@ -136,7 +136,8 @@ TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
     auto call = start("id");
     answer_exclusive(read_replies(bulk("2")));
     EXPECT_FALSE(call->finished());
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id watch a -3 0 1000 id 86400000"))
+    EXPECT_TRUE(
+        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 1000 id 86400000"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=insufficient balances=2")});
@@ -152,7 +153,8 @@ TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
 TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
     auto call = start("id");
     answer_exclusive(read_replies_with_other_keys(bulk("50")));
-    ASSERT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id watch a -3 0 1000 id 86400000"));
+    ASSERT_TRUE(
+        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 1000 id 86400000"));
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
     auto other = start("id");
@@ -287,7 +289,8 @@ TEST_F(watch_strategy, lost_commit_with_a_key_reads_the_record) {
     exclusive_connection().fail(errc::connection_lost, "gone", true);
     reactor.settle();
     answer_exclusive(read_replies_with_other_keys(bulk("97")));
-    ASSERT_TRUE(reactor.shared().oldest().ends_with(" p:{a}:once:id watch a -3 0 1000 id 86400000"));
+    ASSERT_TRUE(
+        reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 1000 id 86400000"));
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
 }

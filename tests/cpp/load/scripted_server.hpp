@@ -40,7 +40,7 @@ inline withdraw_call parse_evalsha(std::string_view bytes) {
         at = bytes.find('$', line_end + 2 + size);
     }
     withdraw_call call{std::string(arguments.at(3)), 0};
-    const std::string_view change = arguments.at(8);  // after three keys, action and name; negative
+    const std::string_view change = arguments.at(9);  // after four keys, action and name; negative
     std::from_chars(change.data(), change.data() + change.size(), call.amount);
     call.amount = -call.amount;
     return call;
