@@ -49,7 +49,7 @@ def test_race_starts_and_reaches_its_own_server(monkeypatch):
 @pytest.mark.ci
 def test_command_reaches_its_own_server():
     # With these variables, no other server accepts the connection.
-    invoke("race", "for_update", code=OK, PGHOSTADDR="127.0.0.1", **VARIABLES)
+    invoke("explain", "for_update", code=OK, PGHOSTADDR="127.0.0.1", **VARIABLES)
 
 
 @pytest.mark.parametrize(("name", "value"), [("PGHOSTADDR", "127.0.0.1"), ("PGSERVICE", "shop")])

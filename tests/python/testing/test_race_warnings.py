@@ -6,6 +6,7 @@ import re
 import threading
 import warnings
 from pathlib import Path
+from typing import Annotated
 
 import pytest
 import redis
@@ -111,6 +112,28 @@ def test_route_that_blocks_its_event_loop_warns(race, server, request):
     @app.post("/{amount}")
     async def withdraw(amount: int):
         (subtract if server == "r" else subtract_in_sql)(client, amount)
+
+    http = pytest.importorskip("fastapi.testclient").TestClient(app)
+    with http, pytest.warns(RuntimeWarning, match=NOT_MIXED):
+        search(race, lambda amount: http.post(f"/{amount}").status_code)
+
+
+@pytest.mark.ci
+@may_leave_order
+def test_rollback_of_a_dependency_does_not_count_as_mixing(race, engine):
+    fastapi = pytest.importorskip("fastapi")
+    app = fastapi.FastAPI()
+
+    def connect():
+        with engine.connect() as db:
+            yield db
+
+    @app.post("/{amount}")
+    async def withdraw(amount: int, db: Annotated[object, fastapi.Depends(connect)]):
+        balance = db.exec_driver_sql("SELECT balance FROM accounts WHERE id = 1").scalar()
+        db.exec_driver_sql("UPDATE accounts SET balance = %s WHERE id = 1", (balance - amount,))
+        db.commit()
+        db.exec_driver_sql("SELECT balance FROM accounts")  # begins a transaction; another thread ends it
 
     http = pytest.importorskip("fastapi.testclient").TestClient(app)
     with http, pytest.warns(RuntimeWarning, match=NOT_MIXED):

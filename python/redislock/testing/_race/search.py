@@ -279,12 +279,13 @@ def _warn(texts: Iterable[str], failure: Exception | None = None) -> None:
 def _never_mixes(runs: Iterable[Run]) -> bool:
     """Return whether two callers send several requests, but no request ever comes between those of another.
 
-    A request that waits for a lock on the server is a step, too.
+    A request that waits for a lock on the server is a step, too. ROLLBACK does not count: a framework can
+    close a session in another thread, although its event loop is blocked.
     """
     with_several: set[str] = set()
     could_mix = False  # stays false if a caller sends a second request only after the others have ended
     for run in runs:
-        senders = [step.move.caller for step in run.steps if step.commands]
+        senders = [step.move.caller for step in run.steps if step.commands and not _is_rollback(step)]
         turns = [name for name, _ in itertools.groupby(senders)]
         if len(turns) > len(set(turns)):
             return False
@@ -292,6 +293,10 @@ def _never_mixes(runs: Iterable[Run]) -> bool:
             with_several.update(name for name in turns if senders.count(name) > 1)
             could_mix |= any(senders.count(name) > 1 for name in turns[:-1])
     return could_mix and len(with_several) > 1
+
+
+def _is_rollback(step: Step) -> bool:
+    return all(text.upper().rstrip(b"; ") == b"ROLLBACK" for *_, text in step.commands)
 
 
 def _summarize(outcome: Outcome) -> str:
