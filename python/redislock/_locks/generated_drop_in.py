@@ -71,7 +71,7 @@ class Lock(BaseDropIn):
         """Acquire the lock, and return whether it is held. Arguments default to those of the constructor."""
         wait = self._wait_seconds(blocking, blocking_timeout)
         given = None if token is None else self._encode(token)
-        if self._polls:
+        if self._polls or "do_acquire" in vars(self):
             return self._poll(given or self._make_token(), self.sleep if sleep is None else sleep, wait)
         generated = self._make_token() if given is None else None
         return self._mutex._acquire(wait, generated, given) is not None

@@ -171,6 +171,12 @@ def test_assignment_to_raise_on_release_error_takes_effect(raw, name):
         raw.delete(name)
 
 
+def test_assignment_to_do_acquire_takes_effect(raw, name):
+    lock = redislock.Lock(raw, name)
+    lock.do_acquire = lambda _: False
+    assert not lock.acquire(blocking=False)
+
+
 def test_integer_name_has_the_same_key_as_in_redis_py(raw):
     number = time.time_ns()
     with redislock.Lock(raw, number) as lock:
