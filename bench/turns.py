@@ -1,16 +1,20 @@
 """Compare each strategy's rate in README's Locust run, where they take turns, with its rate alone.
 
-    python -m bench.turns    measure for about three minutes, and write turns.json
+    python -m bench.turns    measure for about seven minutes, and write turns.json
 
-The exit code is 1 if two rates differ by more than 20 %. As in README, no process is bound to a core.
+The speed of a machine can change within a minute. So the runs are short, and alternate for several rounds.
+The exit code is 1 if the median ratio of a strategy's two rates differs from 1 by more than 20 %. As in
+README, no process is bound to a core.
 """
 
 from __future__ import annotations
 
 import itertools
 import json
+import operator
 import re
 import shlex
+import statistics
 import subprocess
 import sys
 from pathlib import Path
@@ -21,7 +25,8 @@ from redislock.testing import TemporaryServer
 
 RESULT: Final = Path(__file__).with_suffix(".json")
 TOP: Final = Path(__file__).parents[1]
-SECONDS_ALONE: Final = 5
+ROUNDS: Final = 5
+SECONDS: Final = 2  # for each strategy in each run
 TOLERANCE: Final = 0.2
 
 
@@ -42,12 +47,19 @@ def measure(url: str, users: int, processes: int) -> list[dict[str, Any]]:
     arguments = ["--host", url, "-u", str(users), "-r", str(users)]
     if processes > 1:
         arguments += ["--processes", str(processes)]
-    in_turns, rows = _rates(*arguments), []
-    for strategy in ("lua", "lock", "watch"):
-        alone = _rates(*arguments, "--strategies", strategy, "-t", f"{SECONDS_ALONE}s")
-        rates = {"in_turns": in_turns[strategy], "alone": alone[strategy]}
-        rows.append({"users": users, "processes": processes, "strategy": strategy, **rates})
-        print(rows[-1], flush=True)
+    rows: list[dict[str, Any]] = [
+        {"users": users, "processes": processes, "strategy": each, "in_turns": [], "alone": []}
+        for each in ("lua", "lock", "watch")
+    ]
+    for _ in range(ROUNDS):
+        in_turns = _rates(*arguments, "-t", f"{SECONDS * len(rows)}s")
+        for row in rows:
+            strategy = row["strategy"]
+            row["in_turns"].append(in_turns[strategy])
+            row["alone"].append(_rates(*arguments, "--strategies", strategy, "-t", f"{SECONDS}s")[strategy])
+    for row in rows:
+        row["ratio"] = round(statistics.median(map(operator.truediv, row["in_turns"], row["alone"])), 3)
+        print(row, flush=True)
     return rows
 
 
@@ -57,7 +69,7 @@ def main() -> None:
         for users, processes in itertools.product((16, 64), (1, 2)):
             rows += measure(server.url, users, processes)
         conditions = f"{server.name.partition(' (')[0]} over TCP; {machine.describe(pins=False)}"
-    largest = max(abs(row["in_turns"] / row["alone"] - 1) for row in rows)
+    largest = max(abs(row["ratio"] - 1) for row in rows)
     result = {
         "commit": commit,
         "conditions": conditions,
