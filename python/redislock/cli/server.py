@@ -224,6 +224,10 @@ def _add_relay(
         data["relay"] = relay._asdict()
         lines.append(relay.describe())
         warnings += relay.warnings(stream)
+    elif stream is not None:
+        warnings.append(
+            f"the stream {stream!r} has neither a relay nor recovery; check --stream and --prefix"
+        )
 
 
 def _add_named_streams(

@@ -370,6 +370,7 @@ def test_health_scans_only_for_all_streams(cli, make_relay, raw):
     assert "--all-streams" in json.loads(cli("health", "--json", "--features"))["note"]
     named = json.loads(cli("health", "--json", "--stream", "{eu}"))
     assert (named["relay"]["recovery"], "note" in named) == (True, False)
+    assert "neither a relay nor recovery" in cli("health", "--stream", "{ue}")
     assert "use one of them" in cli("health", "--all-streams", "--stream", "{eu}", code=2)
     assert "cmdstat_scan" not in raw.info("commandstats")
     assert "not checked" not in cli("health", "--all-streams")
