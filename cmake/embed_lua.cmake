@@ -9,7 +9,7 @@ file(GLOB paths "${in_folder}/*.lua" "${in_folder}/strategies/*.lua") # sorted
 set(header "// Generated from src/${LAYER}/*.lua by cmake/embed_lua.cmake. Do not edit.
 #pragma once
 
-#include \"engine/script.hpp\"
+#include \"engine/loop/script.hpp\"
 
 namespace redislock::${LAYER}::scripts {
 ")

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "accounts/withdrawal.hpp"
-#include "engine/undo_guard.hpp"
+#include "engine/operations/undo_guard.hpp"
 
 namespace redislock::accounts {
 

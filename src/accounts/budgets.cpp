@@ -8,7 +8,7 @@
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/scripts.hpp"
-#include "engine/undo_guard.hpp"
+#include "engine/operations/undo_guard.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {

@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "accounts/request.hpp"
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "types/result.hpp"
 
 namespace redislock::accounts {

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "accounts/request.hpp"
-#include "engine/context.hpp"
+#include "engine/operations/context.hpp"
 
 namespace redislock::accounts {
 

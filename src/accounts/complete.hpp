@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "accounts/request.hpp"
-#include "engine/operation.hpp"
+#include "engine/operations/operation.hpp"
 
 namespace redislock::accounts {
 

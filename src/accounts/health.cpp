@@ -4,7 +4,7 @@
 #include <array>
 
 #include "accounts/operations.hpp"
-#include "engine/masters.hpp"
+#include "engine/operations/masters.hpp"
 
 namespace redislock::accounts {
 namespace {

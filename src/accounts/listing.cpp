@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "accounts/operations.hpp"
-#include "engine/masters.hpp"
+#include "engine/operations/masters.hpp"
 #include "types/amount.hpp"
 #include "wire/server_error.hpp"
 

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "accounts/account.hpp"
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 
 namespace redislock::accounts {
 

@@ -10,7 +10,7 @@
 
 #include "accounts/call.hpp"
 #include "accounts/request.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
 
 namespace redislock::accounts {
 

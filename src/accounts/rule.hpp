@@ -9,8 +9,8 @@
 
 #include "accounts/account.hpp"
 #include "accounts/strategies/strategies.hpp"
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "types/result.hpp"
 
 namespace redislock::accounts {

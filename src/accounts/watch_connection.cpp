@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "engine/acks.hpp"
+#include "engine/operations/acks.hpp"
 #include "wire/handshake.hpp"
 #include "wire/key_slot.hpp"
 #include "wire/server_error.hpp"

@@ -15,9 +15,9 @@
 
 #include "accounts/checks.hpp"
 #include "bindings/statistics.hpp"
-#include "engine/operation.hpp"
-#include "engine/outage.hpp"
-#include "engine/reactor.hpp"
+#include "engine/connections/outage.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/operations/operation.hpp"
 #include "memory/server.hpp"
 #include "types/defaults.hpp"
 #include "types/result.hpp"

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "engine/background_thread.hpp"
+#include "engine/drivers/background_thread.hpp"
 
 namespace redislock::bindings {
 namespace {

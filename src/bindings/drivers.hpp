@@ -6,7 +6,7 @@
 #include <optional>
 
 #include "bindings/bindings.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
 
 namespace redislock::bindings {
 

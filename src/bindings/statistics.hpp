@@ -7,7 +7,7 @@
 #include <memory>
 #include <string>
 
-#include "engine/outage.hpp"
+#include "engine/connections/outage.hpp"
 #include "locks/held_lock.hpp"
 #include "types/duration_counter.hpp"
 #include "types/error.hpp"

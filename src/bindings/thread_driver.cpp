@@ -1,5 +1,5 @@
 // _core.ThreadDriver: runs operations for blocking threads.
-#include "engine/thread_driver.hpp"
+#include "engine/drivers/thread_driver.hpp"
 
 #include <mutex>
 #include <utility>

@@ -4,9 +4,9 @@
 #include <memory>
 #include <utility>
 
-#include "engine/reactor.hpp"
-#include "engine/routed_backend.hpp"
-#include "engine/server_backend.hpp"
+#include "engine/cluster/routed_backend.hpp"
+#include "engine/connections/server_backend.hpp"
+#include "engine/drivers/reactor.hpp"
 #include "memory/memory_backend.hpp"
 
 namespace redislock {

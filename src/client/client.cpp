@@ -7,7 +7,7 @@
 #include "accounts/complete.hpp"
 #include "accounts/operations.hpp"
 #include "client/backend_factory.hpp"
-#include "engine/thread_driver.hpp"
+#include "engine/drivers/thread_driver.hpp"
 
 namespace redislock {
 namespace {

@@ -8,8 +8,8 @@
 #include <optional>
 #include <string>
 
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "types/clock.hpp"
 #include "types/keys.hpp"
 #include "types/result.hpp"

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "accounts/account.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
 #include "load/draw.hpp"
 #include "load/tally.hpp"
 #include "types/keys.hpp"

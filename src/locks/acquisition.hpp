@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "engine/undo_guard.hpp"
+#include "engine/operations/undo_guard.hpp"
 #include "locks/acquire.hpp"
 
 namespace redislock::locks {

@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "locks/held_lock.hpp"
 #include "locks/target.hpp"
 

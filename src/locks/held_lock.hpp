@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "engine/async_queue.hpp"
+#include "engine/loop/async_queue.hpp"
 #include "locks/identity.hpp"
 #include "locks/lifetime.hpp"
 #include "locks/target.hpp"

@@ -5,8 +5,8 @@
 #include <optional>
 #include <string>
 
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "locks/held_lock.hpp"
 #include "locks/lock_service_handle.hpp"
 #include "locks/target.hpp"

@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
-#include "engine/async_queue.hpp"
-#include "engine/reactor.hpp"
-#include "engine/timers.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/loop/async_queue.hpp"
+#include "engine/loop/timers.hpp"
 #include "locks/held_lock.hpp"
 #include "locks/requests.hpp"
 

@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "engine/masters.hpp"
+#include "engine/operations/masters.hpp"
 #include "locks/calls.hpp"
 #include "locks/identity.hpp"
 #include "locks/scripts.hpp"

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "locks/target.hpp"
 
 namespace redislock::locks {

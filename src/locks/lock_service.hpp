@@ -6,8 +6,8 @@
 #include <mutex>
 #include <vector>
 
-#include "engine/background_thread.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/background_thread.hpp"
+#include "engine/drivers/reactor.hpp"
 #include "locks/lease_registry.hpp"
 #include "locks/waiter_registry.hpp"
 

@@ -7,8 +7,8 @@
 #include <mutex>
 #include <vector>
 
-#include "engine/async_queue.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/loop/async_queue.hpp"
 #include "locks/identity.hpp"
 #include "locks/lock_service.hpp"
 #include "locks/target.hpp"

@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
-#include "engine/context.hpp"
-#include "engine/operation.hpp"
+#include "engine/operations/context.hpp"
+#include "engine/operations/operation.hpp"
 #include "locks/held_lock.hpp"
 #include "locks/target.hpp"
 

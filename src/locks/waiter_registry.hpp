@@ -11,9 +11,9 @@
 #include <unordered_map>
 #include <vector>
 
-#include "engine/async_queue.hpp"
-#include "engine/reactor.hpp"
-#include "engine/timers.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/loop/async_queue.hpp"
+#include "engine/loop/timers.hpp"
 #include "locks/requests.hpp"
 #include "locks/target.hpp"
 

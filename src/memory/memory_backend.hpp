@@ -5,8 +5,8 @@
 #include <memory>
 #include <string>
 
-#include "engine/channel.hpp"
-#include "engine/loop.hpp"
+#include "engine/loop/loop.hpp"
+#include "engine/operations/channel.hpp"
 #include "memory/server.hpp"
 #include "wire/options.hpp"
 

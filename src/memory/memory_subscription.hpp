@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
-#include "engine/channel.hpp"
-#include "engine/loop.hpp"
+#include "engine/loop/loop.hpp"
+#include "engine/operations/channel.hpp"
 #include "memory/message_queue.hpp"
 #include "memory/server.hpp"
 

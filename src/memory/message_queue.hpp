@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "engine/poller.hpp"
+#include "engine/loop/poller.hpp"
 
 namespace redislock::memory {
 

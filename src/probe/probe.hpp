@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
-#include "engine/context.hpp"
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
 #include "types/result.hpp"
 #include "wire/reply.hpp"
 

@@ -4,7 +4,7 @@
 #include <optional>
 #include <utility>
 
-#include "engine/routed_backend.hpp"
+#include "engine/cluster/routed_backend.hpp"
 #include "recovery/scripts.hpp"
 #include "wire/sentinel.hpp"
 #include "wire/server_error.hpp"

@@ -11,9 +11,9 @@
 #include <utility>
 #include <vector>
 
-#include "engine/channel.hpp"
-#include "engine/operation.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/operations/channel.hpp"
+#include "engine/operations/operation.hpp"
 #include "reply_text.hpp"
 
 namespace redislock::engine {

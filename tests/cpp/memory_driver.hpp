@@ -8,7 +8,7 @@
 
 #include "accounts/operations.hpp"
 #include "accounts/strategies/strategies.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
 #include "long_limit.hpp"
 #include "memory/memory_backend.hpp"
 #include "memory_fixture.hpp"

@@ -21,7 +21,7 @@
 #include <utility>
 #include <vector>
 
-#include "engine/server_backend.hpp"
+#include "engine/connections/server_backend.hpp"
 #include "fake_engine.hpp"
 
 namespace redislock::engine {

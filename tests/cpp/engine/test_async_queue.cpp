@@ -1,6 +1,6 @@
 // Messages from other threads: each is delivered once and in order. Timeouts and cancellation lose no
 // message.
-#include "engine/async_queue.hpp"
+#include "engine/loop/async_queue.hpp"
 
 #include <gtest/gtest.h>
 
@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "engine/thread_driver.hpp"
+#include "engine/drivers/thread_driver.hpp"
 #include "fake_engine.hpp"
 
 namespace redislock::engine {

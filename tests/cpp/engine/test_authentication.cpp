@@ -1,6 +1,6 @@
 // Connections whose user name and password change. The test takes the place of the thread that calls the
 // user's function.
-#include "engine/authentication.hpp"
+#include "engine/connections/authentication.hpp"
 
 #include <gtest/gtest.h>
 

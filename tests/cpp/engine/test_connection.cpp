@@ -1,5 +1,5 @@
 // A connection to a scripted server: addresses, timeouts, large messages, and servers that stop responding.
-#include "engine/connection.hpp"
+#include "engine/connections/connection.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // The pool of exclusive connections: its limit, its queue, and connections that fail.
-#include "engine/connection_pool.hpp"
+#include "engine/operations/connection_pool.hpp"
 
 #include <gtest/gtest.h>
 

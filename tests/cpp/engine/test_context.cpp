@@ -1,6 +1,6 @@
 // Timeouts and cancellation of every kind of wait, with a fake clock. The result depends on what was written
 // before.
-#include "engine/context.hpp"
+#include "engine/operations/context.hpp"
 
 #include <gtest/gtest.h>
 

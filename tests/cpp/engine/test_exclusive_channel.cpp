@@ -1,6 +1,6 @@
 // Exclusive connections: requests are never sent again, and no owner receives the replies of the previous
 // one.
-#include "engine/exclusive_channel.hpp"
+#include "engine/connections/exclusive_channel.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // Connections that are lost silently, and servers that are only busy.
-#include "engine/liveness_check.hpp"
+#include "engine/connections/liveness_check.hpp"
 
 #include <gtest/gtest.h>
 

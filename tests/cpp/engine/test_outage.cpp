@@ -1,5 +1,5 @@
 // The log has one line when a server becomes unavailable, and one when it is available again.
-#include "engine/outage.hpp"
+#include "engine/connections/outage.hpp"
 
 #include <gtest/gtest.h>
 

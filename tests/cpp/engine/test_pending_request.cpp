@@ -1,5 +1,5 @@
 // Batches and pending requests: EVALSHA and the EVAL that replaces it, shared ownership, and reuse.
-#include "engine/pending_request.hpp"
+#include "engine/loop/pending_request.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // The poller with real file descriptors: events, removed registrations, wake-ups and timers.
-#include "engine/poller.hpp"
+#include "engine/loop/poller.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // Operations in a reactor: starting, finishing, and destruction without being resumed.
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
 
 #include <gtest/gtest.h>
 

@@ -10,9 +10,9 @@
 #include <vector>
 
 #include "echo_server.hpp"
-#include "engine/async_queue.hpp"
-#include "engine/poller.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/loop/async_queue.hpp"
+#include "engine/loop/poller.hpp"
 #include "long_limit.hpp"
 
 namespace redislock::engine {

@@ -1,6 +1,6 @@
 // When the shared connection repeats requests: after a loss, after NOSCRIPT, and if the server has become a
 // replica.
-#include "engine/shared_channel.hpp"
+#include "engine/connections/shared_channel.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,6 +1,6 @@
 // Clients of a cluster with two nodes, and of two Sentinels. The key "b" is in slot 3300 on the first node of
 // the cluster, "a" in slot 15495 on the second.
-#include "engine/routed_backend.hpp"
+#include "engine/cluster/routed_backend.hpp"
 
 #include <gtest/gtest.h>
 

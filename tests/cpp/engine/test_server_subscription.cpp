@@ -1,6 +1,6 @@
 // A subscription on a scripted server: RESP2 and RESP3, errors, lost connections, and servers that stop
 // responding.
-#include "engine/server_subscription.hpp"
+#include "engine/connections/server_subscription.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // The shared connection with a scripted server: order, split replies, reconnecting, and permanent errors.
-#include "engine/shared_channel.hpp"
+#include "engine/connections/shared_channel.hpp"
 
 #include <gtest/gtest.h>
 

@@ -16,8 +16,8 @@
 #include <utility>
 #include <vector>
 
-#include "engine/operation.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/operations/operation.hpp"
 #include "scripted_peer.hpp"
 
 #if defined(__linux__)

@@ -1,5 +1,5 @@
 // Coroutines: the order of resumption, flat stacks, exceptions and destruction.
-#include "engine/task.hpp"
+#include "engine/loop/task.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,6 +1,6 @@
 // Several blocking threads with one reactor: each gets its own reply, the leadership is passed on, and no
 // thread waits for ever after a close, a cancellation or an early return.
-#include "engine/thread_driver.hpp"
+#include "engine/drivers/thread_driver.hpp"
 
 #include <gtest/gtest.h>
 

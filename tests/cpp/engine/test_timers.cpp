@@ -1,5 +1,5 @@
 // The timer queue, compared with a plain list, and changes from within a callback.
-#include "engine/timers.hpp"
+#include "engine/loop/timers.hpp"
 
 #include <gtest/gtest.h>
 

@@ -10,8 +10,8 @@
 #include <utility>
 #include <vector>
 
-#include "engine/channel.hpp"
-#include "engine/reactor.hpp"
+#include "engine/drivers/reactor.hpp"
+#include "engine/operations/channel.hpp"
 
 namespace redislock::load {
 

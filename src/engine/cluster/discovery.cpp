@@ -1,0 +1,180 @@
+#include "engine/cluster/discovery.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace redislock::engine {
+namespace {
+
+constexpr nanos answer_timeout = 500 * millisecond;
+// When one Sentinel has answered, the others have twice the time that it needed, but at least this.
+constexpr nanos least_time_for_others = 50 * millisecond;
+constexpr nanos shortest_pause = 100 * millisecond;
+constexpr nanos longest_pause = 1 * second;
+constexpr nanos role_pause = 200 * millisecond;  // between questions to the replicas of a failed master
+// After this time, ask for the topology again: a node that was not its replica may have got the slots.
+constexpr nanos max_time_for_roles = 5 * second;
+
+}  // namespace
+
+void discovery::start() {
+    if (!open_.empty() || newest_) {
+        asks_again_ = !service_.empty();  // the Sentinels' answers may be older than the reason for this call
+        return;
+    }
+    if (armed()) return;
+    const nanos now = loop_.now();
+    const nanos pause = std::min(longest_pause, shortest_pause << std::min(unchanged_, 10U));
+    const nanos earliest = last_start_ + pause / 2 + static_cast<nanos>(loop_.random().below(pause));
+    loop_.timers().arm(*this, std::max(now, earliest));
+}
+
+void discovery::on_timer() {
+    if (!open_.empty()) {
+        give_up();
+    } else if (newest_) {
+        const auto service = *std::exchange(newest_, std::nullopt);
+        finish_round(listener_.on_service(*newest_source_, service));
+    } else if (!sources_.empty()) {
+        ask_next();
+    } else {
+        begin_round();
+    }
+}
+
+void discovery::begin_round() {
+    const bool knows_topology = unchanged_ > 0 && loop_.now() - last_start_ < max_time_for_roles;
+    server_backend* successor = knows_topology ? listener_.possible_successor() : nullptr;
+    if (successor != nullptr) {
+        wire::commands role;
+        role.add("ROLE");
+        asks_role_ = true;
+        ask(*successor, std::move(role));
+        loop_.timers().arm(*this, loop_.now() + role_pause);
+        return;
+    }
+    last_start_ = loop_.now();
+    timed_out_ = false;
+    asks_again_ = false;
+    sources_ = listener_.start_round();
+    std::reverse(sources_.begin(), sources_.end());
+    if (!sources_.empty()) ask_next();
+}
+
+// Asks one node of a cluster, or all Sentinels.
+void discovery::ask_next() {
+    do {
+        server_backend& next = *sources_.back();
+        sources_.pop_back();
+        ask_topology(next);
+    } while (!service_.empty() && !sources_.empty());
+    loop_.timers().arm(*this, loop_.now() + answer_timeout);
+}
+
+void discovery::ask_topology(server_backend& server) {
+    wire::commands question;
+    if (service_.empty()) question.add("CLUSTER", "SLOTS");
+    else wire::add_service_query(question, service_);
+    ask(server, std::move(question));
+}
+
+void discovery::ask(server_backend& server, wire::commands question) {
+    request_ptr request = loop_.requests().take();
+    request->batch.commands = std::move(question);
+    request->batch.policy = resend::read;
+    request->options.stays_on_server = true;
+    request->listener = this;
+    open_.push_back({&server, request});
+    server.shared().send(std::move(request));
+}
+
+void discovery::give_up() {
+    std::string condition;
+    for (const auto& each : std::exchange(open_, {})) {
+        condition = each.server->shared().condition(*each.request);
+        each.request->listener = nullptr;
+        // If another Sentinel has answered, this one may only be slower, and keeps its connection.
+        each.server->shared().abandon(*each.request, !newest_);
+    }
+    if (std::exchange(asks_role_, false)) start();
+    else on_failure({errc::timed_out, condition});
+}
+
+void discovery::on_complete(pending_request& request) {
+    const auto found = std::find_if(open_.begin(), open_.end(), [&](const open_question& each) {
+        return each.request.get() == &request;
+    });
+    const open_question answered = std::move(*found);
+    open_.erase(found);
+    if (open_.empty()) cancel();
+    if (std::exchange(asks_role_, false)) on_role(*answered.server, request);
+    else if (request.failure) on_failure(*request.failure);
+    else if (service_.empty()) on_slots(*answered.server, request.replies[0]);
+    else on_service(*answered.server, request.replies);
+}
+
+void discovery::on_role(server_backend& server, const pending_request& request) {
+    const bool is_master =
+        !request.failure && !request.replies[0].items.empty() && request.replies[0].items[0].text == "master";
+    if (is_master) {
+        unchanged_ = 0;
+        listener_.on_promoted(server);
+    }
+    const nanos pause = role_pause / 2 + static_cast<nanos>(loop_.random().below(role_pause));
+    loop_.timers().arm(*this, loop_.now() + pause);
+}
+
+void discovery::on_slots(server_backend& source, const wire::reply& reply) {
+    const auto ranges = wire::parse_slots(reply);
+    if (!ranges) {
+        on_failure(ranges.error());
+    } else if (ranges->empty()) {
+        on_failure({errc::connection_failed, source.name() + " is a cluster node without slots"});
+    } else {
+        sources_.clear();
+        finish_round(listener_.on_topology(source, *ranges));
+    }
+}
+
+void discovery::on_service(server_backend& source, std::span<const wire::reply> replies) {
+    auto service = wire::parse_service(replies);
+    if (!service) {
+        on_failure(service.error());
+        return;
+    }
+    if (!*service) {
+        on_failure({errc::configuration, "the Sentinel at " + source.name() + " does not know the service '" +
+                                             service_ + "'; the name is the last part of the URL"});
+        return;
+    }
+    for (server_backend* each : listener_.on_sentinels(source, (*service)->sentinels)) ask_topology(*each);
+    if (!newest_ || (*service)->is_newer_than(*newest_)) {
+        newest_ = std::move(*service);
+        newest_source_ = &source;
+    }
+    nanos end = loop_.now();
+    if (!open_.empty()) end += std::clamp(2 * (end - last_start_), least_time_for_others, answer_timeout);
+    if (!armed() || at() > end) loop_.timers().arm(*this, end);
+}
+
+void discovery::on_failure(const error& reason) {
+    last_error_ = reason.message;
+    timed_out_ = timed_out_ || reason.code == errc::timed_out;
+    if (!open_.empty()) return;
+    if (!sources_.empty() || newest_) {
+        // In the next turn of the loop, because this can be called while a connection fails.
+        loop_.timers().arm(*this, loop_.now());
+        return;
+    }
+    ++unchanged_;
+    const bool may_answer = timed_out_ && reason.code == errc::connection_failed;
+    listener_.on_no_answer({may_answer ? errc::timed_out : reason.code, reason.message});
+}
+
+void discovery::finish_round(bool has_changed) {
+    last_error_.clear();
+    unchanged_ = has_changed ? 0 : unchanged_ + 1;
+    if (asks_again_ || !listener_.is_complete() || listener_.possible_successor() != nullptr) start();
+}
+
+}  // namespace redislock::engine

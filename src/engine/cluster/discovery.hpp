@@ -1,0 +1,94 @@
+// Asks servers for the topology: the nodes of a cluster, or Sentinels.
+//
+// Many clients notice a failure at the same time. So each waits for a random time, and then asks one random
+// node. While the answers do not change, the pauses become longer. If a master has failed, the client asks
+// its replicas more often for their ROLE, which costs a server much less than CLUSTER SLOTS.
+//
+// Sentinels do not learn of a failover at the same time. So the client asks all of them, and uses the newest
+// answer.
+#pragma once
+
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "engine/connections/server_backend.hpp"
+#include "engine/loop/loop.hpp"
+#include "engine/loop/pending_request.hpp"
+#include "wire/sentinel.hpp"
+#include "wire/topology.hpp"
+
+namespace redislock::engine {
+
+class discovery_listener {
+public:
+    /// Called before each round of questions. Returns the servers that can be asked, the best ones first.
+    virtual std::vector<server_backend*> start_round() = 0;
+    /// A replica of a master that has failed; null if there is none.
+    virtual server_backend* possible_successor() = 0;
+    /// This replica has become the master.
+    virtual void on_promoted(server_backend& successor) = 0;
+    /// The node `source` has answered. Returns whether the topology has changed.
+    virtual bool on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) = 0;
+    /// The Sentinel `source` has named other ones. Returns those that were not known before.
+    virtual std::vector<server_backend*> on_sentinels(server_backend& source,
+                                                      const std::vector<wire::server_address>& others) = 0;
+    /// No Sentinel has a newer answer than `source`. Returns whether the master has changed.
+    virtual bool on_service(server_backend& source, const wire::monitored_service& service) = 0;
+    /// False if requests wait for a server that is not known yet.
+    virtual bool is_complete() const noexcept = 0;
+    /// No server has answered. `reason` is the last error; errc::timed_out means that one may still answer.
+    virtual void on_no_answer(const error& reason) = 0;
+
+protected:
+    ~discovery_listener() = default;
+};
+
+class discovery final : private reply_listener, private timer {
+public:
+    /// Asks Sentinels if `service` is not empty.
+    discovery(engine::loop& loop, discovery_listener& listener, std::string service)
+        : loop_(loop), listener_(listener), service_(std::move(service)) {}
+
+    /// Asks soon, unless that is planned or in progress. If Sentinels are being asked, asks them once more
+    /// afterwards.
+    void start();
+    /// Why the last server did not answer; empty if it did.
+    const std::string& last_error() const noexcept { return last_error_; }
+
+private:
+    struct open_question {
+        server_backend* server;
+        request_ptr request;
+    };
+
+    void on_timer() override;
+    void on_complete(pending_request& request) override;
+    void begin_round();
+    void ask_next();
+    void ask_topology(server_backend& server);
+    void ask(server_backend& server, wire::commands question);
+    void give_up();
+    void on_role(server_backend& server, const pending_request& request);
+    void on_slots(server_backend& source, const wire::reply& reply);
+    void on_service(server_backend& source, std::span<const wire::reply> replies);
+    void on_failure(const error& reason);
+    void finish_round(bool has_changed);
+
+    engine::loop& loop_;
+    discovery_listener& listener_;
+    const std::string service_;
+    std::vector<server_backend*> sources_;  // to be asked in this round, the next one last
+    std::vector<open_question> open_;       // those without an answer
+    bool asks_role_ = false;                // the open question is ROLE
+    bool asks_again_ = false;               // there will be another round after this one
+    std::uint32_t unchanged_ = 0;           // answers in a row that changed nothing
+    nanos last_start_ = -second;
+    std::string last_error_;
+    bool timed_out_ = false;                         // a server in this round did not answer in time
+    std::optional<wire::monitored_service> newest_;  // of the Sentinels' answers in this round
+    server_backend* newest_source_ = nullptr;
+};
+
+}  // namespace redislock::engine

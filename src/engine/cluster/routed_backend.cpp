@@ -1,0 +1,323 @@
+#include "engine/cluster/routed_backend.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "engine/connections/server_subscription.hpp"
+#include "types/hash_slot.hpp"
+#include "wire/key_slot.hpp"
+
+namespace redislock::engine {
+namespace {
+
+constexpr nanos shortest_refusal_pause = 5 * millisecond;  // before a refused request is sent again
+constexpr nanos longest_refusal_pause = 200 * millisecond;
+constexpr nanos read_time = 2 * millisecond;        // to read the replies that have arrived
+constexpr nanos failed_for = 2 * second;            // how long a server that has failed is asked last
+constexpr nanos replicas_missing_for = 5 * second;  // after a failover
+
+}  // namespace
+
+result<std::unique_ptr<backend>> routed_backend::make(engine::loop& loop, wire::options settings,
+                                                      std::shared_ptr<engine::outage> outage) {
+    auto common = make_endpoint(std::move(settings), std::move(outage));
+    if (!common) return std::move(common.error());
+    auto made = std::unique_ptr<routed_backend>(new routed_backend(loop, std::move(*common)));
+    for (const auto& address : made->common_.settings.servers) {
+        if (made->common_.settings.deployment != wire::deployment::sentinel) {
+            made->nodes_.at(address);
+            continue;
+        }
+        auto sentinel = made->sentinels_.add(address);
+        if (!sentinel) return std::move(sentinel.error());
+    }
+    if (made->common_.settings.deployment == wire::deployment::cluster)
+        made->slots_.assign(slot_count, nullptr);
+    else if (!made->can_fail_over()) made->master_ = &made->nodes_[0];
+    return std::unique_ptr<backend>(std::move(made));
+}
+
+routed_backend::routed_backend(engine::loop& loop, endpoint common)
+    : loop_(loop),
+      common_(std::move(common)),
+      nodes_(loop, common_, *this),
+      sentinels_(loop, common_.settings, nodes_, *this),
+      discovery_(loop, *this, common_.settings.service) {}
+
+// ---- Servers
+
+node* routed_backend::random_master() {
+    std::vector<node*> found;
+    for (const bool failed : {false, true}) {
+        for (node& each : nodes_) {
+            if (each.is_master && failed_recently(each) == failed) found.push_back(&each);
+        }
+        if (!found.empty()) return found[loop_.random().below(found.size())];
+    }
+    return master_;
+}
+
+bool routed_backend::failed_recently(const node& server) const noexcept {
+    return server.failed_at != 0 && loop_.now() - server.failed_at < failed_for;
+}
+
+bool routed_backend::failed_over_recently() const noexcept {
+    return loop_.now() - failed_over_at_ < replicas_missing_for;
+}
+
+std::vector<backend*> routed_backend::masters() {
+    std::vector<backend*> found;
+    for (node& each : nodes_) {
+        if (each.is_master || &each == master_) found.push_back(&each.server);
+    }
+    return found;
+}
+
+std::vector<backend*> routed_backend::replicas() {
+    std::vector<backend*> found;
+    for (node& each : nodes_) {
+        if (!each.is_master && &each != master_) continue;
+        for (node* replica : each.replicas) found.push_back(&replica->server);
+    }
+    return found;
+}
+
+const backend* routed_backend::server_of(std::string_view key) {
+    apply_failovers();
+    const node* found = find(key);
+    return found == nullptr ? nullptr : &found->server;
+}
+
+// If the server is not known yet, any of them will do: it refuses the request and names the right one.
+std::unique_ptr<channel> routed_backend::make_exclusive(std::string_view key) {
+    node* found = find(key);
+    if (found == nullptr) found = &nodes_[0];
+    return found->server.make_exclusive(key);
+}
+
+std::unique_ptr<subscription> routed_backend::subscribe(std::string topic, engine::subscriber& receiver) {
+    // The nodes of a cluster pass messages on to each other.
+    const auto choose_server = [this]() -> endpoint* {
+        node* found = random_master();
+        if (found == nullptr) discovery_.start();
+        return found == nullptr ? nullptr : &found->server.endpoint();
+    };
+    return std::make_unique<server_subscription>(loop_, choose_server, std::vector{std::move(topic)},
+                                                 receiver);
+}
+
+// ---- Requests
+
+result<node*> routed_backend::choose(const pending_request& request) {
+    if (slots_.empty()) return master_;
+    auto slot = wire::key_slot(request.batch.commands);
+    if (!slot) return std::move(slot.error());
+    return *slot ? slots_[**slot] : random_master();
+}
+
+channel& routed_backend::channel_for(const pending_request& request, node& target) noexcept {
+    if (request.options.acks > 0) return target.server.replicated();
+    return target.server.shared();
+}
+
+void routed_backend::pass(request_ptr request, node& target) {
+    channel& chosen = channel_for(*request, target);
+    request->routing.channel = &chosen;
+    chosen.send(std::move(request));
+}
+
+void routed_backend::send(request_ptr request) {
+    apply_failovers();
+    const auto target = choose(*request);
+    if (!target) {
+        request->fail(target.error());
+    } else if (*target != nullptr) {
+        pass(std::move(request), **target);
+    } else {
+        request->routing.channel = nullptr;
+        waiting_.push_back(std::move(request));
+        discovery_.start();
+    }
+}
+
+// If the slot has moved, `earlier` may still run on the old server before the keys are moved, or on the new
+// one. So both get `request`.
+void routed_backend::send_after(request_ptr request, const pending_request& earlier) {
+    const auto target = choose(*request);
+    if (!target || *target == nullptr) {
+        send(std::move(request));
+        return;
+    }
+    for (std::size_t next = 0; next < nodes_.size();) {  // by index, because a reply can add a node
+        node& other = nodes_[next++];
+        if (&other == *target) continue;
+        other.server.shared().send_copy_after(*request, earlier);
+        other.server.replicated().send_copy_after(*request, earlier);
+    }
+    channel& chosen = channel_for(earlier, **target);
+    request->routing.channel = &chosen;
+    chosen.send_after(std::move(request), earlier);
+}
+
+void routed_backend::abandon(pending_request& request, bool timed_out) {
+    if (request.routing.channel != nullptr) {
+        request.routing.channel->abandon(request, timed_out);
+        return;
+    }
+    request.listener = nullptr;
+    const auto is_abandoned = [&](const request_ptr& each) { return each.get() == &request; };
+    std::erase_if(waiting_, is_abandoned);
+    std::erase_if(delayed_, [&](const delayed_request& each) { return is_abandoned(each.request); });
+}
+
+std::string routed_backend::condition(const pending_request& request) const {
+    if (request.routing.channel != nullptr) return request.routing.channel->condition(request);
+    std::string reason = discovery_.last_error();
+    if (reason.empty() && has_slots() && request.routing.refusals > 1)
+        reason = "the nodes refuse the request, for example because its slot is being moved";
+    return "looking for the server that has the key, on " + name() +
+           (reason.empty() ? "" : " (" + reason + ")");
+}
+
+// If the server of the request is not known, all those that could name it must be down.
+std::string_view routed_backend::connect_failure(const pending_request& request) {
+    if (request.routing.channel != nullptr) return request.routing.channel->connect_failure(request);
+    std::vector<server_backend*> sources = sentinels();
+    if (sources.empty()) {
+        for (node& each : nodes_) sources.push_back(&each.server);
+    }
+    const auto is_up = [&](server_backend* each) { return each->shared().connect_failure(request).empty(); };
+    if (std::any_of(sources.begin(), sources.end(), is_up)) return {};
+    return sources.front()->shared().connect_failure(request);
+}
+
+// ---- Refusals
+
+void routed_backend::on_cluster_detected() {
+    if (can_fail_over()) return;
+    slots_.assign(slot_count, nullptr);
+    for (auto& each : std::exchange(master_, nullptr)->server.take_queued()) send(std::move(each));
+    discovery_.start();
+}
+
+void routed_backend::on_refusal(endpoint& server, const wire::refusal& refusal) {
+    if (refusal.kind == wire::refusal::kind::moved && sentinels_.empty()) {
+        on_cluster_detected();
+        node& target = nodes_.named_by(server, refusal.address);
+        target.is_master = true;
+        slots_[refusal.slot] = &target;
+        moved_.push_back(refusal.slot);
+        node* const old_master = nodes_.find(server);
+        if (contains(old_master->replicas, &target)) replace_master(*old_master, target);
+    }
+    if (can_fail_over() && refusal.kind != wire::refusal::kind::ask) discovery_.start();
+}
+
+bool routed_backend::resend(endpoint& server, request_ptr& request, const wire::refusal& refusal) {
+    if (!can_fail_over()) return false;
+    request->routing.channel = nullptr;
+    if (request->routing.refusals < 20) ++request->routing.refusals;
+    // If two servers name each other, the slot is being moved.
+    const bool moved_twice =
+        std::exchange(request->routing.moved, refusal.kind == wire::refusal::kind::moved);
+    if (refusal.kind == wire::refusal::kind::moved && !moved_twice) {
+        send(std::move(request));
+    } else if (refusal.kind == wire::refusal::kind::ask && request->batch.commands.count() == 1) {
+        request->batch.add_asking();
+        request->routing.asking = true;
+        pass(std::move(request), nodes_.named_by(server, refusal.address));
+    } else {
+        delay(std::move(request));
+    }
+    return true;
+}
+
+void routed_backend::delay(request_ptr request) {
+    const nanos at =
+        loop_.now() + loop_.backoff(request->routing.refusals, shortest_refusal_pause, longest_refusal_pause);
+    delayed_.push_back({at, std::move(request)});
+    wake_at(at);
+}
+
+void routed_backend::wake_at(nanos at) {
+    if (!armed() || this->at() > at) loop_.timers().arm(*this, at);
+}
+
+// After a failover, the replica has all slots of its master.
+void routed_backend::replace_master(node& old_master, node& successor) {
+    std::replace(slots_.begin(), slots_.end(), &old_master, &successor);
+    successor.is_master = true;
+    successor.promoted_at = loop_.now();
+    successor.server.endpoint().ever_connected = true;
+    ignore_replies_of(old_master, successor);
+}
+
+void routed_backend::on_promoted(server_backend& successor) {
+    node* const promoted = nodes_.find(successor.endpoint());
+    for (node& each : nodes_) {
+        if (each.is_master && contains(each.replicas, promoted)) replace_master(each, *promoted);
+    }
+    send_queued_again();
+}
+
+// Waits briefly, so that replies that the old master sent before the failover are still read and accepted.
+void routed_backend::ignore_replies_of(node& old_master, node& successor) {
+    record_failover(old_master, successor);
+    old_master.is_master = false;
+    demoted_.push_back(&old_master);
+    wake_at(loop_.now() + read_time);
+}
+
+void routed_backend::record_failover(node& old_master, node& successor) {
+    ++failovers_;
+    failed_over_at_ = loop_.now();
+    add_failover(old_master.address, successor.address, known_failover_);
+    loop_.log(log_level::info, successor.server.name() + " replaces the master " + old_master.server.name());
+}
+
+// Other event loops of this process have noticed them.
+void routed_backend::apply_failovers() {
+    const failover* const newest = last_failover();
+    if (newest == known_failover_) return;
+    std::vector<const failover*> added;
+    for (const auto* each = newest; each != known_failover_; each = each->previous) added.push_back(each);
+    for (; can_fail_over() && !added.empty(); added.pop_back()) {
+        const auto replaced = std::find_if(nodes_.begin(), nodes_.end(), [&](const node& each) {
+            return (each.is_master || &each == master_) && each.address == added.back()->old_master;
+        });
+        if (replaced == nodes_.end()) continue;
+        node& old_master = *replaced;
+        node& successor = nodes_.at(added.back()->successor);
+        if (slots_.empty()) switch_master(successor);
+        else replace_master(old_master, successor);
+    }
+    known_failover_ = newest;
+    send_queued_again();
+}
+
+void routed_backend::on_timer() {
+    const nanos now = loop_.now();
+    for (node* each : std::exchange(demoted_, {})) {
+        if (!each->is_master) each->server.distrust_connections();
+    }
+    for (auto& each : std::exchange(delayed_, {})) {
+        if (each.at > now) {
+            wake_at(each.at);
+            delayed_.push_back(std::move(each));
+        } else if (each.request->options.expires_at > now) {
+            send(std::move(each.request));
+        }
+    }
+}
+
+void routed_backend::on_unavailable(endpoint& server) {
+    if (!can_fail_over()) return;
+    node* failed = nodes_.find(server);
+    failed->failed_at = loop_.now();
+    discovery_.start();
+    if (failed->is_master || failed == master_) return;
+    if (random_master() != nullptr) failed->server.shared().stop_trying();  // it may have gone for ever
+    for (auto& each : failed->server.take_queued()) send(std::move(each));
+}
+
+}  // namespace redislock::engine

@@ -1,0 +1,55 @@
+#include "engine/connections/liveness_check.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "engine/operations/router.hpp"
+
+namespace redislock::engine {
+
+void liveness_check::start() {
+    if (endpoint_.router != nullptr) endpoint_.router->on_unavailable(endpoint_);
+    if (connection_) return;
+    connection_ =
+        std::make_unique<connection>(loop_, endpoint_, static_cast<connection_owner&>(*this), false);
+}
+
+void liveness_check::on_ready(connection& connection) {
+    auto request = loop_.requests().take();
+    request->batch.policy = resend::read;
+    // Not PING: after CLIENT PAUSE WRITE, a server answers PING, but neither changes nor scripts.
+    request->batch.commands.add("EVAL", "return 1", 0);
+    connection.enqueue(std::move(request), loop_.now());
+    connection.retire(endpoint_.settings.timeout);  // closes it after the reply
+    connection.flush();
+}
+
+void liveness_check::on_replies(connection& /*connection*/, request_ptr request) {
+    const wire::reply& reply = request->replies.front();
+    if (reply.failed_with("BUSY") || wire::read_refusal(reply)) return;  // it may refuse CLIENT KILL, too
+    close_lost_connections();
+    if (!shared_.has_connection() && connection_->trusted()) shared_.use(std::move(connection_));
+}
+
+void liveness_check::on_lost(connection& /*connection*/, const error& /*reason*/,
+                             std::deque<request_ptr> /*unanswered*/) {
+    loop_.dispose(std::move(connection_));
+}
+
+// Also closes connections that have been idle since before the loss: the same device may have forgotten them.
+void liveness_check::close_lost_connections() {
+    const error reason{errc::connection_failed, "the server answers only on new connections"};
+    auto open = endpoint_.open;  // a copy, because closing a connection removes it
+    std::erase(open, connection_.get());
+    nanos lost_since = std::exchange(endpoint_.abandoned_since, 0);
+    for (connection* each : open) {
+        if (!each->is_silent()) continue;
+        lost_since = std::max(lost_since, each->unanswered_since());
+        each->close(reason);
+    }
+    for (connection* each : open) {
+        if (each->ready() && each->empty() && each->last_active_at() <= lost_since) each->close(reason);
+    }
+}
+
+}  // namespace redislock::engine

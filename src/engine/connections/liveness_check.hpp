@@ -1,0 +1,40 @@
+// Tells lost connections from a busy server.
+//
+// Firewalls and load balancers forget idle connections and then drop their packets, while new connections
+// work. So if replies are missing, this opens a new connection and calls a script. If the server answers, the
+// silent connections are closed, as if they had been reset. A busy server does not answer, and gets no
+// further load.
+#pragma once
+
+#include <deque>
+#include <memory>
+
+#include "engine/connections/connection.hpp"
+#include "engine/connections/shared_channel.hpp"
+#include "engine/loop/loop.hpp"
+
+namespace redislock::engine {
+
+class liveness_check : private connection_owner {
+public:
+    /// `shared` uses the new connection if its own was lost.
+    liveness_check(engine::loop& loop, endpoint& endpoint, shared_channel& shared) noexcept
+        : loop_(loop), endpoint_(endpoint), shared_(shared) {}
+    virtual ~liveness_check() = default;
+
+    /// Does nothing if a check is in progress.
+    void start();
+
+private:
+    void on_ready(connection& connection) override;
+    void on_replies(connection& connection, request_ptr request) override;
+    void on_lost(connection& connection, const error& reason, std::deque<request_ptr> unanswered) override;
+    void close_lost_connections();
+
+    engine::loop& loop_;
+    endpoint& endpoint_;
+    shared_channel& shared_;
+    std::unique_ptr<connection> connection_;
+};
+
+}  // namespace redislock::engine

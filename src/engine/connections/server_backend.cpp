@@ -1,0 +1,78 @@
+#include "engine/connections/server_backend.hpp"
+
+#include "engine/connections/server_subscription.hpp"
+#include "wire/server_error.hpp"
+
+namespace redislock::engine {
+namespace {
+
+constexpr nanos lost_after = 250 * millisecond;  // before a server that holds no slots counts as lost
+
+}  // namespace
+
+bool endpoint::seems_unusable(const error& reason) const noexcept {
+    return !ever_connected && (!wire::is_full(reason.message) || open.empty());
+}
+
+result<endpoint> make_endpoint(wire::options settings, std::shared_ptr<engine::outage> outage) {
+    endpoint endpoint;
+    if (settings.scheme == wire::scheme::tls) {
+        auto tls = wire::tls_context::make(settings);
+        if (!tls) return tls.error();
+        endpoint.tls = std::move(*tls);
+    }
+    endpoint.settings = std::move(settings);
+    endpoint.outage = std::move(outage);
+    return endpoint;
+}
+
+result<std::unique_ptr<server_backend>> server_backend::make(engine::loop& loop, wire::options settings,
+                                                             std::shared_ptr<engine::outage> outage) {
+    auto endpoint = make_endpoint(std::move(settings), std::move(outage));
+    if (!endpoint) return std::move(endpoint.error());
+    return std::make_unique<server_backend>(loop, std::move(*endpoint));
+}
+
+server_backend::server_backend(engine::loop& loop, engine::endpoint endpoint)
+    : loop_(loop),
+      endpoint_(std::move(endpoint)),
+      shared_(loop, endpoint_),
+      replicated_(loop, endpoint_),
+      liveness_(loop, endpoint_, shared_) {
+    endpoint_.liveness = &liveness_;
+    if (endpoint_.settings.fail_fast) endpoint_.shared = &shared_;
+}
+
+std::unique_ptr<channel> server_backend::make_exclusive(std::string_view /*key*/) {
+    return std::make_unique<exclusive_channel>(loop_, endpoint_);
+}
+
+std::unique_ptr<subscription> server_backend::subscribe(std::string channel, subscriber& subscriber) {
+    return subscribe(std::vector{std::move(channel)}, subscriber);
+}
+
+std::unique_ptr<subscription> server_backend::subscribe(std::vector<std::string> channels,
+                                                        subscriber& subscriber) {
+    return std::make_unique<server_subscription>(
+        loop_, [this] { return &endpoint_; }, std::move(channels), subscriber);
+}
+
+std::deque<request_ptr> server_backend::take_queued() {
+    auto queued = shared_.take_queued();
+    for (auto& each : replicated_.take_queued()) queued.push_back(std::move(each));
+    return queued;
+}
+
+void server_backend::distrust_connections() {
+    for (connection* each : endpoint_.open) each->distrust();
+}
+
+void server_backend::close_silent_connections() {
+    const nanos now = loop_.now();
+    for (connection* each : endpoint_.open) {
+        const nanos since = each->unanswered_since();
+        if (since != never && now - since > lost_after) each->distrust();
+    }
+}
+
+}  // namespace redislock::engine

@@ -1,0 +1,382 @@
+#include "engine/connections/shared_channel.hpp"
+
+#include <algorithm>
+
+#include "engine/operations/router.hpp"
+
+namespace redislock::engine {
+namespace {
+
+constexpr std::size_t early_flush_size = 32;  // requests; 64 tasks need half as many writes as with 16
+constexpr nanos max_reply_delay = 100 * millisecond;  // before a connection counts as unresponsive
+constexpr nanos busy_pause = 50 * millisecond;        // before a refused cleanup request is sent again
+
+error unanswered_error(const error& reason) {
+    return outcome_unknown_error("after the request was written but before the reply arrived (" +
+                                 reason.message + ")");
+}
+
+}  // namespace
+
+shared_channel::shared_channel(engine::loop& loop, endpoint& endpoint, bool needs_wait)
+    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait), not_ready_(loop, *this) {}
+
+shared_channel::~shared_channel() { loop_.forget(*this); }
+
+void shared_channel::send(request_ptr request) {
+    pending_.push_back(std::move(request));
+    // If there is much to send, the first requests are written while others are still being prepared.
+    // Otherwise the server would be idle meanwhile.
+    if (pending_.size() >= early_flush_size && is_ready()) flush();
+    else loop_.mark_dirty(*this);
+}
+
+// If the connection of `earlier` has been replaced, `earlier` may arrive after the requests on the new one.
+// So a copy of `request` is sent on the old connection, too.
+void shared_channel::send_after(request_ptr request, const pending_request& earlier) {
+    if (!connection_ || earlier.delivery.sent_on != connection_->id()) send_copy_after(*request, earlier);
+    send(std::move(request));
+}
+
+void shared_channel::send_copy_after(const pending_request& request, const pending_request& earlier) {
+    const auto is_carrier = [&](const std::unique_ptr<connection>& each) {
+        return earlier.delivery.in_flight && each && each->id() == earlier.delivery.sent_on && each->ready();
+    };
+    const auto old_connection = std::find_if(retired_.begin(), retired_.end(), is_carrier);
+    connection* carrier = nullptr;
+    if (old_connection != retired_.end()) carrier = old_connection->get();
+    else if (is_carrier(connection_)) carrier = connection_.get();
+    if (carrier == nullptr) return;
+    auto copy = loop_.requests().take();
+    copy->batch = request.batch;
+    copy->options.expires_at = request.options.expires_at;
+    carrier->enqueue(std::move(copy), loop_.now());
+    carrier->flush();
+}
+
+void shared_channel::flush_retired() {
+    std::vector<connection*> congested;  // a separate list, because a failed flush changes retired_
+    for (const auto& each : retired_) {
+        if (each->congested()) congested.push_back(each.get());
+    }
+    for (connection* each : congested) each->flush();
+}
+
+void shared_channel::flush() {
+    flush_retired();
+    if (!needs_connection() || !prepare_connection()) return;
+    // The requests in flight may have to be repeated, too (after NOSCRIPT). New requests must not overtake
+    // them, so wait for their replies.
+    if (!resend_queue_.empty() && !connection_->empty()) return;
+    kill_lost_clients();
+    send_unknown_scripts();
+    const nanos now = loop_.now();
+    for (auto* queue : {&resend_queue_, &pending_}) {
+        while (!queue->empty()) {
+            connection_->enqueue(std::move(queue->front()), now);
+            queue->pop_front();
+        }
+    }
+    connection_->flush();
+}
+
+// Another connection (replaced or exclusive) can be lost while this one is in use. The server must not run
+// requests of the lost one after those sent from now on, so the lost one is killed first. If there is no
+// current connection, the next handshake does this.
+void shared_channel::kill_lost_clients() {
+    if (endpoint_.lost.empty()) return;
+    auto kills = loop_.requests().take();
+    kills->batch.policy = resend::read;  // so it is sent again if this connection is lost, too
+    for (const auto& each : endpoint_.lost) wire::add_kill(kills->batch.commands, each);
+    endpoint_.lost.clear();
+    ++loop_.unkilled_connections;  // nobody reads the replies
+    connection_->enqueue(std::move(kills), loop_.now());
+}
+
+// After SCRIPT FLUSH, thousands of requests in flight may have to be repeated. Only the first one for each
+// script sends its source. When the others arrive behind it, the server knows the script again.
+void shared_channel::send_unknown_scripts() {
+    std::vector<const script*> sent;
+    for (const auto& each : resend_queue_) {
+        const script* script = each->batch.fallback;
+        if (!each->delivery.unknown_script || script == nullptr) continue;
+        if (std::find(sent.begin(), sent.end(), script) != sent.end()) continue;
+        loop_.log(log_level::debug,
+                  "the server did not know script '" + std::string(script->name) + "': sending its source");
+        sent.push_back(script);
+        each->batch.use_eval();
+    }
+}
+
+// Returns true if requests can be sent now. Otherwise starts or continues connecting.
+bool shared_channel::prepare_connection() {
+    if (connection_) connection_->probe_if_idle();
+    if (!connection_) {
+        schedule_reconnect();
+        return false;
+    }
+    return connection_->ready() && !connection_->congested();
+}
+
+void shared_channel::connect() {
+    cancel();
+    attempt_began_at_ = loop_.now();
+    connection_ =
+        std::make_unique<connection>(loop_, endpoint_, static_cast<connection_owner&>(*this), false);
+    if (endpoint_.shared != nullptr) endpoint_.shared->keep_trying();
+}
+
+void shared_channel::use(std::unique_ptr<connection> connection) {
+    cancel();
+    connection_ = std::move(connection);
+    connection_->hand_over(*this);
+    on_ready(*connection_);
+}
+
+void shared_channel::schedule_reconnect() {
+    drop_expired();
+    if (!needs_connection() || connection_ || armed()) return;
+    const auto failures = std::max(losses_, failovers_);
+    if (failures <= 1) connect();
+    else loop_.timers().arm(*this, loop_.now() + loop_.reconnect_backoff(failures - 2));
+}
+
+void shared_channel::on_timer() {
+    if (is_late()) connect_failure_.clear();
+    repeat_refused_cleanups();
+    drop_expired();
+    if (needs_connection() && !connection_) connect();
+}
+
+void shared_channel::repeat_refused_cleanups() {
+    if (refused_cleanups_.empty()) return;
+    for (auto& each : std::exchange(refused_cleanups_, {})) resend_queue_.push_back(std::move(each));
+    loop_.mark_dirty(*this);
+}
+
+void shared_channel::on_ready(connection& /*connection*/) {
+    stop_trying();
+    repeat_refused_cleanups();
+    loop_.mark_dirty(*this);
+}
+
+void shared_channel::on_replies(connection& connection, request_ptr request) {
+    // `flush` may be waiting for this reply, whatever happens to its request.
+    if (!has_nothing_to_send()) loop_.mark_dirty(*this);
+    if (request->routing.asking) {
+        request->replies.erase(request->replies.begin());
+        request->batch.remove_asking();
+        request->routing.asking = false;
+    }
+    const auto& replies = request->replies;
+    const bool failed = std::any_of(replies.begin(), replies.end(),
+                                    [](const wire::reply& each) { return each.is_failure(); });
+    if (failed && handle_failures(connection, request)) return;
+    if (request->is_unfinished() && !request->delivery.abandoned) {
+        repeat(std::move(request));
+        return;
+    }
+    if (request->batch.check && request->is_refused_by(*request->batch.check) &&
+        !request->delivery.abandoned) {
+        not_ready_.add(std::move(request));
+        return;
+    }
+    if (!connection.trusted() && !request->delivery.abandoned) {
+        std::deque<request_ptr> unanswered;
+        request->replies.clear();
+        unanswered.push_back(std::move(request));
+        handle_unanswered(std::move(unanswered),
+                          {errc::connection_failed, "the server is no longer the master"});
+        endpoint_.router->on_unavailable(endpoint_);
+        return;
+    }
+    // Without a listener, the request was abandoned and may have been rejected, too.
+    if (request->listener != nullptr)
+        endpoint_.outage->end(loop_, endpoint_.settings, request->batch.policy, false);
+    losses_ = 0;
+    if (request->batch.policy != resend::read) failovers_ = 0;  // a replica answers reads, too
+    request->finish();
+}
+
+// Returns true if the request will be sent again.
+bool shared_channel::handle_failures(connection& connection, request_ptr& request) {
+    const auto& replies = request->replies;
+    // Several commands are not atomic: the server may have applied the first one and refused another.
+    const bool applied = request->batch.policy == resend::never && !replies.front().is_failure();
+    const auto refusal = applied ? std::nullopt : find_refusal(replies, endpoint_.router);
+    if (refusal && !request->delivery.abandoned && !request->options.stays_on_server) {
+        request->replies.clear();
+        if (endpoint_.router != nullptr) {
+            endpoint_.router->on_refusal(endpoint_, *refusal);
+            if (endpoint_.router->resend(endpoint_, request, *refusal)) return true;
+        }
+        last_error_ = refusal->text;
+        endpoint_.outage->begin_rejected(loop_, endpoint_.settings, last_error_);
+        resend_queue_.push_back(std::move(request));
+        if (!connection.retired()) ++failovers_;
+        replace(connection);
+        return true;
+    }
+    const auto failed_with = [&](std::string_view code) {
+        return std::any_of(replies.begin(), replies.end(),
+                           [&](const wire::reply& each) { return each.failed_with(code); });
+    };
+    if (failed_with("NOSCRIPT") && request->batch.fallback != nullptr && !request->delivery.abandoned) {
+        request->replies.clear();
+        // After a second NOSCRIPT, this request contains the script itself: either the request that contained
+        // it was refused, or somebody has deleted the scripts again.
+        if (std::exchange(request->delivery.unknown_script, true)) request->batch.use_eval();
+        resend_queue_.push_back(std::move(request));
+        loop_.mark_dirty(*this);
+        return true;
+    }
+    // Nobody waits for a cleanup request, so nobody else would repeat it.
+    if (failed_with("BUSY") && request->options.cleanup && !request->delivery.abandoned) {
+        request->replies.clear();
+        refused_cleanups_.push_back(std::move(request));
+        if (!armed()) loop_.timers().arm(*this, loop_.now() + busy_pause);
+        return true;
+    }
+    return false;
+}
+
+// The server has applied nothing, so this may be done whatever the resend policy is. Other requests can run
+// in between.
+void shared_channel::repeat(request_ptr request) {
+    request->replies.clear();
+    request->delivery.in_flight = false;
+    pending_.push_back(std::move(request));
+    loop_.mark_dirty(*this);
+}
+
+// New requests use a new connection. The old one remains until its replies have arrived.
+void shared_channel::replace(connection& connection) {
+    if (&connection == connection_.get()) {
+        connection.retire(endpoint_.settings.timeout);
+        retired_.push_back(std::move(connection_));
+    }
+    loop_.mark_dirty(*this);
+}
+
+std::unique_ptr<connection> shared_channel::remove(connection& connection) {
+    if (&connection == connection_.get()) return std::move(connection_);
+    const auto found = std::find_if(retired_.begin(), retired_.end(),
+                                    [&](const auto& each) { return each.get() == &connection; });
+    auto removed = std::move(*found);
+    retired_.erase(found);
+    return removed;
+}
+
+void shared_channel::on_lost(connection& connection, const error& reason,
+                             std::deque<request_ptr> unanswered) {
+    const bool is_current = &connection == connection_.get();
+    if (is_current && keeps_trying_) on_failed_attempt(reason);
+    loop_.dispose(remove(connection));
+    handle_unanswered(std::move(unanswered), reason);
+    if (endpoint_.router != nullptr) endpoint_.router->on_unavailable(endpoint_);
+    if (!is_current) {
+        if (!has_nothing_to_send()) loop_.mark_dirty(*this);
+        return;
+    }
+    ++losses_;
+    last_error_ = reason.message;
+    const bool permanent = endpoint_.seems_unusable(reason) || reason.code == errc::authentication ||
+                           reason.code == errc::no_permission || reason.code == errc::configuration ||
+                           reason.code == errc::protocol;
+    if (permanent) fail_pending(reason);
+    loop_.mark_dirty(*this);
+}
+
+// Requests that may be repeated are queued in their old order. The others fail with an unknown outcome.
+void shared_channel::handle_unanswered(std::deque<request_ptr> unanswered, const error& reason) {
+    std::size_t repeated = 0;
+    for (auto& each : unanswered) {
+        each->delivery.in_flight = false;
+        if (each->delivery.abandoned) continue;
+        each->delivery.in_doubt = true;
+        if (each->batch.policy == resend::never) {
+            each->fail(unanswered_error(reason));
+        } else {
+            resend_queue_.push_back(std::move(each));
+            ++repeated;
+        }
+    }
+    if (repeated > 0)
+        loop_.log(log_level::debug,
+                  "repeating " + std::to_string(repeated) + " requests of the lost connection");
+}
+
+std::deque<request_ptr> shared_channel::take_queued() {
+    std::deque<request_ptr> taken = not_ready_.take();
+    for (auto* queue : {&resend_queue_, &pending_}) {
+        for (auto& each : std::exchange(*queue, {})) {
+            auto& target = each->options.stays_on_server ? *queue : taken;
+            target.push_back(std::move(each));
+        }
+    }
+    return taken;
+}
+
+void shared_channel::fail_pending(const error& reason) {
+    for (auto* queue : {&resend_queue_, &pending_}) {
+        for (auto& each : std::exchange(*queue, {})) {
+            const bool unknown = each->delivery.in_doubt && each->is_change();
+            each->fail(unknown ? unanswered_error(reason) : reason);
+        }
+    }
+    if (!keeps_trying_) losses_ = failovers_ = 0;
+}
+
+void shared_channel::drop_expired() {
+    const nanos now = loop_.now();
+    for (auto* queue : {&resend_queue_, &pending_}) {
+        std::erase_if(*queue, [now](const request_ptr& each) { return each->options.expires_at <= now; });
+    }
+}
+
+void shared_channel::abandon(pending_request& request, bool timed_out) {
+    request.listener = nullptr;
+    if (request.delivery.in_flight) {
+        request.delivery.abandoned = true;
+    } else {
+        for (auto* queue : {&resend_queue_, &pending_}) {
+            std::erase_if(*queue, [&](const request_ptr& each) { return each.get() == &request; });
+        }
+        not_ready_.remove(request);
+    }
+    replace_if_unresponsive(timed_out);
+}
+
+// A cancelled caller may have stopped for any reason, so the connection gets more time than after a timeout.
+// But it must be replaced eventually, because all callers may use asyncio.timeout, which cancels them.
+void shared_channel::replace_if_unresponsive(bool timed_out) {
+    if (!is_ready()) return;
+    // The oldest request counts. Otherwise new requests would keep a dead connection in use.
+    const nanos unanswered_since = connection_->unanswered_since();
+    if (unanswered_since == never) return;
+    const nanos max_silence =
+        timed_out ? max_reply_delay : std::max(max_reply_delay, endpoint_.settings.timeout);
+    if (loop_.now() - std::max(connection_->last_reply_at(), unanswered_since) < max_silence) return;
+    endpoint_.outage->begin(
+        loop_, outage::failure::all,
+        endpoint_.settings.redacted() + " has stopped responding: opening another connection");
+    replace(*connection_);
+}
+
+std::string shared_channel::condition(const pending_request& request) const {
+    if (not_ready_.contains(request)) {
+        const std::string_view effect = request.delivery.in_doubt ? "" : "; nothing was applied";
+        return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for +
+               std::string(effect);
+    }
+    const bool ready = is_ready();
+    const bool reached = ready || failovers_ > 0;  // a server that is loading its data is reached, too
+    std::string text = (reached ? "waiting for " : "not connected to ") + endpoint_.settings.redacted();
+    std::string reason;
+    if (!ready) reason = last_error_.empty() && connection_ ? connection_->last_error() : last_error_;
+    else if (losses_ > 0 || failovers_ > 0) reason = last_error_;  // no request has succeeded since
+    if (!reason.empty()) text += " (" + reason + ")";
+    return text;
+}
+
+}  // namespace redislock::engine

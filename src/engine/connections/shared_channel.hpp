@@ -1,0 +1,89 @@
+// The connection that all operations of a reactor share. Requests are written together and answered in order.
+// Reconnects, repeats requests where that is safe, and replaces a connection that no longer responds.
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <vector>
+
+#include "engine/connections/check_wait.hpp"
+#include "engine/connections/connection.hpp"
+#include "engine/loop/loop.hpp"
+#include "engine/operations/channel.hpp"
+
+namespace redislock::engine {
+
+class shared_channel final : public channel, private flushable, private connection_owner, private timer {
+public:
+    /// With `needs_wait`, requests fail before they are sent if the server refuses the command WAIT.
+    shared_channel(engine::loop& loop, endpoint& endpoint, bool needs_wait = false);
+    ~shared_channel() override;
+
+    void send(request_ptr request) override;
+    void send_after(request_ptr request, const pending_request& earlier) override;
+    void abandon(pending_request& request, bool timed_out) override;
+    bool reusable() const noexcept override { return true; }
+    std::string condition(const pending_request& request) const override;
+    std::string_view connect_failure(const pending_request& request) override;
+
+    /// With `fail_fast`, any channel calls this when it opens a connection to this server. Then this one
+    /// tries to connect until it succeeds, even without requests.
+    void keep_trying();
+    void stop_trying();
+    bool has_connection() const noexcept { return connection_ != nullptr; }
+    /// Uses this connection from now on. Call this only if there is none.
+    void use(std::unique_ptr<connection> connection);
+    /// Removes and returns the requests that are not in flight and that other servers may get.
+    std::deque<request_ptr> take_queued();
+    /// Whether requests wait for a connection.
+    bool is_waiting() const noexcept { return !has_nothing_to_send() && !is_ready(); }
+    /// Sends a copy of `request` behind `earlier` if that was sent on one of these connections.
+    void send_copy_after(const pending_request& request, const pending_request& earlier);
+
+private:
+    bool needs_wait() const noexcept override { return needs_wait_; }
+    void flush() override;
+    void on_ready(connection& connection) override;
+    void on_replies(connection& connection, request_ptr request) override;
+    void on_lost(connection& connection, const error& reason, std::deque<request_ptr> unanswered) override;
+    void on_timer() override;
+
+    bool handle_failures(connection& connection, request_ptr& request);
+    void repeat(request_ptr request);
+    bool has_nothing_to_send() const noexcept { return resend_queue_.empty() && pending_.empty(); }
+    bool needs_connection() const noexcept { return keeps_trying_ || !has_nothing_to_send(); }
+    bool is_ready() const noexcept { return connection_ && connection_->ready(); }
+    bool is_late() const noexcept;
+    void on_failed_attempt(const error& reason);
+    bool prepare_connection();
+    void connect();
+    void schedule_reconnect();
+    void replace(connection& connection);
+    void replace_if_unresponsive(bool timed_out);
+    std::unique_ptr<connection> remove(connection& connection);
+    void handle_unanswered(std::deque<request_ptr> unanswered, const error& reason);
+    void fail_pending(const error& reason);
+    void drop_expired();
+    void flush_retired();
+    void kill_lost_clients();
+    void send_unknown_scripts();
+    void repeat_refused_cleanups();
+
+    engine::loop& loop_;
+    endpoint& endpoint_;
+    const bool needs_wait_;
+    std::deque<request_ptr> resend_queue_;       // to be sent again, before `pending_`
+    std::deque<request_ptr> pending_;            // not sent yet
+    std::vector<request_ptr> refused_cleanups_;  // refused by a busy server; sent again by the timer
+    check_wait not_ready_;                       // refused until a check passes
+    std::unique_ptr<connection> connection_;
+    std::vector<std::unique_ptr<connection>> retired_;
+    std::uint32_t losses_ = 0;     // connections lost in a row
+    std::uint32_t failovers_ = 0;  // connections replaced in a row because the server rejected changes
+    std::string last_error_;
+    bool keeps_trying_ = false;    // see `keep_trying`
+    std::string connect_failure_;  // why the last of these attempts has failed
+    nanos attempt_began_at_ = 0;
+};
+
+}  // namespace redislock::engine

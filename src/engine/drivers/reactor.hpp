@@ -1,0 +1,71 @@
+// Runs operations on one server in the thread of its caller. Starts no thread and blocks only in `wait`. Not
+// thread-safe; see thread_driver.hpp.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "engine/loop/loop.hpp"
+#include "engine/operations/channel.hpp"
+#include "engine/operations/connection_pool.hpp"
+#include "engine/operations/operation.hpp"
+
+namespace redislock::engine {
+
+/// Creates the backend for the reactor's loop.
+using backend_factory = std::function<result<std::unique_ptr<backend>>(loop&)>;
+
+class reactor {
+public:
+    static result<std::unique_ptr<reactor>> make(const backend_factory& factory,
+                                                 clock_source clock = monotonic_now);
+    ~reactor();
+
+    /// Starts an operation and runs it until its first wait. The next flush sends its requests.
+    void submit(std::shared_ptr<operation> operation);
+    /// Interrupts an operation. It finishes soon afterwards.
+    void cancel(operation& operation, errc reason = errc::cancelled);
+    void cancel_all(errc reason);
+
+    /// A descriptor for any event loop. If it is readable, call `pump`.
+    int fileno() const noexcept { return loop_.poller().fileno(); }
+    /// Resumes ready operations and sends their requests.
+    void flush();
+    /// Call this after `cancel_all`: flushes until every operation has finished and sent its cleanup
+    /// requests.
+    void drain();
+    /// Blocks until an event, a signal or the timeout. Other threads may call `submit` meanwhile, but no
+    /// other function.
+    void wait(nanos timeout) noexcept { loop_.wait(has_work() ? 0 : timeout); }
+    /// Handles the events collected by `wait`.
+    void turn();
+    /// Calls flush, wait, turn and flush. With a timeout of 0, it does not block.
+    void pump(nanos timeout);
+    bool has_work() const noexcept { return !loop_.ready().empty() || !finished_.empty(); }
+
+    /// The operations that have finished since the last call, in order.
+    std::vector<std::shared_ptr<operation>> take_finished() noexcept { return std::exchange(finished_, {}); }
+    std::size_t in_flight() const noexcept { return running_.size(); }
+    /// Whether a cleanup request, e.g. the release of a lock, is still unanswered.
+    bool has_pending_cleanup() const noexcept { return loop_.requests().cleanups() > 0; }
+
+    engine::loop& loop() noexcept { return loop_; }
+    backend& server() noexcept { return *backend_; }
+    connection_pool& connections() noexcept { return *connections_; }
+
+    void abandon_after_fork() noexcept { loop_.poller().abandon_after_fork(); }
+
+private:
+    explicit reactor(clock_source clock) : loop_(clock) {}
+    void finish(operation& operation);
+
+    mutable engine::loop loop_;
+    std::unique_ptr<backend> backend_;
+    std::unique_ptr<connection_pool> connections_;
+    std::vector<std::shared_ptr<operation>> running_;
+    std::vector<operation*> completed_;  // have ended; `finish` is called as soon as no coroutine runs
+    std::vector<std::shared_ptr<operation>> finished_;  // for take_finished
+};
+
+}  // namespace redislock::engine

@@ -1,0 +1,34 @@
+#include "engine/operations/acks.hpp"
+
+#include <algorithm>
+#include <string>
+
+#include "types/keys.hpp"
+
+namespace redislock::engine {
+
+void add_wait(pending_request& request, std::string_view key, std::uint32_t acks, nanos timeout) {
+    request.options.stays_on_server = true;
+    request.options.may_take = std::max(timeout, millisecond);  // WAIT with 0 would wait forever
+    request.batch.policy = resend::read;
+    if (!key.empty()) request.batch.commands.add("SET", side_key(key, "replicated"), 1, "PX", 1000);
+    request.batch.commands.add("WAIT", acks, request.options.may_take / millisecond);
+}
+
+result<done> check_acks(const wire::reply& first, const wire::reply& last, std::uint32_t acks) {
+    for (const auto* each : {&first, &last}) {
+        if (each->is_failure()) {
+            return {errc::not_replicated,
+                    "the master has applied the change, but refused to wait for replicas: " + each->text};
+        }
+    }
+    const std::int64_t confirmed = last.integer;
+    if (confirmed >= acks) return done{};
+    return {errc::not_replicated,
+            "the master has applied the change, but only " + std::to_string(confirmed) + " of " +
+                std::to_string(acks) +
+                " replicas have acknowledged it in time; repeating the call with the same "
+                "idempotency_key is safe"};
+}
+
+}  // namespace redislock::engine
