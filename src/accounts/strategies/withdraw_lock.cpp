@@ -6,8 +6,8 @@
 // for an idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
 #include <algorithm>
 
-#include "accounts/account_lock.hpp"
 #include "accounts/strategies/strategies.hpp"
+#include "accounts/strategies/support/account_lock.hpp"
 
 namespace redislock::accounts {
 namespace {

@@ -7,8 +7,8 @@
 // ledger, our general Lua code for balances: for example reserved money, and refusals that must be stored
 // for an idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
 #include "accounts/strategies/strategies.hpp"
-#include "accounts/watch_connection.hpp"
-#include "accounts/withdrawal.hpp"
+#include "accounts/strategies/support/watch_connection.hpp"
+#include "accounts/strategies/support/withdrawal.hpp"
 
 namespace redislock::accounts {
 namespace {

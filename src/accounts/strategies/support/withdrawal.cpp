@@ -1,4 +1,4 @@
-#include "accounts/withdrawal.hpp"
+#include "accounts/strategies/support/withdrawal.hpp"
 
 #include <utility>
 

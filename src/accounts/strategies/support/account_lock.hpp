@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "accounts/withdrawal.hpp"
+#include "accounts/strategies/support/withdrawal.hpp"
 #include "engine/operations/undo_guard.hpp"
 
 namespace redislock::accounts {

@@ -1,4 +1,4 @@
-#include "accounts/watch_connection.hpp"
+#include "accounts/strategies/support/watch_connection.hpp"
 
 #include <algorithm>
 #include <utility>

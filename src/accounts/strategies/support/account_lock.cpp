@@ -1,4 +1,4 @@
-#include "accounts/account_lock.hpp"
+#include "accounts/strategies/support/account_lock.hpp"
 
 #include <array>
 #include <concepts>
