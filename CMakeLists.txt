@@ -30,6 +30,7 @@ set(REDISLOCK_SANITIZE "" CACHE STRING "Sanitizers for -fsanitize=, e.g. address
 
 if(NOT PROJECT_IS_TOP_LEVEL)
   set_property(DIRECTORY PROPERTY EXCLUDE_FROM_ALL ON) # build only what the other project links
+  set_property(DIRECTORY PROPERTY INCLUDE_DIRECTORIES "") # its folders may contain another hiredis or Lua
 endif()
 
 list(APPEND CMAKE_MODULE_PATH "${CMAKE_CURRENT_SOURCE_DIR}/cmake")

@@ -21,11 +21,14 @@ else()
   set_source_files_properties(${lua_sources} PROPERTIES LANGUAGE CXX)
   add_library(redislock_lua_static STATIC ${lua_sources})
   target_compile_options(redislock_lua_static PRIVATE -w)
-  # Lua uses the keyword `register`, which C++17 removed. It also defines a macro `getline`, so <stdio.h>, which
-  # declares a function of that name, must be included first.
+  # Lua gets a namespace, because a program may link another version, too. The standard headers that it uses must be
+  # included before the namespace begins. Lua uses the keyword `register`, which C++17 removed.
+  string(REGEX REPLACE "([a-z]+) ?" "#include <\\1.h>\n" standard_headers
+    "ctype errno limits locale math setjmp stdarg stddef stdio stdlib string")
   set_target_properties(redislock_lua_static PROPERTIES CXX_STANDARD 14
     UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0
-    UNITY_BUILD_CODE_BEFORE_INCLUDE "#include <stdio.h>")
+    UNITY_BUILD_CODE_BEFORE_INCLUDE "${standard_headers}inline namespace redislock_lua {"
+    UNITY_BUILD_CODE_AFTER_INCLUDE "}")
   target_include_directories(redislock_lua SYSTEM INTERFACE "${source}")
   target_link_libraries(redislock_lua INTERFACE redislock_lua_static)
   list(APPEND redislock_libraries lua:lua:5.1.5)

@@ -40,7 +40,7 @@ endif()
 set_target_properties(redislock_core PROPERTIES OUTPUT_NAME _core
   LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/stage/redislock")
 if(NOT APPLE)
-  # Hide the symbols of hiredis, because hiredis-py may load another version into the same process.
+  # Hide the symbols of static libraries, because other modules may load other versions into the same process.
   target_link_options(redislock_core PRIVATE -Wl,--exclude-libs,ALL)
 endif()
 install(TARGETS redislock_core LIBRARY DESTINATION redislock COMPONENT redislock)

@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "types/result.hpp"
+#include "wire/hiredis_names.h"
 #include "wire/reply.hpp"
 
 struct redisReader;

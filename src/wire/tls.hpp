@@ -6,6 +6,7 @@
 #include <string>
 
 #include "types/result.hpp"
+#include "wire/hiredis_names.h"
 #include "wire/options.hpp"
 
 struct redisContext;

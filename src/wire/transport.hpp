@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "types/result.hpp"
+#include "wire/hiredis_names.h"
 #include "wire/options.hpp"
 #include "wire/reader.hpp"
 #include "wire/reply.hpp"

@@ -1,25 +1,66 @@
-"""examples/cpp and Python's callers use one account at the same time, and no money is lost.
+"""C++ programs can use redislock together with Python's callers, and with their own hiredis and Lua.
 
-The step `cpp_example` of .ci/run builds the program, and names it in REDISLOCK_TEST_CPP_EXAMPLE.
+The step `cpp_example` of .ci/run builds the programs, and names their folder in REDISLOCK_TEST_CPP_EXAMPLE.
 """
 
 import os
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
-from programs import LIMIT, start
+from programs import LIMIT, run, start
 
 from redislock import Client
 
-PROGRAM = os.environ.get("REDISLOCK_TEST_CPP_EXAMPLE")
+BUILDS = Path(os.environ.get("REDISLOCK_TEST_CPP_EXAMPLE", ""))
 STRATEGIES = ("lua", "lock", "watch")
 OPENING = 10**12
 
+pytestmark = [
+    pytest.mark.ci,
+    pytest.mark.skipif(not BUILDS.name, reason="needs the programs: bash .ci/run prepare tools cpp_example"),
+]
 
-@pytest.mark.ci
-@pytest.mark.skipif(not PROGRAM, reason="needs the program: bash .ci/run tools cpp_example")
-def test_cpp_and_python_share_an_account(start_server):
+
+def symbols(file, option):
+    lines = run(["nm", "--extern-only", "--demangle", option, file]).stdout
+    return set(re.findall(r"^[0-9a-f ]+ \w ([^@\n]+)", lines, re.MULTILINE))
+
+
+def defined_by(library):
+    found = symbols(BUILDS / f"bundled/redislock/libredislock_{library}.a", "--defined-only")
+    assert len(found) > 100
+    return {each for each in found if not each.startswith("DW.ref.")}  # the compiler's, for exceptions
+
+
+def test_program_can_use_its_own_hiredis_and_lua(start_server):
+    output = run([BUILDS / "bundled/own_libraries", urlsplit(start_server().url).path]).stdout
+    assert output.splitlines() == ["70", "70", "hiredis", "Lua 5.4"]
+
+
+@pytest.mark.parametrize("library", ["hiredis_static", "lua_static"])
+def test_all_symbols_of_bundled_library_are_renamed(library):
+    renamed = re.compile(r"(typeinfo (name )?for )?redislock_")
+    missed = [each for each in defined_by(library) if not renamed.match(each)]
+    assert not missed, f"see cmake/hiredis_names.txt and cmake/lua.cmake: {missed}"
+
+
+def test_types_of_hiredis_in_our_symbols_are_renamed():
+    missed = set(re.findall(r"\b(?:hi)?redis[A-Z]\w+", " ".join(defined_by("layers"))))
+    assert not missed, f"add these to cmake/hiredis_names.txt: {missed}"
+
+
+def test_libraries_of_the_system_can_replace_the_bundled_ones():
+    program = BUILDS / "system/withdraw"
+    assert {"redisReaderGetReply", "lua_pcall"} <= symbols(program, "--undefined-only")
+    assert run([program, f"memory://?timeout={LIMIT}"]).stdout == "paid 999, alice has 1\n"
+
+
+@pytest.mark.parametrize("libraries", ["bundled", "system"])
+def test_cpp_and_python_share_an_account(start_server, libraries):
     url = start_server(port=0).url
     stop = threading.Event()
 
@@ -31,7 +72,7 @@ def test_cpp_and_python_share_an_account(start_server):
 
     with Client(url, timeout=LIMIT) as client, ThreadPoolExecutor(3) as threads:
         client.init("alice", OPENING)
-        program = start([PROGRAM, f"{url}?timeout={LIMIT}"])
+        program = start([BUILDS / libraries / "withdraw", f"{url}?timeout={LIMIT}"])
         callers = [threads.submit(pay, each) for each in STRATEGIES]
         try:
             seen = set()  # until each strategy of both languages has withdrawn 50 times
