@@ -26,6 +26,7 @@ option(REDISLOCK_UNITY "Combine source files: faster full builds, slower increme
 option(REDISLOCK_SYSTEM_HIREDIS "Link the system's hiredis (1.2 or newer) instead of building 1.5.0" OFF)
 option(REDISLOCK_SYSTEM_LUA "Link the system's Lua 5.1 instead of building 5.1.5" OFF)
 option(REDISLOCK_USE_TLS "Support rediss:// if OpenSSL's headers are found" ON)
+option(REDISLOCK_HARDEN "Use a stack protector, _FORTIFY_SOURCE and full RELRO" ON)
 set(REDISLOCK_SANITIZE "" CACHE STRING "Sanitizers for -fsanitize=, e.g. address,undefined")
 
 if(NOT PROJECT_IS_TOP_LEVEL)
@@ -41,6 +42,9 @@ if(SKBUILD_STATE STREQUAL "sdist")
   return() # nothing to compile: an sdist only needs the downloaded sources, which pyproject.toml adds to it
 endif()
 include(cmake/settings.cmake)
+if(REDISLOCK_HARDEN AND NOT REDISLOCK_SANITIZE) # sanitizers have their own checks, with better reports
+  include(cmake/hardening.cmake)
+endif()
 include(cmake/hiredis.cmake)
 include(cmake/lua.cmake)
 include(cmake/layers.cmake)

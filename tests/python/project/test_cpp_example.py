@@ -3,6 +3,7 @@
 The step `cpp_example` of .ci/run builds the programs, and names their folder in REDISLOCK_TEST_CPP_EXAMPLE.
 """
 
+import json
 import os
 import re
 import threading
@@ -57,6 +58,13 @@ def test_libraries_of_the_system_can_replace_the_bundled_ones():
     program = BUILDS / "system/withdraw"
     assert {"redisReaderGetReply", "lua_pcall"} <= symbols(program, "--undefined-only")
     assert run([program, f"memory://?timeout={LIMIT}"]).stdout == "paid 999, alice has 1\n"
+
+
+@pytest.mark.parametrize("flag", ["-fstack-protector-strong", "fortify.h"])
+def test_everything_is_hardened_except_the_users_code(flag):
+    compiled = json.loads((BUILDS / "bundled/compile_commands.json").read_text())
+    without = {Path(each["file"]).name for each in compiled if flag not in each["command"]}
+    assert without == {"withdraw.cpp", "main.cpp"}
 
 
 @pytest.mark.parametrize("libraries", ["bundled", "system"])
