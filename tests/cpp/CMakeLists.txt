@@ -1,4 +1,8 @@
 # Unit tests that need no server. Each layer has one program, test_<layer>, built from <layer>/test_*.cpp.
+if(REDISLOCK_SANITIZE MATCHES "fuzzer")
+  add_subdirectory(fuzz)
+  return()
+endif()
 find_package(GTest REQUIRED)
 
 if(REDISLOCK_SANITIZE)
@@ -12,6 +16,8 @@ if(REDISLOCK_SANITIZE)
   target_precompile_headers(precompiled_headers PRIVATE <gtest/gtest.h> <algorithm> <atomic> <chrono> <coroutine>
     <deque> <functional> <mutex> <optional> <span> <thread> <unordered_map> <variant>)
 endif()
+
+add_subdirectory(fuzz)
 
 # Libraries that the tests of a layer use in addition to the layer.
 set(used_by_wire redislock_hiredis)
