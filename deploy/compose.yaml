@@ -38,7 +38,7 @@ x-sale: &sale
 services:
   valkey:
     image: valkey/valkey:8.1-alpine
-    # These settings keep acknowledged changes after a crash: see docs/reference/guarantees.md, "Settings that matter".
+    # These settings keep acknowledged changes after a crash: see docs/reference/guarantees-servers.md.
     # If the server does not start after a power failure, see README.md.
     command:
       [valkey-server, --appendonly, "yes", --appendfsync, always, --aof-load-truncated, "no",

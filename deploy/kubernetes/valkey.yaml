@@ -1,5 +1,5 @@
 ---
-# One server without replicas. What a failover can lose: docs/reference/guarantees.md, "Settings that matter".
+# One server without replicas. What a failover can lose: docs/reference/guarantees-servers.md.
 apiVersion: v1
 kind: Service
 metadata:

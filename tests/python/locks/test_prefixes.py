@@ -251,7 +251,7 @@ def test_error_of_the_drop_in_shows_the_rule_that_the_guide_has(own_server, own_
     ids=["own hash tags", "common hash tag"],
 )
 def test_documented_rule_allows_the_keys_of_templates(own_server, own_raw, open_client, start, templates):
-    page = (ROOT / "docs/reference/guarantees.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/guarantees-servers.md").read_text(encoding="utf-8")
     [rule] = re.findall(f"`({re.escape(start)}[^`]*)`", page)
     own_raw.execute_command(f"ACL SETUSER shop on >secret resetchannels ~shop-a:* &shop-a:* +@all {rule}")
     use_everything(open_client("shop-a", own_server.url, username="shop", password="secret", **templates))

@@ -1,4 +1,4 @@
-"""docs/how-to/credits.md: the permissions in guarantees.md suffice for the snippets and for other calls."""
+"""docs/how-to/credits.md: the documented permissions suffice for the snippets and for other calls."""
 
 import re
 import time
@@ -11,7 +11,7 @@ from redislock import Client
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "how-to" / "credits.md").read_text(encoding="utf-8")
-GUARANTEES = (DOCS / "reference" / "guarantees.md").read_text(encoding="utf-8")
+GUARANTEES = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 
 
 def documented_rule(user):

@@ -33,6 +33,7 @@ CONNECTING = (TOP / "docs" / "how-to" / "connecting.md").read_text(encoding="utf
 COMMAND_LINE = (TOP / "docs" / "how-to" / "command-line.md").read_text(encoding="utf-8")
 STOCK = (TOP / "docs" / "how-to" / "stock.md").read_text(encoding="utf-8")
 GUARANTEES = (TOP / "docs" / "reference" / "guarantees.md").read_text(encoding="utf-8")
+SERVERS = (TOP / "docs" / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 RECOVERY = (TOP / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8")
 TESTING = (TOP / "docs" / "how-to" / "testing.md").read_text(encoding="utf-8")
 PAGES = [
@@ -211,7 +212,7 @@ def test_every_exception_is_explained():
 
 
 def add_documented_user(server, name, *more_commands):
-    (rule,) = re.findall(rf"^ACL SETUSER {name} .*$", GUARANTEES, re.MULTILINE)
+    (rule,) = re.findall(rf"^ACL SETUSER {name} .*$", SERVERS, re.MULTILINE)
     with redis.Redis.from_url(server.url) as admin:
         admin.execute_command(*" ".join([rule, *more_commands]).split())
 
@@ -264,7 +265,7 @@ def test_documented_acl_suffices_for_load_and_explain(server, monkeypatch):
 
 
 def test_documented_acl_suffices_for_stock_and_expiry(server):
-    (more,) = re.findall(r"`Stock.delete` also\s+need\s+`(.+?)`", GUARANTEES)
+    (more,) = re.findall(r"`Stock.delete` also\s+need\s+`(.+?)`", SERVERS)
     add_documented_user(server, "shop", more)
     with Client(server.url, username="shop", password="secret") as client:
         stock = client.stock("tee")
@@ -284,9 +285,9 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 
 @pytest.mark.ci
 def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
-    (rule,) = re.findall(r"^ACL SETUSER shop .*$", GUARANTEES, re.MULTILINE)
-    (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", GUARANTEES)
-    (recovery_commands,) = re.findall(r"with\s+`recovery`\s+also\s+`([^`]+)`", GUARANTEES)
+    (rule,) = re.findall(r"^ACL SETUSER shop .*$", SERVERS, re.MULTILINE)
+    (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", SERVERS)
+    (recovery_commands,) = re.findall(r"with\s+`recovery`\s+also\s+`([^`]+)`", SERVERS)
     (relay_commands,) = re.findall(r"`reconcile` also\s+need\s+`([^`]+)`", RECOVERY)
     (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", RECOVERY)
     database = f"sqlite:///{tmp_path}/bank.db"

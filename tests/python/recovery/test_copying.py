@@ -195,7 +195,7 @@ def test_database_error_stops_copying_until_it_is_gone(bank, relay, raw, databas
 
 
 def test_documented_permissions_are_enough(make_relay, own_server, raw):
-    guarantees = (DOCS / "reference" / "guarantees.md").read_text(encoding="utf-8")
+    guarantees = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
     [rule] = re.findall(r"^ACL SETUSER shop on .*\+multi \+exec$", guarantees, re.MULTILINE)
     [for_clients] = re.findall(r"accounts also need `\+xadd.*?`\.", guarantees, re.DOTALL)
     [for_relays] = re.findall(r"`reconcile` also need `(.*?)`", PAGE)
