@@ -8,8 +8,6 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
   `asyncio/redislock` selects one client of a benchmark.
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured.
 
-README also has a sentence with the rates of PostgreSQL and Redis, which `DATABASES` finds.
-
 All results about strategies must come from one commit, and so must all others, so that the tables cannot
 contradict each other.
 """
@@ -31,9 +29,6 @@ if TYPE_CHECKING:
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
-DATABASES: Final = re.compile(
-    r"PostgreSQL made [\d,]+\swithdrawals per second .*? from many \(Redis: [\d,]+\)"
-)
 FIGURES: Final = {
     "rate": ("per second", 1, ""),
     "cpu": ("client CPU time", 1, " µs"),
@@ -179,17 +174,6 @@ def table(figures: list[str], names: list[str]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in (head, rule, *lines))
 
 
-def _update_rates(sentence: re.Match[str]) -> str:
-    """Return README's sentence about databases with the saved rates, rounded to two digits."""
-    results = load()
-    rates = (
-        median(results[name]["clients"][client]["rate"])
-        for name in ("databases", "databases-accounts")
-        for client in ("atomic, PostgreSQL", "lua, Redis")
-    )
-    return re.sub(r"\d[\d,]*", lambda _: f"{float(f'{next(rates):.2g}'):,.0f}", sentence[0])
-
-
 def render(page: str) -> str:
     """Return the text of a page with current tables."""
 
@@ -197,7 +181,6 @@ def render(page: str) -> str:
         figures, *names = match[2].split()
         return f"{match[1]}\n{table(figures.split(','), names)}\n{match[3]}"
 
-    page = DATABASES.sub(_update_rates, page)
     return re.sub(r"(<!-- bench: (.*?) -->)\n.*?(<!-- bench end -->)", replace, page, flags=re.DOTALL)
 
 

@@ -98,12 +98,7 @@ def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
     table += "| redislock | 2,000 | - |\n| redis-py | - | 5 µs |"
     assert report.render(page.format("rate,cpu", "old")) == page.format("rate,cpu", table)
     assert report.render(page.format("conditions", "old")) == page.format("conditions", "Commit abc, today")
-    for name, rate in (("databases", 1234), ("databases-accounts", 5678)):
-        report.save(
-            name, "abc", "", {"atomic, PostgreSQL": [{"rate": rate}], "lua, Redis": [{"rate": 10 * rate}]}
-        )
-    sentence = report.DATABASES.search((TOP / "README.md").read_text(encoding="utf-8"))[0]
-    assert re.findall(r"\d[\d,]*", report.render(sentence)) == ["1,200", "12,000", "5,700", "57,000"]
+    report.save("databases", "abc", "today", runs)
     report.save("sync", "def", "today", runs)
     assert "Commit def" in report.render(page.format("conditions", "old"))  # strategies have their own commit
     for name, commit, other in (("threads", "abc", "def: sync"), ("users-1", "def", "abc: databases")):

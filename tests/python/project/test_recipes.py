@@ -10,7 +10,7 @@ from recipes import DAY, section
 from redislock import Client, IdempotencyMismatchError
 
 PAGES = {
-    "README": section("README.md", "**[Credits]", "**[Locks]"),
+    "README": section("README.md", "### Credits", "### Locks"),
     "tutorial": [  # the first two parts explain withdrawals without ids, and leave this state
         'from redislock import Client; client = Client(); client.init("alice", 70)',
         *section("docs/tutorial.md", "## 3.", "## 5."),

@@ -82,8 +82,3 @@ def test_statements_about_databases_match_the_results(measured):
     assert rate(spread, atomic) > 2 * rate(hot, atomic)
     # for_update costs "one statement more than atomic"
     assert all(rate(row, "for_update, PostgreSQL") < rate(row, atomic) for row in (hot, spread))
-    # README shows these rates, rounded to two digits.
-    readme = " ".join((TOP / "README.md").read_text(encoding="utf-8").split())
-    for row in (hot, spread):
-        for value in (rate(row, atomic), rate(row, lua)):
-            assert f" {float(f'{value:.2g}'):,.0f}" in readme
