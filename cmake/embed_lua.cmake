@@ -1,12 +1,12 @@
-# Runs at build time (cmake -P) and writes HEADER. It contains each script in FOLDER as a constant of type
-# redislock::engine::script, with the name of the file and the SHA-1 that EVALSHA needs. A line "-- include
-# NAME" is replaced with the file NAME.lua, which can be in a subfolder. Always quote variables that contain a
-# script: otherwise CMake interprets semicolons, brackets and backslashes.
+# Runs at build time (cmake -P) and writes HEADER. It contains each script in FOLDER/scripts and FOLDER/strategies
+# as a constant of type redislock::engine::script, with the name of the file and the SHA-1 that EVALSHA needs. A line
+# "-- include PATH" is replaced with the file FOLDER/PATH.lua. Always quote variables that contain a script:
+# otherwise CMake interprets semicolons, brackets and backslashes.
 
 include("${CMAKE_CURRENT_LIST_DIR}/glob.cmake")
 redislock_escape_glob(in_folder "${FOLDER}")
-file(GLOB paths "${in_folder}/*.lua" "${in_folder}/strategies/*.lua") # sorted
-set(header "// Generated from src/${LAYER}/*.lua by cmake/embed_lua.cmake. Do not edit.
+file(GLOB paths "${in_folder}/scripts/*.lua" "${in_folder}/strategies/*.lua") # sorted
+set(header "// Generated from the Lua files of src/${LAYER} by cmake/embed_lua.cmake. Do not edit.
 #pragma once
 
 #include \"engine/loop/script.hpp\"

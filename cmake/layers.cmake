@@ -59,7 +59,7 @@ function(redislock_link_privately name library)
   endif()
 endfunction()
 
-# Generates <name>/scripts.hpp from src/<name>/*.lua in the build folder.
+# Generates <name>/scripts.hpp in the build folder, from the Lua files of src/<name>.
 function(redislock_embed_lua target name)
   set(folder "${PROJECT_SOURCE_DIR}/src/${name}")
   file(GLOB_RECURSE scripts CONFIGURE_DEPENDS "${in_src}/${name}/*.lua")

@@ -29,7 +29,7 @@ void register_recovery(py::module_& m) {
     factory_class<relay_factory>(m, "Relay", "relay.", "Makes the operations of the relay.")
         .def(py::init<const client_options&>(), "options"_a)
         .def("call", &relay_factory::call, "keys"_a, "request"_a,
-             "Call src/recovery/relay.lua. The result is its reply, as bytes.")
+             "Call src/recovery/scripts/relay.lua. The result is its reply, as bytes.")
         .def("is_master", &relay_factory::is_master, "key"_a,
              "Ask the Sentinels or the cluster whether the server of this key is the master.");
 }

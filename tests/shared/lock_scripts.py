@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     import redis
 
-SOURCES = Path(__file__).parents[2] / "src" / "locks"
+SOURCES = Path(__file__).parents[2] / "src" / "locks" / "scripts"
 LEASE = 60_000  # milliseconds
 CHANNEL = b"redislock:wake:test"
 SIDE_KEYS = (b"queue", b"waiters", b"alive", b"fence", b"holders", b"absent")  # see queue.lua

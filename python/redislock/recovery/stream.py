@@ -1,4 +1,4 @@
-"""The relay's access to Redis. Each method calls an operation of `src/recovery/relay.lua`."""
+"""The relay's access to Redis. Each method calls an operation of `src/recovery/scripts/relay.lua`."""
 
 from __future__ import annotations
 

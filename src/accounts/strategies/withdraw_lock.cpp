@@ -59,7 +59,7 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     if (decision->next == next_step::ask_ledger) co_return co_await lock.ask_ledger(plan);
 
     // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key), and
-    // release the lock. The script ../commit_under_lock.lua does all of this or nothing. It checks that
+    // release the lock. ../scripts/commit_under_lock.lua does all of this or nothing. It checks that
     // - the lock still has our token: if this process was paused, the lock may have expired, and
     // - the balance is as we have read it, and no reservation or stored result has appeared.
     // If all callers use `lock`, the lock alone prevents lost updates, and the second check never fails.

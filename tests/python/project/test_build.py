@@ -30,8 +30,8 @@ def test_folder_that_cmake_does_not_support_is_refused(tmp_path, name):
 
 def test_scripts_are_found_in_a_folder_with_special_characters(tmp_path):
     folder, header = tmp_path / "Ann's projects [old]", tmp_path / "scripts.hpp"
-    folder.mkdir()
-    (folder / "one.lua").write_text("return 1\n")
+    (folder / "scripts").mkdir(parents=True)
+    (folder / "scripts" / "one.lua").write_text("return 1\n")
     options = ["-DLAYER=locks", f"-DFOLDER={folder}", f"-DHEADER={header}"]
     programs.run(["cmake", *options, "-P", TOP / "cmake" / "embed_lua.cmake"])
     assert "return 1" in header.read_text()

@@ -14,7 +14,9 @@ def read(path):
 
 
 def test_the_retry_policies_are_those_of_the_code():
-    (enum,) = re.findall(r"enum class resend .*?\};", read(TOP / "src/engine/loop/pending_request.hpp"), re.DOTALL)
+    (enum,) = re.findall(
+        r"enum class resend .*?\};", read(TOP / "src/engine/loop/pending_request.hpp"), re.DOTALL
+    )
     table = read(FOLDER / "architecture.md").split("| policy |")[1].split("\n\n")[0]
     documented = re.findall(r"^\| `(\w+)`", table, re.MULTILINE)
     assert sorted(documented) == sorted(re.findall(r"^ +(\w+),", enum, re.MULTILINE))

@@ -12,12 +12,16 @@ import redis
 SOURCES = Path(__file__).parents[3] / "src"
 SCRIPTS = sorted(
     each
-    for folder in ("accounts", "accounts/strategies", "recovery")
+    for folder in ("accounts/scripts", "accounts/strategies", "recovery/scripts")
     for each in SOURCES.glob(f"{folder}/*.lua")
 )
 SHARED = sorted(SOURCES.glob("accounts/ledger/*.lua"))
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
-WITH_SHORT_PATH = ("accounts/change.lua", "accounts/quota.lua", "accounts/strategies/withdraw_lua.lua")
+WITH_SHORT_PATH = (
+    "accounts/scripts/change.lua",
+    "accounts/scripts/quota.lua",
+    "accounts/strategies/withdraw_lua.lua",
+)
 
 
 def lines_of(path):
@@ -132,10 +136,10 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         assert "'EXISTS'" in lines[-1], name
         assert code.index(lines[-1]) - code.index(lines[0]) <= 6, name
     assert {name for name, lines in found.items() if lines} == {
-        "accounts/check.lua",
-        "accounts/commit_under_lock.lua",
+        "accounts/scripts/check.lua",
+        "accounts/scripts/commit_under_lock.lua",
         "accounts/ledger/load.lua",
-        "accounts/unlock.lua",
+        "accounts/scripts/unlock.lua",
     }
 
 
@@ -149,7 +153,7 @@ end}
 """
 
 
-@pytest.mark.parametrize("script", [*WITH_SHORT_PATH, "accounts/commit_under_lock.lua"])
+@pytest.mark.parametrize("script", [*WITH_SHORT_PATH, "accounts/scripts/commit_under_lock.lua"])
 def test_short_path_reports_a_change_that_it_cannot_undo(script, raw, user):
     """No ACL allows a command only once. So the script gets a `redis.pcall` that begins to refuse."""
     balance, history, lock, _ = keys = [f"{user}:{each}" for each in range(4)]

@@ -10,7 +10,7 @@
 --       of another kind, or its key belongs to other data (`held_kind` in queue.lua)
 --
 -- Repeating a call with the same token is harmless: the reply is 'held' again, or the waiter keeps its position.
--- include timing
+-- include scripts/timing
 local token, lease, kind = ARGV[1], tonumber(ARGV[2]), ARGV[3]
 local barging, waiting = ARGV[5] == '1', ARGV[6] == '1'
 
@@ -33,9 +33,9 @@ if kind == 'm' and #KEYS == 7 then  -- fast path for one mutex, without the defi
   if is_string and holder and holder ~= token and not waiting then return 'busy' end
 end
 local waits_prefix = ARGV[12]
--- include owner
--- include queue
--- include deadlock
+-- include scripts/owner
+-- include scripts/queue
+-- include scripts/deadlock
 
 local limit = tonumber(ARGV[4])
 local locks = {}

@@ -1,4 +1,4 @@
--- Deadlock detection. Included by a line "-- include deadlock", after "queue".
+-- Deadlock detection. Scripts include this file after queue.lua.
 --
 -- The wait-for graph is stored per process, in the hash "redislock:waits:PROCESS": one field per owner, with the
 -- locks that the owner waits for. In a cluster, a script can only use keys of one hash slot, so there is one such hash

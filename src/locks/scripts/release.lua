@@ -7,7 +7,7 @@
 -- reply 1 if this token held all of them, else 0
 --
 -- The first write is one that Redis allows even if it is out of memory. Then it allows those after it, too.
--- include timing
+-- include scripts/timing
 local token, kind = ARGV[1], ARGV[2]
 -- Fast path for one mutex, without the definitions below: nobody waits, or the first waiter is alive and wants only
 -- this mutex. Does the same as `hand_over`.
@@ -40,8 +40,8 @@ if kind == 'm' and #KEYS == 7 then
   end
 end
 local waits_prefix = ARGV[4]
--- include owner
--- include queue
+-- include scripts/owner
+-- include scripts/queue
 
 local keep_fence = ARGV[5] == '0' and fence_after_release or math.min(ARGV[5], fence_lifetime)
 local released = 1

@@ -1,4 +1,4 @@
--- The owner of a token, and the record of what the owner waits for. Included by a line "-- include owner", after the
+-- The owner of a token, and the record of what the owner waits for. Scripts include this file after the
 -- definition of `waits_prefix`: the beginning of the keys of these records, or nil or '' for the default.
 
 -- Reads a list of strings, each stored as "LENGTH:STRING".

@@ -6,9 +6,9 @@
 --       now on instead of the token, or '', 6 prefix of the waits (owner.lua)
 -- reply 'held FENCE[,FENCE...]' | 'stored': the lock holds the text of ARGV[5] already, so this request was
 --       repeated or another caller stored the same text | 'lost': the caller must ask for the lock again
--- include timing
+-- include scripts/timing
 local waits_prefix = ARGV[6]
--- include owner
+-- include scripts/owner
 local token, lease, kind, final_token = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[5]
 
 if kind == 'm' and #KEYS == 7 and final_token == '' then  -- fast path, without the definitions below
@@ -28,7 +28,7 @@ if kind == 'm' and #KEYS == 7 and final_token == '' then  -- fast path, without 
     return 'held ' .. (redis.call('GET', KEYS[5]) or '0')
   end
 end
--- include queue
+-- include scripts/queue
 
 local locks, fences, stored = {}, {}, 0
 for first = 1, #KEYS, keys_per_lock do

@@ -4,7 +4,7 @@
 -- KEYS  two for each lock: its name, and for a mutex `fence`, for other kinds `holders` (queue.lua)
 -- ARGV  for each lock its kind, token and lease in ms
 -- reply for each lock 1: renewed | 0: no longer held by this token, or its key is corrupt
--- include timing
+-- include scripts/timing
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local renewed = {}

@@ -1,5 +1,5 @@
 -- Durations in milliseconds, shared by several scripts and by timing.hpp, which reads the numbers below.
--- Included by a line "-- include timing". A refresh tells the server regularly that a waiting process is alive.
+-- A refresh tells the server regularly that a waiting process is alive.
 local handed_lease = 300         -- after a hand-over, the waiter must claim the lock within this time. It starts
                                  -- its work only after the claim
 local alive_within = 750         -- no lock is handed over to a process whose last refresh is older

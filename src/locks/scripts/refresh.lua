@@ -5,10 +5,10 @@
 -- ARGV  1 the process's channel, 2 prefix of the waits (owner.lua), 3 the process, or '' if it stores no waits
 -- reply for each lock a list: 1, or 0 if the waiters of the process were removed and must enter the queue again,
 --       then the message 'NUMBER handed' for each of its waiters that may claim the lock
--- include timing
+-- include scripts/timing
 local waits_prefix = ARGV[2] ~= '' and ARGV[2] or 'redislock:waits:'
--- include owner
--- include queue
+-- include scripts/owner
+-- include scripts/queue
 
 local max_tokens = 200
 local channel = ARGV[1]

@@ -1,5 +1,5 @@
 -- Shared by the scripts of locks: who holds a lock, who waits for it, and handing it over to a waiter.
--- Included by a line "-- include queue", after "timing" and "owner".
+-- Scripts include this file after timing.lua and owner.lua.
 --
 -- A lock has seven keys in one hash slot:
 --   name     the lock's name, with the client's prefix if it has one.
