@@ -3,12 +3,129 @@
 #include <algorithm>
 #include <utility>
 
-#include "locks/acquisition.hpp"
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+#include "engine/operations/undo_guard.hpp"
 #include "locks/calls.hpp"
+#include "locks/listing.hpp"
 #include "locks/scripts.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::locks {
+namespace {
+
+// A waiter that gets no message for this long repeats its request. A refresh replaces a lost message much
+// earlier, but only for waiters that are still in the queue.
+constexpr nanos longest_silence = 20 * second;
+constexpr nanos subscribe_timeout = 1 * second;
+constexpr nanos poll_interval = 50 * millisecond;  // of a caller that cannot enter the queue
+
+/// The state of one attempt to acquire a lock. `acquisition::step` acts on each state and chooses the next
+/// one:
+///
+///     requesting -> held | storing | joining | polling | queued | requesting | leaving | deadlock |
+///                   not_acquired
+///     joining    -> requesting | polling
+///     polling    -> requesting
+///     queued     -> claiming | requesting | leaving
+///     claiming   -> held | storing | requesting | leaving
+///     storing    -> held | requesting | leaving
+///     leaving    -> not_acquired
+///
+/// The only way to `held` is `on_granted`: the server has granted the whole lease, and it has not ended.
+enum class acquisition_state : std::uint8_t {
+    requesting,  ///< ask for the lock; if it is busy, a registered waiter enters the queue
+    joining,     ///< the lock is busy: subscribe to messages before entering the queue
+    polling,     ///< on this server, a caller that wants several locks cannot enter their queues: pause
+    queued,      ///< wait for a message
+    claiming,    ///< the lock was handed over with a short lease: ask for the full one
+    storing,     ///< held with a generated token: replace it by the one that the caller chose
+    leaving,     ///< the timeout expired: leave the queue
+    // Final states:
+    held,
+    deadlock,
+    not_acquired,
+};
+
+class acquisition {
+public:
+    acquisition(engine::context& ctx, lock_service_handle& service,
+                const std::shared_ptr<const target>& target, const acquire_options& options,
+                const std::string& token)
+        : ctx_(ctx),
+          service_(service),
+          target_(target),
+          options_(options),
+          token_(token),
+          undo_(ctx, undo_timeout, undo{*this}) {}
+
+    engine::task<result<acquire_result>> run();
+
+private:
+    using state = acquisition_state;
+    static constexpr nanos undo_timeout = 30 * second;
+
+    struct undo {
+        const acquisition& self;
+        void operator()(engine::batch& batch) const { self.add_undo(batch); }
+    };
+
+    engine::task<result<done>> step();
+    engine::task<result<done>> request();
+    engine::task<result<done>> warn();
+    engine::task<result<done>> join();
+    engine::task<result<done>> check_key_access(waiter_registry& waiters);
+    engine::task<result<done>> poll();
+    engine::task<result<done>> wait_for_message();
+    engine::task<result<done>> claim();
+    engine::task<result<done>> store_token();
+    engine::task<result<done>> leave();
+
+    void add_undo(engine::batch& batch) const;
+    void register_waiter(lock_service& service);
+    result<done> on_reply(const wire::reply& reply, nanos sent_at);
+    result<done> on_held(std::string_view fences, nanos sent_at);
+    void on_granted(nanos sent_at, state next) noexcept;
+    /// Whether an earlier request may have entered the queue or acquired the lock.
+    bool is_known_to_server() const noexcept { return queue_entry_ || !fences_.empty(); }
+    void request_again() noexcept { state_ = time_left() > 0 ? state::requesting : state::leaving; }
+    bool may_enter_queue(const waiter_registry& waiters) const noexcept;
+    result<acquire_result> finish();
+    nanos time_left() const noexcept {
+        return options_.wait == never ? never : options_.wait - ctx_.elapsed();
+    }
+    nanos until_warning() const noexcept {
+        return warned_ || options_.warn_after == never ? never : options_.warn_after - ctx_.elapsed();
+    }
+
+    engine::context& ctx_;
+    lock_service_handle& service_;
+    const std::shared_ptr<const target>& target_;
+    const acquire_options& options_;
+    const std::string& token_;
+    state state_ = state::requesting;
+
+    // While the lock is held:
+    std::vector<std::int64_t> fences_;
+    nanos deadline_ = 0;  // the lease cannot end earlier
+    // Until then, the lock may store the token that the caller chose, so undo releases this token, too.
+    nanos stored_until_ = 0;
+
+    // While the caller waits:
+    std::string channel_;
+    std::shared_ptr<engine::async_queue> messages_;
+    std::string ticket_ = "0";  // the server's time (us) at which the caller entered the queue
+    bool warned_ = false;
+    bool finds_deadlocks_ = false;
+    bool polls_ = false;
+
+    engine::undo_guard<undo> undo_;
+    std::optional<queue_entry> queue_entry_;
+    std::vector<blocked_owner> cycle_;
+};
 
 // ---- requesting
 
@@ -86,6 +203,118 @@ void acquisition::on_granted(nanos sent_at, state next) noexcept {
     deadline_ = deadline_of(sent_at, options_.lease);
     if (ctx_.loop().now() < deadline_) state_ = next;
     else request_again();
+}
+
+// ---- joining
+
+void acquisition::register_waiter(lock_service& service) {
+    finds_deadlocks_ = options_.find_deadlocks && service.waiters().access == key_access::any;
+    channel_ = service.waiters().channel();
+    messages_ = engine::async_queue::make(ctx_.loop());
+    queue_entry_.emplace(service, messages_, target_->locks);
+}
+
+// The script that releases one of several locks hands over all of them, but declares only the keys of one.
+bool acquisition::may_enter_queue(const waiter_registry& waiters) const noexcept {
+    return target_->locks.size() == 1 || waiters.access == key_access::any;
+}
+
+engine::task<result<done>> acquisition::check_key_access(waiter_registry& waiters) {
+    ctx_.set_timeout(options_.round_trip);
+    auto request = ctx_.make_request();
+    call_undeclared(ctx_, request->batch, target_->locks.front());
+    auto reply = co_await ctx_.execute(std::move(request));
+    if (reply && reply->integer != 1) co_return done{};  // unknown; the next request gets the server's error
+    // If an ACL forbids the key, the scripts continue without it.
+    if (reply || reply.error().code == errc::no_permission) {
+        waiters.access = key_access::any;
+    } else if (reply.error().code != errc::server_refused && !is_cross_slot(reply)) {
+        co_return std::move(reply.error());
+    } else if (waiters.access.exchange(key_access::only_declared) != key_access::only_declared) {
+        ctx_.loop().log(engine::log_level::warning,
+                        ctx_.server().name() +
+                            " refuses keys that a script has not declared: deadlocks between callers are not "
+                            "detected, and multi_lock polls instead of waiting in the queue");
+    }
+    co_return done{};
+}
+
+engine::task<result<done>> acquisition::join() {
+    auto service = service_.start();
+    if (!service) co_return std::move(service.error());
+    auto& waiters = (*service)->waiters();
+    // Even if the answer is known. Otherwise this caller would overtake those that still wait for theirs.
+    auto checked = co_await check_key_access(waiters);
+    if (!checked) co_return checked;
+    if (!may_enter_queue(waiters)) {
+        polls_ = true;
+        state_ = state::polling;
+        co_return done{};
+    }
+    register_waiter(**service);
+    // Subscribe before entering the queue: a hand-over that is published earlier would be missed. When the
+    // subscription starts, all registered waiters get the message "again". If it started before we
+    // registered, send this message ourselves: it arrives after those of earlier callers, so we do not
+    // overtake them.
+    if (service_.listening() != nullptr) messages_->post("again");
+    ctx_.set_timeout(never);
+    auto subscribed = co_await ctx_.receive(messages_, std::min(time_left(), subscribe_timeout));
+    if (!subscribed) co_return std::move(subscribed.error());
+    while (messages_->has_messages()) messages_->take();  // "again", sent when the subscription started
+    state_ = state::requesting;
+    co_return done{};
+}
+
+// ---- polling
+
+engine::task<result<done>> acquisition::poll() {
+    if (until_warning() <= 0) co_return co_await warn();
+    ctx_.set_timeout(never);
+    auto slept = co_await ctx_.sleep(std::clamp<nanos>(time_left(), 0, poll_interval));
+    state_ = state::requesting;
+    co_return slept;
+}
+
+// ---- queued
+
+// Messages are "again" and "handed" (waiter_registry.hpp).
+engine::task<result<done>> acquisition::wait_for_message() {
+    if (time_left() <= 0) {
+        state_ = state::leaving;
+        co_return done{};
+    }
+    if (until_warning() <= 0) co_return co_await warn();
+    const nanos wait = std::min({time_left(), until_warning(), longest_silence});
+    ctx_.set_timeout(never);
+    auto received = co_await ctx_.receive(messages_, wait);
+    if (!received) co_return std::move(received.error());
+    if (!*received) {
+        if (until_warning() > 0) request_again();
+        co_return done{};
+    }
+    std::string message = std::move(**received);
+    while (message == "again" && messages_->has_messages()) message = *messages_->take();
+    if (message == "handed") state_ = state::claiming;
+    else request_again();
+    co_return done{};
+}
+
+engine::task<result<done>> acquisition::warn() {
+    warned_ = true;
+    ctx_.set_timeout(std::min(options_.round_trip, time_left()));
+    const selection wanted{.max_holders = described_holders, .max_waiters = 0, .tokens = {token_}};
+    const auto found = co_await inspect(ctx_, target_->locks, wanted);
+    ctx_.restart_timeout(never);  // after a timeout, the caller continues to wait
+    if (!found) co_return done{};
+    for (const auto& lock : *found) {  // meanwhile, this caller may have got the lock
+        if (std::any_of(lock.holders.begin(), lock.holders.end(),
+                        [&](const holder_info& each) { return each.token == token_; }))
+            co_return done{};
+    }
+    std::string text = "waiting for " + std::to_string(ctx_.elapsed() / second) + " s for ";
+    for (const auto& each : *found) text += (&each == found->data() ? "" : ", ") + describe(each);
+    ctx_.loop().log(engine::log_level::warning, std::move(text));
+    co_return done{};
 }
 
 // ---- claiming
@@ -214,6 +443,8 @@ result<acquire_result> acquisition::finish() {
     (*service)->leases().add(lock, renewing, renew_until);
     return acquire_result{std::move(lock), {}};
 }
+
+}  // namespace
 
 engine::task<result<acquire_result>> acquire(engine::context& ctx, lock_service_handle& service,
                                              const std::shared_ptr<const target>& target,

@@ -79,11 +79,8 @@ handler run_hset;
 value_handler<hash_table> run_hget, run_hmget;
 
 // commands_sorted_set.cpp
-handler run_zadd;
+handler run_zadd, run_zrange, run_zrangebyscore, run_zcount, run_zremrangebyscore;
 value_handler<sorted_set> run_zscore, run_zrank;
-
-// commands_score_range.cpp
-handler run_zrange, run_zrangebyscore, run_zcount, run_zremrangebyscore;
 
 // commands_stream.cpp
 handler run_xadd, run_xrange;
