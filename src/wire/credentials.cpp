@@ -14,7 +14,7 @@ struct credentials::state {
     mutable std::mutex mutex;
     std::condition_variable wanted;
     std::shared_ptr<const login> latest;
-    std::atomic<const login*> newest = nullptr;  // the same, readable without the mutex
+    std::atomic<const login*> latest_address = nullptr;  // for `is_latest`, which takes no mutex
     std::string failure = "credentials= has not returned a user name and a password yet";
     std::uint64_t begun = 0;
     std::atomic<std::uint64_t> ended = 0;
@@ -41,7 +41,9 @@ std::shared_ptr<const login> credentials::latest() const {
     return current().latest;
 }
 
-const login* credentials::newest() const noexcept { return current().newest.load(std::memory_order_acquire); }
+bool credentials::is_latest(const login* used) const noexcept {
+    return used == current().latest_address.load(std::memory_order_acquire);
+}
 
 std::uint64_t credentials::ended() const noexcept { return current().ended.load(std::memory_order_acquire); }
 
@@ -83,7 +85,7 @@ void credentials::store(login found, bool called) {
         const std::scoped_lock lock(now.mutex);
         if (!now.latest || !(*now.latest == found))
             now.latest = std::make_shared<const login>(std::move(found));
-        now.newest.store(now.latest.get(), std::memory_order_release);
+        now.latest_address.store(now.latest.get(), std::memory_order_release);
         if (called) now.ended.store(now.begun, std::memory_order_release);
         listeners = now.take_listeners();
     }

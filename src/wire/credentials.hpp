@@ -33,10 +33,10 @@ public:
 
     // ---- for connections
 
-    /// The newest login; null if there was none yet.
+    /// The latest login; null if there was none yet.
     std::shared_ptr<const login> latest() const;
-    /// The same, only to compare it with the login in use. Does not block.
-    const login* newest() const noexcept;
+    /// Whether `latest` would return this login. Does not block.
+    bool is_latest(const login* used) const noexcept;
     /// The number of the last call that has ended. Does not block.
     std::uint64_t ended() const noexcept;
     /// Why the last call failed.

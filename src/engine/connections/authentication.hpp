@@ -23,7 +23,7 @@ public:
     ~authentication();
 
     /// Whether there is another login than the one in use.
-    bool changed() const noexcept { return source_->newest() != login_.get(); }
+    bool changed() const noexcept { return !source_->is_latest(login_.get()); }
     /// Returns the newest login, which is then in use.
     std::shared_ptr<const wire::login> take() { return login_ = source_->latest(); }
     /// Asks for another call of the user's function. See `wire::credentials::ask`.

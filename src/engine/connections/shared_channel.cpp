@@ -20,7 +20,7 @@ error unanswered_error(const error& reason) {
 }  // namespace
 
 shared_channel::shared_channel(engine::loop& loop, endpoint& endpoint, bool needs_wait)
-    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait), not_ready_(loop, *this) {}
+    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait), postponed_(loop, *this) {}
 
 shared_channel::~shared_channel() { loop_.forget(*this); }
 
@@ -179,7 +179,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
     }
     if (request->batch.check && request->is_refused_by(*request->batch.check) &&
         !request->delivery.abandoned) {
-        not_ready_.add(std::move(request));
+        postponed_.add(std::move(request));
         return;
     }
     if (!connection.trusted() && !request->delivery.abandoned) {
@@ -308,7 +308,7 @@ void shared_channel::handle_unanswered(std::deque<request_ptr> unanswered, const
 }
 
 std::deque<request_ptr> shared_channel::take_queued() {
-    std::deque<request_ptr> taken = not_ready_.take();
+    std::deque<request_ptr> taken = postponed_.take();
     for (auto* queue : {&resend_queue_, &pending_}) {
         for (auto& each : std::exchange(*queue, {})) {
             auto& target = each->options.stays_on_server ? *queue : taken;
@@ -343,7 +343,7 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
         for (auto* queue : {&resend_queue_, &pending_}) {
             std::erase_if(*queue, [&](const request_ptr& each) { return each.get() == &request; });
         }
-        not_ready_.remove(request);
+        postponed_.remove(request);
     }
     replace_if_unresponsive(timed_out);
 }
@@ -365,7 +365,7 @@ void shared_channel::replace_if_unresponsive(bool timed_out) {
 }
 
 std::string shared_channel::condition(const pending_request& request) const {
-    if (not_ready_.contains(request)) {
+    if (postponed_.contains(request)) {
         const std::string_view effect = request.delivery.in_doubt ? "" : "; nothing was applied";
         return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for +
                std::string(effect);

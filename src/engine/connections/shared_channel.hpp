@@ -6,8 +6,8 @@
 #include <memory>
 #include <vector>
 
-#include "engine/connections/check_wait.hpp"
 #include "engine/connections/connection.hpp"
+#include "engine/connections/postponed_requests.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/operations/channel.hpp"
 
@@ -75,7 +75,7 @@ private:
     std::deque<request_ptr> resend_queue_;       // to be sent again, before `pending_`
     std::deque<request_ptr> pending_;            // not sent yet
     std::vector<request_ptr> refused_cleanups_;  // refused by a busy server; sent again by the timer
-    check_wait not_ready_;                       // refused until a check passes
+    postponed_requests postponed_;               // refused until a check passes
     std::unique_ptr<connection> connection_;
     std::vector<std::unique_ptr<connection>> retired_;
     std::uint32_t losses_ = 0;     // connections lost in a row
