@@ -2,34 +2,49 @@
 -- that has asked for a longer lease.
 --
 -- KEYS  two for each lock: its name, and for a mutex `fence`, for other kinds `holders` (queue.lua)
--- ARGV  for each lock its kind, token and lease in ms
+-- ARGV  three for each lock: its kind ('m' is a mutex), the holder's token, and the lease in ms
 -- reply for each lock 1: renewed | 0: no longer held by this token, or its key is corrupt
 -- include scripts/timing
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+-- A mutex is a string that contains the holder's token, and expires with the lease.
+local function renew_mutex(name, fence_key, token, lease)
+  if redis.pcall('GET', name) ~= token then return 0 end
+  if redis.call('PTTL', name) < tonumber(lease) then redis.call('PEXPIRE', name, lease) end
+  -- Listings find the mutex by its last fencing token, which must not expire while the mutex is held for days.
+  local lifetime = math.max(lease, fence_lifetime)
+  if redis.call('PTTL', fence_key) < lifetime / 2 then redis.call('PEXPIRE', fence_key, lifetime) end
+  return 1
+end
+
+-- A key without an expiry keeps none.
+local function keep_for_at_least(key, milliseconds)
+  local left = redis.call('PTTL', key)
+  if left >= 0 and left < tonumber(milliseconds) then redis.call('PEXPIRE', key, milliseconds) end
+end
+
+-- A semaphore or a read-write lock is a sorted set of the holders' tokens. Each score is the end of a lease.
+local function renew_one_holder(name, holders_key, token, lease)
+  local lease_end = redis.pcall('ZSCORE', name, token)
+  local is_held = type(lease_end) == 'string' and tonumber(lease_end) > now
+  if not is_held then return 0 end
+  if tonumber(lease_end) < now + lease then
+    -- A server at `maxmemory` refuses ZADD, unless the script has written before. This ZREM removes nothing, but
+    -- counts as a write.
+    redis.call('ZREM', name, '')
+    redis.call('ZADD', name, 'XX', string.format('%.0f', now + lease), token)
+    keep_for_at_least(name, lease)
+    keep_for_at_least(holders_key, lease)
+  end
+  return 1
+end
+
 local renewed = {}
 for i = 1, #KEYS / 2 do
-  local name, second_key = KEYS[2 * i - 1], KEYS[2 * i]
+  local name, fence_or_holders = KEYS[2 * i - 1], KEYS[2 * i]
   local kind, token, lease = ARGV[3 * i - 2], ARGV[3 * i - 1], ARGV[3 * i]
-  if kind == 'm' then
-    renewed[i] = redis.pcall('GET', name) == token and 1 or 0
-    if renewed[i] == 1 and redis.call('PTTL', name) < tonumber(lease) then redis.call('PEXPIRE', name, lease) end
-    -- Listings find the mutex by its last fencing token, which must not expire while the mutex is held for days.
-    local lifetime = math.max(lease, fence_lifetime)
-    if renewed[i] == 1 and redis.call('PTTL', second_key) < lifetime / 2 then
-      redis.call('PEXPIRE', second_key, lifetime)
-    end
-  else
-    local lease_end = redis.pcall('ZSCORE', name, token)
-    renewed[i] = type(lease_end) == 'string' and tonumber(lease_end) > now and 1 or 0
-    if renewed[i] == 1 and tonumber(lease_end) < now + lease then
-      redis.call('ZREM', name, '')  -- removes nothing; after a write like this, a full server allows ZADD
-      redis.call('ZADD', name, 'XX', string.format('%.0f', now + lease), token)
-      for _, key in ipairs({name, second_key}) do
-        local left = redis.call('PTTL', key)
-        if left >= 0 and left < tonumber(lease) then redis.call('PEXPIRE', key, lease) end
-      end
-    end
-  end
+  local renew = kind == 'm' and renew_mutex or renew_one_holder
+  renewed[i] = renew(name, fence_or_holders, token, lease)
 end
 return renewed
