@@ -19,6 +19,7 @@ LAYERS = [
     ["bindings"],
 ]
 RANK = {name: rank for rank, names in enumerate(LAYERS) for name in names}
+ENGINE_FOLDERS = ["loop", "operations", "connections", "cluster", "drivers"]  # from the lowest up
 
 # Libraries, and the only layer that may include their headers.
 LIBRARY_LAYERS = {
@@ -104,6 +105,24 @@ def test_forbidden_include_is_found(layer, text):
 )
 def test_allowed_include_is_accepted(layer, text):
     assert not list(forbidden_includes(layer, text))
+
+
+def test_every_file_of_the_engine_is_in_one_of_its_folders():
+    places = [each.relative_to(SRC).parts for each in sources()]
+    assert {each[1] for each in places if each[0] == "engine"} == set(ENGINE_FOLDERS)
+
+
+@pytest.mark.parametrize("folder", ENGINE_FOLDERS)
+def test_folder_of_the_engine_includes_only_lower_folders(folder):
+    allowed = ENGINE_FOLDERS[: ENGINE_FOLDERS.index(folder) + 1]
+    includes = [
+        (each.name, quoted or angled)
+        for each in (SRC / "engine" / folder).rglob("*.[ch]pp")
+        for quoted, angled in INCLUDE.findall(each.read_text(encoding="utf-8"))
+        if (quoted or angled).startswith("engine/")
+    ]
+    assert includes
+    assert [(file, header) for file, header in includes if header.split("/")[1] not in allowed] == []
 
 
 def test_headers_do_not_include_hiredis():
