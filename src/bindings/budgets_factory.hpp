@@ -12,20 +12,11 @@ namespace redislock::bindings {
 
 using accounts::settings;
 
-// `memo` is a str, or an `OrderNotes` (_client/budgets.py).
-inline void set_memo(settings& settings, py::object memo) {
-    if (PyUnicode_Check(memo.ptr()) == 0 && py::hasattr(memo, "buyer")) {
-        const py::object buyer = memo.attr("buyer");
-        settings.buyer = buyer.is_none() ? "" : to_name(buyer, "user");
-        memo = memo.attr("memo");
-    }
-    if (!memo.is_none()) settings.memo = to_text(memo, "memo");
-}
-
 // The only list of the settings that a call can override. Python passes them in one dict, because pybind11
 // needs more time for keyword arguments.
 inline void override_setting(settings& settings, std::string_view name, const py::object& value) {
-    if (name == "memo") set_memo(settings, value);
+    if (name == "memo") settings.memo = to_text(value, "memo");
+    else if (name == "buyer") settings.buyer = to_user(value, "user");
     else if (name == "ttl") settings.idempotency_ttl = to_nanos(value, "idempotency_ttl", false);
     else if (name == "floor") settings.floor = to_amount(value, "floor", {allowed::floor.min});
     else if (name == "max_retries")

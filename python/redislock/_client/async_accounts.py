@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from redislock._base.client_parts import ClientParts
 from redislock._base.durations import from_milliseconds, to_milliseconds
+from redislock._base.strategies import check_supports_acks
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -155,8 +156,7 @@ class AccountMethods(ClientParts):
             "memo": memo,
         }
         operation = self._accounts.withdraw(strategy, user, amount, idempotency_key, timeout, overrides)
-        if acks and strategy == "naive":
-            raise ValueError("the naive strategy does not support acks")
+        check_supports_acks(strategy, acks)
         return await self._run(operation, acks)
 
     async def withdraw_lua(

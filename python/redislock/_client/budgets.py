@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import operator
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from redislock._base.result import BudgetName, Result
 from redislock._coordination.quota_base import BaseQuota
@@ -17,13 +17,6 @@ AccountOrStock: TypeAlias = str | int | BudgetName
 """What has a balance and a history: an account or a stock."""
 Budget: TypeAlias = str | int | BudgetName | tuple[str | int | BaseQuota, ...]
 """What can pay: an account, a stock, a quota, or a tuple of accounts and quotas, which pay in this order."""
-
-
-class OrderNotes(NamedTuple):
-    """What `Stock` passes to its client as `memo`. The core stores both fields apart."""
-
-    buyer: str | int | None
-    memo: str | None
 
 
 def sources_of(budgets: Sequence[Any]) -> list[Any]:

@@ -124,9 +124,22 @@ class RequestMethods(AccountMethods, EarlierRequestMethods):
             if reservation_id is not None:
                 raise TypeError("after a dict of budgets, pass only the reservation id")
             budget, amount, reservation_id = dict(budget), None, amount  # the caller may change its dict
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        return self._reserve(budget, amount, reservation_id, overrides, hold=hold, acks=acks, timeout=timeout)
+
+    def _reserve(
+        self,
+        budget: Any,
+        amount: int | None,
+        reservation_id: str | int,
+        overrides: dict[str, Any],
+        *,
+        hold: Seconds,
+        acks: Acks | None,
+        timeout: Seconds | None,
+    ) -> Reservation:
         token = os.urandom(8).hex()
         core = self._accounts
-        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         make = functools.partial(
             core.reserve, budget, amount, reservation_id, hold, token, timeout, overrides
         )

@@ -6,13 +6,13 @@ Created by `redislock.Client.stock`.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from redislock._base.durations import DEFAULT_HOLD
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
+from redislock._base.strategies import check_supports_acks
 from redislock._base.text import to_name
-from redislock._client.budgets import OrderNotes
 from redislock._coordination.generated_quota import Quota
 
 if TYPE_CHECKING:
@@ -166,20 +166,27 @@ class Stock(OnlyCopyable, BudgetName):
             IdempotencyMismatchError: the id was used for another quantity, another user or a reservation.
         """
         budgets = self._budgets_of(qty, order_id, user, limit)
-        options: dict[str, Any] = {
-            "idempotency_key": order_id,
-            "idempotency_ttl": idempotency_ttl,
-            "memo": OrderNotes(user, memo) if limit is None else memo,  # a limit names its buyer
-            "acks": acks,
-            "timeout": timeout,
-        }
         if limit is None:
-            call = self._client.withdraw(self, qty, strategy=strategy, wait=wait, lease=lease, **options)
-        elif strategy == "lua":
-            call = self._client.move(dict.fromkeys(budgets, -qty), **options)
-        else:
+            overrides = {
+                "ttl": idempotency_ttl,
+                "wait": wait,
+                "lease": lease,
+                "memo": memo,
+                "buyer": _to_buyer(user),
+            }
+            operation = self._client._accounts.withdraw(strategy, self, qty, order_id, timeout, overrides)
+            check_supports_acks(strategy, acks)
+            return self._client._run(operation, acks)
+        if strategy != "lua":
             raise ValueError(f'limit needs the strategy "lua", not {strategy!r}')
-        return call
+        return self._client.move(
+            dict.fromkeys(budgets, -qty),  # the limit names its buyer
+            idempotency_key=order_id,
+            idempotency_ttl=idempotency_ttl,
+            memo=memo,
+            acks=acks,
+            timeout=timeout,
+        )
 
     def reserve(
         self,
@@ -203,15 +210,10 @@ class Stock(OnlyCopyable, BudgetName):
                 work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
         """
         budgets = dict.fromkeys(self._budgets_of(qty, order_id, user, limit), qty)
-        notes: Any = OrderNotes(user, memo) if limit is None else memo  # a limit names its buyer
-        return self._client.reserve(
-            budgets,
-            order_id,
-            hold=hold,
-            idempotency_ttl=idempotency_ttl,
-            memo=notes,
-            acks=acks,
-            timeout=timeout,
+        buyer = _to_buyer(user) if limit is None else None  # a limit names its buyer
+        overrides = {"ttl": idempotency_ttl, "memo": memo, "buyer": buyer}
+        return self._client._reserve(
+            budgets, None, order_id, overrides, hold=hold, acks=acks, timeout=timeout
         )
 
     def delete(self, *, acks: Acks | None = None, timeout: Seconds | None = None) -> Result:
@@ -249,3 +251,8 @@ class Stock(OnlyCopyable, BudgetName):
         if user is None:
             raise ValueError("limit needs a user")
         return [self, self.limit(user, limit)]
+
+
+def _to_buyer(user: str | int | None) -> str | int:
+    """Return the core's setting `buyer`. With "", the order must have no buyer if it is a repetition."""
+    return "" if user is None else user
