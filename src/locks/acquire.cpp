@@ -1,13 +1,13 @@
 #include "locks/acquire.hpp"
 
 #include <algorithm>
-#include <utility>
-
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
+
 #include "engine/operations/undo_guard.hpp"
 #include "locks/calls.hpp"
 #include "locks/listing.hpp"
