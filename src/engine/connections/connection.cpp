@@ -1,0 +1,542 @@
+#include "engine/connections/connection.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "engine/connections/liveness_check.hpp"
+#include "engine/operations/router.hpp"
+
+namespace redislock::engine {
+namespace {
+
+constexpr std::size_t max_lost_clients = 64;  // older ones are not killed
+constexpr nanos idle_before_probe = 10 * millisecond;
+// Limits for the silence after which a connection may be lost. TCP repeats a lost packet after 200 ms.
+constexpr nanos min_silence_before_check = 250 * millisecond;
+constexpr nanos max_silence_before_check = 5 * second;
+constexpr nanos liveness_check_interval = 1 * second;
+// How long the reply of a `connection_check` is used. After half of this time, the check runs again.
+constexpr nanos check_lifetime = 1 * second;
+// How long to wait for the refusals of a server that is no longer the master.
+constexpr nanos max_refusal_delay = 100 * millisecond;
+
+// A quarter of the time that the caller has, so that the request can be repeated if the connection is lost.
+nanos silence_before_check(const pending_request& request) noexcept {
+    if (request.options.may_take > 0) return request.options.may_take + min_silence_before_check;
+    return std::clamp((request.options.deadline - request.delivery.sent_at) / 4, min_silence_before_check,
+                      max_silence_before_check);
+}
+
+std::string format_seconds(nanos duration) {
+    const auto milliseconds = duration / millisecond;
+    std::string text = std::to_string(milliseconds / 1000);
+    if (milliseconds % 1000 != 0) {
+        std::string rest = std::to_string(1000 + milliseconds % 1000).substr(1);  // three digits
+        rest.erase(rest.find_last_not_of('0') + 1);
+        text += "." + rest;
+    }
+    return text + " s";
+}
+
+}  // namespace
+
+connection::connection(engine::loop& loop, endpoint& endpoint, connection_owner& owner, bool exclusive)
+    : loop_(loop),
+      id_(loop.make_connection_id()),
+      endpoint_(endpoint),
+      owner_(&owner),
+      exclusive_(exclusive) {
+    endpoint_.open.push_back(this);
+    if (endpoint_.settings.credentials) {
+        authentication_ =
+            std::make_unique<authentication>(loop_, endpoint_.settings.credentials,
+                                             endpoint_.settings.redacted(), [this] { on_login_answer(); });
+    }
+    loop_.timers().arm(*this, loop_.now());  // the timer starts the work, so that no callback runs now
+}
+
+connection::~connection() {
+    loop_.stop_listening(*this);
+    if (transport_) loop_.poller().remove(token_, transport_->fd());
+    if (state_ == state::dead) return;  // endpoint_ may not exist any more
+    std::erase(endpoint_.open, this);
+    if (state_ == state::ready) --endpoint_.outage->counts->open;
+}
+
+void connection::on_event(bool readable, bool writable) {
+    if (state_ == state::connecting || state_ == state::handshaking) renew_connect_timeout();
+    if (state_ == state::connecting) {
+        if (!writable) return;
+        auto connected = transport_->established(endpoint_.settings, endpoint_.tls.get());
+        if (connected) {
+            start_handshake();
+            return;
+        }
+        last_error_ = connected.error();
+        loop_.poller().remove(token_, transport_->fd());
+        transport_.reset();
+        try_next_address();
+        return;
+    }
+    if (state_ == state::dead) return;
+    // A full socket accepts more bytes only if the server receives them. A large request can take long.
+    if (writable) last_active_at_ = loop_.now();
+    if (readable) {
+        auto received = receive();
+        if (state_ == state::dead) return;
+        if (!received) {
+            fail(add_server_name(received.error()));
+            return;
+        }
+    }
+    flush();
+}
+
+// Reads and handles what has arrived. An error means that the connection has ended.
+result<done> connection::receive() {
+    auto filled = transport_->fill();
+    if (filled && *filled > 0) last_active_at_ = loop_.now();
+    read_replies();
+    if (!filled) return std::move(filled.error());
+    return done{};
+}
+
+void connection::read_replies() {
+    while (state_ == state::handshaking || state_ == state::ready) {
+        auto reply = transport_->next();
+        if (!reply) {
+            fail({reply.error().code, endpoint_.settings.redacted() + ": " + reply.error().message});
+            return;
+        }
+        if (!*reply) return;
+        last_reply_at_ = last_active_at_;
+        handle_reply(**reply);
+    }
+}
+
+void connection::handle_reply(wire::reply& reply) {
+    const bool push = reply.type == wire::reply::kind::push;
+    if (state_ == state::handshaking) {
+        if (push) return;
+        replies_.push_back(std::move(reply));
+        if (replies_.size() == expected_replies_) finish_handshake();
+        return;
+    }
+    if (push || in_flight_.empty()) {
+        if (!owner_->on_push(*this, reply)) fail({errc::protocol, "the server sent an unexpected reply"});
+        return;
+    }
+    pending_request& first = *in_flight_.front();
+    first.replies.push_back(std::move(reply));
+    if (!first.complete()) return;
+    request_ptr request = std::move(in_flight_.front());
+    in_flight_.pop_front();
+    request->delivery.in_flight = false;
+    if (request.get() == checked_.running) {
+        on_check(*request);
+    } else {
+        const auto& check = request->batch.check;
+        if (check && (request->replies.back().is_failure() || request->is_refused_by(*check)))
+            checked_.argument.clear();
+        owner_->on_replies(*this, std::move(request));
+    }
+    if (state_ == state::ready && retired_ && in_flight_.empty()) {
+        fail({errc::connection_failed, "retired"});
+    }
+}
+
+void connection::enqueue(request_ptr request, nanos now) {
+    if (authentication_) authenticate_again();
+    append(std::move(request), now);
+}
+
+void connection::append(request_ptr request, nanos now) {
+    request->delivery.in_flight = true;
+    request->delivery.sent_at = now;
+    request->delivery.sent_on = id_;
+    if (request->batch.check) append_checked(request->batch, now);
+    else transport_->append(request->batch.commands.bytes());
+    const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
+    const nanos check_at =
+        now + (has_others && request->options.may_take == 0 ? min_silence_before_check
+                                                            : silence_before_check(*request));
+    if (!reply_timer_.armed() || reply_timer_.at() > check_at) loop_.timers().arm(reply_timer_, check_at);
+    in_flight_.push_back(std::move(request));
+}
+
+// Starts the check if necessary, and writes the batch with the last reply of the check, if there is one.
+void connection::append_checked(const batch& batch, nanos now) {
+    const nanos age = now - checked_.sent_at;
+    const bool has_passed = checked_.check == batch.check && !checked_.argument.bytes().empty();
+    // Without an id, this may be a proxy that sends each request to another connection or server.
+    if ((!has_passed || age >= check_lifetime / 2) && checked_.running == nullptr && client_id_ != 0) {
+        if (!has_passed) checked_.argument.clear();
+        auto request = loop_.requests().take();
+        request->batch.add_check(*batch.check);
+        checked_.check = batch.check;
+        checked_.running = request.get();
+        append(std::move(request), now);
+    }
+    const std::string_view bytes = batch.commands.bytes();
+    const bool is_valid = has_passed && age < check_lifetime;
+    transport_->append(bytes.substr(0, bytes.size() - (is_valid ? batch.last_argument_size : 0)));
+    if (is_valid) transport_->append(checked_.argument.bytes());
+}
+
+void connection::on_check(const pending_request& request) {
+    const wire::reply& reply = request.replies.back();
+    checked_.running = nullptr;
+    checked_.sent_at = request.delivery.sent_at;
+    checked_.argument.clear();
+    if (reply.type == wire::reply::kind::text) checked_.argument.argument(std::string_view(reply.text));
+}
+
+void connection::flush() {
+    if (!transport_ || state_ == state::connecting || state_ == state::dead) return;
+    auto written = transport_->flush();
+    if (!written) {
+        // The server may have sent replies or an error before it closed the connection.
+        [[maybe_unused]] const auto ended = receive();
+        if (state_ != state::dead) fail(add_server_name(written.error()));
+        return;
+    }
+    update_poller();
+}
+
+void connection::probe_if_idle() {
+    if (!ready() || !empty() || loop_.now() - last_reply_at_ <= idle_before_probe) return;
+    auto received = receive();
+    if (state_ != state::dead && !received) fail(add_server_name(received.error()));
+}
+
+void connection::update_poller() {
+    const bool write = transport_->wants_write();
+    if (write == polls_for_write_) return;
+    polls_for_write_ = write;
+    loop_.poller().change(token_, transport_->fd(), write);
+}
+
+// When to check whether the connection is lost; `never` if nobody waits. A lost connection is closed, and
+// then the outcome of requests that cannot be repeated is unknown. So these get as much time as possible: if
+// there are any, the longest of their limits counts, otherwise the shortest of all limits.
+nanos connection::silent_at() const noexcept {
+    nanos shortest = never;
+    nanos longest_of_changes = 0;
+    for (const auto& each : in_flight_) {
+        // If the server has not answered a repeated request either, it may just need long for this one.
+        if (each->listener == nullptr || each->delivery.in_doubt) continue;
+        const nanos silence = silence_before_check(*each);
+        if (each->batch.policy == resend::never) longest_of_changes = std::max(longest_of_changes, silence);
+        else shortest = std::min(shortest, silence);
+    }
+    const nanos silence = longest_of_changes > 0 ? longest_of_changes : shortest;
+    return silence == never ? never : std::max(last_active_at_, unanswered_since()) + silence;
+}
+
+void connection::check_silence() {
+    const nanos now = loop_.now();
+    nanos next = silent_at();
+    if (next <= now) {
+        endpoint_.liveness->start();
+        next = now + liveness_check_interval;
+    }
+    const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
+    if (has_others && next != never && in_flight_.front()->options.may_take == 0) {
+        // Another server may have taken over. Find out long before the callers' timeouts.
+        if (now - std::max(last_active_at_, unanswered_since()) >= min_silence_before_check)
+            endpoint_.router->on_unavailable(endpoint_);
+        next = std::min(next, now + min_silence_before_check);
+    }
+    if (next != never) loop_.timers().arm(reply_timer_, next);
+}
+
+bool connection::is_silent() {
+    if (!ready()) return false;
+    auto received = receive();
+    if (state_ != state::dead && !received) fail(add_server_name(received.error()));
+    return ready() && silent_at() <= loop_.now();
+}
+
+void connection::give_up() {
+    const nanos sent_at = unanswered_since();
+    if (sent_at == never || loop_.now() - std::max(last_active_at_, sent_at) < min_silence_before_check)
+        return;
+    endpoint_.abandoned_since = std::max(endpoint_.abandoned_since, sent_at);
+    endpoint_.liveness->start();
+}
+
+void connection::hand_over(connection_owner& owner) noexcept {
+    owner_ = &owner;
+    retired_ = false;
+    cancel();
+}
+
+void connection::retire(nanos grace) {
+    if (retired_) return;
+    retired_ = true;
+    grace_ = grace;
+    loop_.timers().arm(*this, loop_.now() + grace);
+}
+
+void connection::distrust() {
+    trusted_ = false;
+    retired_ = true;
+    loop_.timers().arm(*this, loop_.now() + max_refusal_delay);
+}
+
+// Callers that wait keep a retired connection open. All have a timeout, so it is closed eventually. The
+// client's own requests, such as WAIT, have none. If they were repeated, `silent_at` ignores them, too. So
+// they do not count here, and are sent again on the next connection.
+bool connection::has_waiters() const noexcept {
+    return std::any_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& each) {
+        const bool could_wait_forever = each->delivery.in_doubt && each->options.deadline == never;
+        return each->listener != nullptr && !could_wait_forever;
+    });
+}
+
+void connection::fail(const error& reason) {
+    if (state_ == state::dead) return;
+    // Servers and proxies close idle connections, which is no outage.
+    if (!retired_ && (state_ != state::ready || !in_flight_.empty()))
+        endpoint_.outage->begin(loop_, exclusive_ ? outage::failure::exclusive : outage::failure::all,
+                                (state_ == state::ready ? "lost the connection to " : "no connection to ") +
+                                    endpoint_.settings.redacted() + ": " + reason.message);
+    remember_lost_client();
+    if (state_ == state::ready) {
+        --endpoint_.outage->counts->open;
+        if (!retired_) ++endpoint_.outage->counts->lost;
+    }
+    state_ = state::dead;
+    std::erase(endpoint_.open, this);
+    cancel();
+    reply_timer_.cancel();
+    loop_.stop_listening(*this);
+    if (transport_) {
+        loop_.poller().remove(token_, transport_->fd());
+        transport_.reset();
+    }
+    std::erase_if(in_flight_, [&](const request_ptr& each) { return each.get() == checked_.running; });
+    for (const auto& each : in_flight_) each->replies.clear();
+    owner_->on_lost(*this, reason, std::exchange(in_flight_, {}));
+}
+
+void connection::remember_lost_client() {
+    auto& lost_clients = endpoint_.lost;
+    const bool only_reads = std::all_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& each) {
+        return each->batch.policy == resend::read;
+    });
+    if (!only_reads) transport_->discard_on_close();
+    if (client_id_ != 0 && !only_reads) lost_clients.push_back({client_id_, client_address_});
+    if (!only_reads && (client_id_ == 0 || lost_clients.size() > max_lost_clients))
+        ++loop_.unkilled_connections;
+    if (lost_clients.size() > max_lost_clients)
+        lost_clients.erase(lost_clients.begin(), lost_clients.end() - max_lost_clients);
+}
+
+// ---- Opening: resolving the host, connecting, and the handshake
+
+void connection::on_timer() {
+    switch (state_) {
+        case state::fresh:
+            if (has_login()) resolve_host();
+            return;
+        case state::ready:
+            if (trusted_ && has_waiters()) loop_.timers().arm(*this, loop_.now() + grace_);
+            else fail({errc::connection_failed, "the server stopped responding"});
+            return;
+        case state::dead: return;
+        default:
+            fail(
+                {errc::connection_failed, "cannot connect to " + endpoint_.settings.redacted() + " within " +
+                                              format_seconds(endpoint_.settings.effective_connect_timeout()) +
+                                              ": " + last_error_.message});
+    }
+}
+
+void connection::resolve_host() {
+    loop_.timers().arm(*this, loop_.now() + endpoint_.settings.effective_connect_timeout());
+    state_ = state::resolving;
+    if (endpoint_.settings.scheme == wire::scheme::unix_socket) {
+        addresses_.assign(1, {});
+        try_next_address();
+        return;
+    }
+    last_error_.message = "the host name was not resolved in time";
+    lookup_ =
+        wire::lookup::start(endpoint_.settings.host, [wake = loop_.poller().wake_handle()] { wake->wake(); });
+    loop_.listen_for_wake(*this);
+    on_wake();
+}
+
+// With `fail_fast`, each step of an attempt gets the whole timeout. If the event loop runs only during calls,
+// an attempt makes only one step in each call, and must not fail for this reason. The loop handles events
+// before timers, so an attempt times out only if the server has not answered.
+void connection::renew_connect_timeout() {
+    if (endpoint_.shared == nullptr) return;
+    loop_.timers().arm(*this, loop_.now() + endpoint_.settings.effective_connect_timeout());
+}
+
+void connection::on_wake() {
+    if (state_ != state::resolving || !lookup_->ready()) return;
+    loop_.stop_listening(*this);
+    auto found = lookup_->take();
+    lookup_.reset();
+    if (!found) {
+        fail(found.error());
+        return;
+    }
+    endpoint_.addresses = addresses_ = std::move(*found);
+    last_error_.message = "no answer";
+    renew_connect_timeout();
+    try_next_address();
+}
+
+void connection::try_next_address() {
+    while (next_address_ < addresses_.size()) {
+        auto opened = wire::transport::open(endpoint_.settings, addresses_[next_address_++]);
+        if (!opened) {
+            last_error_ = opened.error();
+            continue;
+        }
+        transport_ = std::move(*opened);
+        state_ = state::connecting;
+        polls_for_write_ = true;
+        token_ = loop_.poller().add(transport_->fd(), *this, true);
+        return;
+    }
+    fail(last_error_);
+}
+
+// If the connection ends during the handshake, `reason` names neither the server nor the cause. The server
+// may have sent the cause as an error reply. A server that requires TLS sends nothing, and neither do
+// proxies.
+error connection::add_server_name(error reason) const {
+    if (state_ != state::handshaking || reason.code != errc::connection_failed) return reason;
+    if (!replies_.empty() && replies_.front().is_failure())
+        return wire::to_refusal(replies_.front(), endpoint_.settings, handshake_);
+    reason.message = "cannot connect to " + endpoint_.settings.redacted() + ": " + reason.message;
+    if (endpoint_.tls || !replies_.empty()) return reason;
+    reason.message +=
+        "; either it wants TLS (rediss://), or it is a proxy that cannot reach its server or refuses the "
+        "commands HELLO and CLIENT";
+    return reason;
+}
+
+void connection::start_handshake() {
+    state_ = state::handshaking;
+    handshake_.resp3 = endpoint_.resp3;
+    handshake_.exclusive = exclusive_;
+    handshake_.replicated = owner_->needs_wait();
+    // Lost clients stay in endpoint_.lost until this handshake is answered, because another connection must
+    // not repeat a request before they are killed. Killing a client twice is harmless.
+    handshake_.lost = endpoint_.lost;
+    if (authentication_) handshake_.login = authentication_->take();
+    const auto handshake = wire::make_handshake(endpoint_.settings, handshake_);
+    expected_replies_ = handshake.count();
+    replies_.clear();
+    transport_->append(handshake.bytes());
+    last_error_.message = "connected, but the server did not answer the handshake";
+    if (endpoint_.tls) last_error_.message += "; does it speak TLS on this port?";
+    flush();
+}
+
+void connection::finish_handshake() {
+    if (!trusted_) {
+        fail({errc::connection_failed, endpoint_.settings.redacted() + " is no longer the master"});
+        return;
+    }
+    auto handshake = wire::read_handshake(endpoint_.settings, handshake_, replies_);
+    if (!handshake) {
+        refuse(handshake.error());
+        return;
+    }
+    if (handshake->downgrade) {
+        loop_.log(log_level::info, endpoint_.settings.redacted() + " does not support HELLO 3: using RESP2");
+        endpoint_.resp3 = false;
+        start_handshake();
+        return;
+    }
+    if (endpoint_.master_only && handshake->role != "master" && !handshake->role.empty()) {
+        fail({errc::connection_failed, endpoint_.settings.redacted() + " is not the master"});
+        return;
+    }
+    if (handshake->mode == "cluster" && endpoint_.router != nullptr) endpoint_.router->on_cluster_detected();
+    if (handshake->kill_refused) {
+        ++loop_.unkilled_connections;
+        loop_.log(log_level::warning, endpoint_.settings.redacted() +
+                                          " forbids CLIENT KILL: requests of lost connections may run late");
+    }
+    if (handshake->name_refused && !endpoint_.outage->warned_of_name.exchange(true)) {
+        loop_.log(log_level::warning, endpoint_.settings.redacted() +
+                                          " refuses CLIENT SETNAME: CLIENT LIST does not show client_name");
+    }
+    if (!handshake_.lost.empty()) loop_.log(log_level::debug, "killed lost connections");
+    std::erase_if(endpoint_.lost, [this](const wire::lost_client& each) {
+        return std::any_of(handshake_.lost.begin(), handshake_.lost.end(),
+                           [&](const wire::lost_client& killed) { return killed.id == each.id; });
+    });
+    handshake_ = {};
+    replies_.clear();
+    client_id_ = handshake->client_id;
+    // With NAT or a proxy, the server sees another address than the local one.
+    client_address_ = handshake->address.empty() ? transport_->local_address() : handshake->address;
+    endpoint_.ever_connected = true;
+    cancel();
+    state_ = state::ready;
+    ++endpoint_.outage->counts->open;
+    if (authentication_) authenticate_again();
+    owner_->on_ready(*this);
+}
+
+// ---- Passwords that change
+
+// Returns whether the connection can be opened. Otherwise `on_login_answer` continues.
+bool connection::has_login() {
+    if (!authentication_ || authentication_->changed()) return true;
+    last_error_.message = authentication_->failure();
+    authentication_->ask(false);
+    return false;
+}
+
+// The server has refused the first login. The password may have changed, so the user's function is called
+// again.
+void connection::refuse(const error& reason) {
+    if (!authentication_ || reason.code != errc::authentication ||
+        std::exchange(authentication_->asked_again, true)) {
+        fail(reason);
+        return;
+    }
+    last_error_ = reason;
+    if (authentication_->changed()) start_handshake();
+    else authentication_->ask(true);
+}
+
+void connection::on_login_answer() {
+    const bool changed = authentication_->changed();
+    if (state_ == state::ready) {
+        authenticate_again();
+        flush();
+    } else if (state_ == state::fresh) {
+        if (changed) resolve_host();
+        else
+            fail({errc::authentication,
+                  "cannot connect to " + endpoint_.settings.redacted() + ": " + authentication_->failure()});
+    } else if (state_ == state::handshaking && replies_.size() == expected_replies_) {  // after `refuse`
+        if (changed) start_handshake();
+        else fail(error(last_error_));
+    }
+}
+
+// Sends AUTH behind the requests in flight if the login has changed.
+void connection::authenticate_again() {
+    if (!authentication_->changed()) return;
+    if (!subscribed_) {
+        append(authentication_->make_request(), loop_.now());
+        return;
+    }
+    const auto login = authentication_->take();
+    // Under RESP2, a subscribed connection accepts no AUTH. It keeps its login until it is lost.
+    if (endpoint_.resp3) transport_->append(wire::make_auth(*login).bytes());
+}
+
+}  // namespace redislock::engine
