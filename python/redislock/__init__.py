@@ -62,15 +62,15 @@ from redislock._client.default import (
     withdraw_watch,
 )
 from redislock._client.generated_client import Client
+from redislock._client.generated_quota import Quota
 from redislock._client.generated_reservation import Reservation
 from redislock._client.generated_stock import Stock
+from redislock._client.quota_base import QuotaResult
 from redislock._coordination.entity_base import ANYTHING, Versioned
 from redislock._coordination.generated_entity import Entity
 from redislock._coordination.generated_once import Once
-from redislock._coordination.generated_quota import Quota
 from redislock._coordination.generated_rate_limit import RateLimit
 from redislock._coordination.once_base import OnceResult, OnceTurn
-from redislock._coordination.quota_base import QuotaResult
 from redislock._coordination.rate_limit_base import RateLimitResult
 from redislock._core import Health, HistoryEntry, build_info
 from redislock._locks.generated_drop_in import Lock

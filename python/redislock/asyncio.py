@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from redislock._client.async_client import Client
+from redislock._client.async_quota import Quota
 from redislock._client.async_reservation import Reservation
 from redislock._client.async_stock import Stock
 from redislock._coordination.async_entity import Entity
 from redislock._coordination.async_once import Once
-from redislock._coordination.async_quota import Quota
 from redislock._coordination.async_rate_limit import RateLimit
 from redislock._locks.async_drop_in import Lock
 from redislock._locks.async_held import HeldLock

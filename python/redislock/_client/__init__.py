@@ -1,1 +1,1 @@
-"""The clients: accounts and stock, blocking and for asyncio, and the default client of the package."""
+"""The clients and their budgets (accounts, stocks and quotas), and the default client of the package."""

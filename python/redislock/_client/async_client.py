@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from redislock._base.errors import Error
 from redislock._base.loop_waiter import AsyncWaiter
 from redislock._base.options import list_options
+from redislock._client.async_quota import Quota
 from redislock._client.async_requests import RequestMethods
 from redislock._client.async_rules import RuleMethods
 from redislock._client.async_stock import Stock
@@ -20,12 +21,14 @@ from redislock._locks.async_factories import LockFactory
 from redislock._locks.clients import register
 
 if TYPE_CHECKING:
+    from datetime import date
     from typing import Self
 
     from typing_extensions import Unpack
 
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
+    from redislock._client.quota_base import Per
 
     # blocking only: from redislock._base.waiters import WaiterKind
     from redislock._core import Health
@@ -82,6 +85,33 @@ class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, Base
     def stock(self, sku: str | int) -> Stock:
         """Return the stock of an item, which is independent of an account with its name. Nothing is sent."""
         return Stock(self, sku)
+
+    def quota(
+        self,
+        name: str | int,
+        limit: int,
+        per: Per = "month",
+        *,
+        start: date | None = None,
+        tz: str = "UTC",
+        create: bool = True,
+    ) -> Quota:
+        """Return a limit per period, shared by all clients that use this name. Nothing is sent.
+
+        Args:
+            name: the name of the quota. An account with the same name is independent of it.
+            limit: how much may be used in each period: calls, tokens, bytes, ... From 0 to 10^15-1.
+            per: the period: "minute", "hour", "day", "week", "month" or "year". Or None, which never ends. Or
+                a timedelta in whole seconds, up to 10 years: such periods are counted from midnight of
+                `start` in `tz`, or from 1970 in UTC, and ignore daylight saving time.
+            start: the first day of any period. From January 31st, the next months begin on February 28th and
+                March 31st. Default: weeks begin on Monday, months on the 1st, and years on January 1st.
+            tz: the time zone in which the days begin, such as "Europe/Berlin".
+            create: whether each period begins at 0 by itself, also after Redis has lost its data. If false,
+                requests are ``missing`` until `Quota.load` has created the present period. Such a quota
+                cannot be in a tuple.
+        """
+        return Quota(self, name, limit, per, start=start, tz=tz, create=create)
 
     async def health(self, *, timeout: Seconds | None = None) -> Health:
         """Return facts about the server, such as its version. If it cannot be reached, the result says so."""

@@ -11,8 +11,8 @@ from redislock._base.durations import DEFAULT_HOLD
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.text import to_name
+from redislock._client.async_quota import Quota
 from redislock._client.budgets import OrderNotes
-from redislock._coordination.async_quota import Quota
 
 if TYPE_CHECKING:
     from datetime import date
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from redislock._base.strategies import Strategy
     from redislock._client.async_requests import RequestMethods
     from redislock._client.async_reservation import Reservation
+    from redislock._client.quota_base import Per
     from redislock._client.reservation_call import ReservationCall
-    from redislock._coordination.quota_base import Per
 
 
 class Stock(OnlyCopyable, BudgetName):

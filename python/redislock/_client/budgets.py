@@ -6,7 +6,7 @@ import operator
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from redislock._base.result import BudgetName, Result
-from redislock._coordination.quota_base import BaseQuota
+from redislock._client.quota_base import BaseQuota
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence

@@ -13,7 +13,7 @@ from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.text import to_name
 from redislock._client.budgets import OrderNotes
-from redislock._coordination.generated_quota import Quota
+from redislock._client.generated_quota import Quota
 
 if TYPE_CHECKING:
     from datetime import date
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from redislock._base.strategies import Strategy
     from redislock._client.generated_requests import RequestMethods
     from redislock._client.generated_reservation import Reservation
-    from redislock._coordination.quota_base import Per
+    from redislock._client.quota_base import Per
 
 
 class Stock(OnlyCopyable, BudgetName):

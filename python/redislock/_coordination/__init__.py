@@ -1,1 +1,1 @@
-"""Entities, rate limits, quotas, and work that is done once, for the blocking and the asyncio client."""
+"""Entities, rate limits, and work that is done once, for the blocking and the asyncio client."""

@@ -1,5 +1,5 @@
 # Generated from async_factories.py by tools/make_sync.py. Do not edit.
-"""The methods of the clients that create entities, rate limits, quotas, and work that is done once."""
+"""The methods of the clients that create entities, rate limits, and work that is done once."""
 
 from __future__ import annotations
 
@@ -8,20 +8,16 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 from redislock._base.client_parts import ClientParts
 from redislock._coordination.generated_entity import Entity
 from redislock._coordination.generated_once import Once
-from redislock._coordination.generated_quota import Quota
 from redislock._coordination.generated_rate_limit import RateLimit
 from redislock._locks.target import LEASE
 
 if TYPE_CHECKING:
-    from datetime import date
-
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
-    from redislock._coordination.quota_base import Per
 
 
 class CoordinationFactory(ClientParts):
-    """Creates entities, rate limits, quotas and `Once` objects that use this client."""
+    """Creates entities, rate limits and `Once` objects that use this client."""
 
     @overload
     def entity(
@@ -116,30 +112,3 @@ class CoordinationFactory(ClientParts):
                 raise `TimeoutError` at once and count nothing. Default: no limit.
         """
         return RateLimit(self, key, rate, per, burst=burst, wait=wait)
-
-    def quota(
-        self,
-        name: str | int,
-        limit: int,
-        per: Per = "month",
-        *,
-        start: date | None = None,
-        tz: str = "UTC",
-        create: bool = True,
-    ) -> Quota:
-        """Return a limit per period, shared by all clients that use this name. Nothing is sent.
-
-        Args:
-            name: the name of the quota. An account with the same name is independent of it.
-            limit: how much may be used in each period: calls, tokens, bytes, ... From 0 to 10^15-1.
-            per: the period: "minute", "hour", "day", "week", "month" or "year". Or None, which never ends. Or
-                a timedelta in whole seconds, up to 10 years: such periods are counted from midnight of
-                `start` in `tz`, or from 1970 in UTC, and ignore daylight saving time.
-            start: the first day of any period. From January 31st, the next months begin on February 28th and
-                March 31st. Default: weeks begin on Monday, months on the 1st, and years on January 1st.
-            tz: the time zone in which the days begin, such as "Europe/Berlin".
-            create: whether each period begins at 0 by itself, also after Redis has lost its data. If false,
-                requests are ``missing`` until `Quota.load` has created the present period. Such a quota
-                cannot be in a tuple.
-        """
-        return Quota(self, name, limit, per, start=start, tz=tz, create=create)

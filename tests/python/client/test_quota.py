@@ -17,8 +17,8 @@ from programs import run_python
 
 import redislock
 from redislock import QuotaResult
-from redislock._coordination import quota_base
-from redislock._coordination.quota_base import find_period
+from redislock._client import quota_base
+from redislock._client.quota_base import find_period
 
 BERLIN = ZoneInfo("Europe/Berlin")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from redislock._base.errors import ServerError
-from redislock._coordination.quota_base import BaseQuota, QuotaResult
+from redislock._client.quota_base import BaseQuota, QuotaResult
 
 if TYPE_CHECKING:
     from datetime import datetime
