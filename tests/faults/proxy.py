@@ -10,25 +10,57 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import dataclasses
 import re
 import selectors
 import socket
 import struct
 import threading
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from matrix import LONG
-from proxy_state import CloseMode, Cut, Direction, Endpoint, Pair
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
+Direction = Literal["request", "reply"]
+CloseMode = Literal["fin", "rst"]
+
 BOTH_DIRECTIONS: tuple[Direction, Direction] = ("request", "reply")
 _RST = struct.pack("ii", 1, 0)  # SO_LINGER with no time to linger: close() sends RST
 _CHUNK = 65536
 _MICROSECONDS = re.compile(rb"\*2\r\n\$10\r\n\d{10}\r\n\$[1-6]\r\n(\d+)\r\n")  # in the reply to TIME
+
+
+@dataclasses.dataclass
+class Cut:
+    direction: Direction
+    remaining: int  # bytes to forward before the cut
+    mode: CloseMode | Literal["hold"]
+    late: bool = False  # see `Proxy.cut`
+
+
+@dataclasses.dataclass(eq=False)
+class Endpoint:
+    """One socket of a pair, with the bytes that are still to be written to it."""
+
+    sock: socket.socket
+    unsent: collections.deque[bytes] = dataclasses.field(default_factory=collections.deque)
+
+
+@dataclasses.dataclass(eq=False)
+class Pair:
+    client: Endpoint
+    upstream: Endpoint
+    held: set[Direction]
+    dropped: set[Direction]
+    severed: bool = False  # the client's socket is closed; what it sent can still reach the server
+    next_byte_at: float = 0.0
+
+    def destination(self, direction: Direction) -> Endpoint:
+        return self.upstream if direction == "request" else self.client
 
 
 class Proxy:

@@ -1,12 +1,12 @@
-"""Makes the same calls on a client and on `RefundModel`, and compares them. `budget_steps` chooses them."""
+"""Makes the same calls on a client and on `BudgetModel`, and compares them. `budget_steps` chooses them."""
 
 import functools
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
 from balance_model import HISTORY_LIMIT, kind_of, members, needs_load, owner
+from budget_model import BudgetModel
 from client_adapters import call
-from refund_model import RefundModel
 from request_model import UNKNOWN
 
 from redislock import ReservationError
@@ -28,7 +28,7 @@ class Machine:
     def __init__(self, client, tag, floor, set_clock, choose, cases):
         self.client, self.floor, self.set_clock, self.choose = client, floor, set_clock, choose
         self.pick = choose.choice
-        self.model = RefundModel(START, cases)
+        self.model = BudgetModel(START, cases)
         self.calls = []
         self.repeatable = []  # the requests that were sent
         self.blocks = []  # new reservations, each with its request in the model

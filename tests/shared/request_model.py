@@ -1,4 +1,4 @@
-"""What `budget_model` and `refund_model` remember of a request."""
+"""What `budget_model` remembers of a request."""
 
 import dataclasses
 import math
