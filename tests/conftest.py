@@ -10,20 +10,22 @@ import os
 import re
 import signal
 
-import bytecode  # noqa: F401
-import hypothesis_profile  # noqa: F401
-import matrix
-import programs
 import pytest
 import redis
-from watchdog import Watchdog
+from shared.processes import programs
+from shared.suite import (
+    bytecode,  # noqa: F401
+    hypothesis_profile,  # noqa: F401
+    matrix,
+)
+from shared.suite.watchdog import Watchdog
 
 import redislock
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import TemporaryServer
 from redislock._servers.sentinel import TemporarySentinel
 
-pytest.register_assert_rewrite("account_model", "account_machine", "reservation_machine", "budget_machine")
+pytest.register_assert_rewrite("shared.models")
 
 _watchdog = Watchdog()
 _numbers = itertools.count(1)

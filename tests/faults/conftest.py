@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 import redis
-from clocks import Clock
-from locking import Locker
-from passwords import EVERYTHING, SECRET
-from proxy import Proxy
-from waiting import wait_until
+from shared.locks.native_locks import Locker
+from shared.network.proxy import Proxy
+from shared.servers.passwords import EVERYTHING, SECRET
+from shared.timing.clocks import Clock
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock._servers.redis import ServerProgram, find_server, send_command

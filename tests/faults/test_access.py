@@ -5,10 +5,10 @@ import logging
 
 import pytest
 import redis
-from changes import CHANGES, change
-from client_adapters import ADAPTERS
-from passwords import SECRET, WRONG, all_messages, assert_no_password, url_of
-from waiting import at_most
+from shared.clients.adapters import ADAPTERS
+from shared.clients.balance_changes import CHANGES, change
+from shared.servers.passwords import SECRET, WRONG, all_messages, assert_no_password, url_of
+from shared.timing.waiting import at_most
 
 import redislock.asyncio
 from redislock import AuthenticationError

@@ -2,11 +2,11 @@
 
 import itertools
 
-import programs
 import pytest
-from account_machine import OPTIONS, compare_with_model
-from clocks import FROM_FILE, compile_shim, needs_shims
-from reservation_machine import ReservationMachine
+from shared.models.account_machine import OPTIONS, compare_with_model
+from shared.models.reservation_machine import ReservationMachine
+from shared.processes import programs
+from shared.timing.clocks import FROM_FILE, compile_shim, needs_shims
 
 pytestmark = needs_shims
 
@@ -33,9 +33,10 @@ def test_accounts_in_memory_behave_like_the_model_when_the_clock_changes(tmp_pat
     output = programs.run_python(
         """
         import itertools, os, struct, time
-        import hypothesis_profile, redislock
-        from account_machine import OPTIONS, compare_with_model
-        from reservation_machine import ReservationMachine
+        import redislock
+        from shared.suite import hypothesis_profile
+        from shared.models.account_machine import OPTIONS, compare_with_model
+        from shared.models.reservation_machine import ReservationMachine
 
         start = time.time() - time.monotonic()
         def set_clock(seconds):

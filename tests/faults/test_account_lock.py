@@ -4,10 +4,10 @@ import os
 import signal
 import time
 
-import programs
 import pytest
-from changes import count_bytes, warm_up
-from waiting import at_most, in_background, wait_until
+from shared.clients.balance_changes import count_bytes, warm_up
+from shared.processes import programs
+from shared.timing.waiting import at_most, in_background, wait_until
 
 from redislock import ConfigurationError, OutcomeUnknownError, TimeoutError  # noqa: A004
 

@@ -4,11 +4,11 @@ import contextlib
 import time
 
 import pytest
-from client_adapters import ADAPTERS
-from lock_types import EXCLUSIVE_LOCKS
-from proxy import Proxy
-from server_changes import pause, resume
-from waiting import in_background, wait_until
+from shared.clients.adapters import ADAPTERS
+from shared.cluster.server_changes import pause, resume
+from shared.locks.lock_types import EXCLUSIVE_LOCKS
+from shared.network.proxy import Proxy
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock._servers.group import read_info

@@ -10,8 +10,8 @@ import sys
 import time
 import weakref
 
-import programs
 import pytest
+from shared.processes import programs
 
 import redislock.asyncio
 

@@ -7,10 +7,10 @@ import ast
 import asyncio
 import time
 
-import programs
 import pytest
-from changes import CHANGES, WITHDRAWALS, change, others_in_ci
-from waiting import at_most, wait_until
+from shared.clients.balance_changes import CHANGES, WITHDRAWALS, change, others_in_ci
+from shared.processes import programs
+from shared.timing.waiting import at_most, wait_until
 
 import redislock.asyncio
 

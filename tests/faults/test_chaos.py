@@ -13,8 +13,8 @@ import threading
 import time
 
 import pytest
-from changes import CHANGES
-from waiting import in_background, wait_until
+from shared.clients.balance_changes import CHANGES
+from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
 from redislock import OutcomeUnknownError

@@ -2,10 +2,10 @@
 
 import json
 
-import programs
 import pytest
-from clocks import JUMPING, compile_shim, needs_shims
-from command_line import OK, invoke
+from shared.processes import programs
+from shared.processes.command_line import OK, invoke
+from shared.timing.clocks import JUMPING, compile_shim, needs_shims
 
 
 @pytest.mark.timing

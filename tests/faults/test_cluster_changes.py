@@ -10,9 +10,7 @@ import itertools
 import time
 
 import pytest
-from lock_load import Turns
-from migration import Migration
-from server_changes import (
+from shared.cluster.server_changes import (
     Observer,
     check_late_replies,
     fail_over,
@@ -21,9 +19,11 @@ from server_changes import (
     resume,
     topology_requests,
 )
-from server_version import require_atomic_migration, require_redis
-from topology_load import Load, names_of, slot_of
-from waiting import in_background, wait_until
+from shared.cluster.slot_migration import Migration
+from shared.cluster.topology_load import Load, names_of, slot_of
+from shared.locks.lock_load import Turns
+from shared.servers.server_version import require_atomic_migration, require_redis
+from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
 from redislock._servers.cluster import TemporaryCluster

@@ -3,10 +3,10 @@
 import itertools
 
 import pytest
-from client_adapters import ADAPTERS, call
-from increx import require_increx
-from server_changes import find_pair
-from topology_load import SLOTS, slot_of
+from shared.clients.adapters import ADAPTERS, call
+from shared.cluster.server_changes import find_pair
+from shared.cluster.topology_load import SLOTS, slot_of
+from shared.servers.increx import require_increx
 
 import redislock
 from redislock._servers.cluster import TemporaryCluster

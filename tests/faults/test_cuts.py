@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 import redis
-from changes import (
+from shared.clients.balance_changes import (
     CHANGES,
     RESERVATIONS,
     SHORT_TIMEOUT,
@@ -15,8 +15,8 @@ from changes import (
     receiver,
     warm_up,
 )
-from increx import require_increx
-from waiting import in_background, wait_until
+from shared.servers.increx import require_increx
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import OutcomeUnknownError

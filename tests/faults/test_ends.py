@@ -5,10 +5,10 @@ Each case runs in a process of its own, which must end with exit code 0 and not 
 
 from textwrap import dedent
 
-import programs
 import pytest
-from fake_server import FakeServer, after_handshake
-from waiting import at_most, in_background, wait_until
+from shared.network.fake_server import FakeServer, after_handshake
+from shared.processes import programs
+from shared.timing.waiting import at_most, in_background, wait_until
 
 from redislock import ClosedError, OutcomeUnknownError
 

@@ -4,8 +4,8 @@ import itertools
 
 import pytest
 import redis
-from changes import SHORT_TIMEOUT, check_all_raise
-from waiting import in_background, wait_until
+from shared.clients.balance_changes import SHORT_TIMEOUT, check_all_raise
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import ConcurrencyError, OutcomeUnknownError

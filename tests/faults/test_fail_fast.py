@@ -11,11 +11,11 @@ import threading
 import time
 
 import pytest
-from passwords import SECRET
-from runtimes import make_runtime
-from server_changes import find_pair
-from topology_load import names_of, slot_of
-from waiting import in_background, wait_until
+from shared.clients.runtimes import make_runtime
+from shared.cluster.server_changes import find_pair
+from shared.cluster.topology_load import names_of, slot_of
+from shared.servers.passwords import SECRET
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -1,7 +1,7 @@
 """A process forks while its client is connected, with threads, asyncio and gevent."""
 
-import programs
 import pytest
+from shared.processes import programs
 
 # Each program starts calls whose replies the proxy holds back, and forks. The child works on its own
 # connections; then the parent receives its replies on the old connection. With a shorter timeout, the parent

@@ -8,13 +8,13 @@ import shutil
 import socket
 from datetime import UTC, datetime, timedelta
 
-import programs
 import pytest
 import redis
-from command_line import OK, invoke
-from lock_scripts import side_key
-from server_version import rule_against
-from waiting import in_background, wait_until
+from shared.locks.lock_scripts import side_key
+from shared.processes import programs
+from shared.processes.command_line import OK, invoke
+from shared.servers.server_version import rule_against
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock._servers.redis import check_port

@@ -4,10 +4,10 @@ import asyncio
 import contextlib
 
 import pytest
-from interruptions import interrupt_each_call
-from programs import run_python
-from runtimes import make_runtime
-from waiting import at_most, in_background, wait_until
+from shared.clients.runtimes import make_runtime
+from shared.processes.programs import run_python
+from shared.timing.interruptions import interrupt_each_call
+from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock
 import redislock.asyncio

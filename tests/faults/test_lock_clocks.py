@@ -2,11 +2,11 @@
 
 import time
 
-import programs
 import pytest
-from clocks import FROM_FILE, JUMPING, compile_shim, needs_shims
-from locking import queue_key
-from waiting import in_background, wait_until
+from shared.locks.native_locks import queue_key
+from shared.processes import programs
+from shared.timing.clocks import FROM_FILE, JUMPING, compile_shim, needs_shims
+from shared.timing.waiting import in_background, wait_until
 
 pytestmark = needs_shims
 

@@ -9,10 +9,10 @@ import time
 
 import pytest
 import redis
-from lock_scripts import LockScripts
-from locking import make_token, queue_key
-from matrix import LONG
-from waiting import in_background, wait_until
+from shared.locks.lock_scripts import LockScripts
+from shared.locks.native_locks import make_token, queue_key
+from shared.suite.matrix import LONG
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 

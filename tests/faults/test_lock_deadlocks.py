@@ -3,10 +3,10 @@
 import itertools
 import time
 
-import programs
 import pytest
-from locking import make_token, queue_key
-from waiting import at_most, in_background, wait_until
+from shared.locks.native_locks import make_token, queue_key
+from shared.processes import programs
+from shared.timing.waiting import at_most, in_background, wait_until
 
 from redislock._base.errors import DeadlockError
 
@@ -15,7 +15,7 @@ _numbers = itertools.count(1)
 # Owners that each hold one lock and wait for another.
 OWNERS = """
     import sys, threading
-    from locking import Locker, make_token
+    from shared.locks.native_locks import Locker, make_token
     locker, held = Locker(sys.argv[1]), {}
     def wait(owner, name, kind):
         new_lock = locker.acquire(name, wait=30, token=make_token(owner), kind=kind)

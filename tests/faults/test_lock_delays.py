@@ -7,13 +7,13 @@ lease.
 import asyncio
 import time
 
-import programs
 import pytest
 import redis
-from lock_scripts import LockScripts
-from lock_types import EXCLUSIVE_LOCKS
-from locking import queue_key
-from waiting import in_background, wait_until
+from shared.locks.lock_scripts import LockScripts
+from shared.locks.lock_types import EXCLUSIVE_LOCKS
+from shared.locks.native_locks import queue_key
+from shared.processes import programs
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

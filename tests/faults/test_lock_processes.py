@@ -8,12 +8,12 @@ import signal
 import sys
 import time
 
-import programs
 import pytest
 import redis
-from lock_types import RENEWED
-from locking import queue_key
-from waiting import in_background, wait_until
+from shared.locks.lock_types import RENEWED
+from shared.locks.native_locks import queue_key
+from shared.processes import programs
+from shared.timing.waiting import in_background, wait_until
 
 # A write protected by a fencing token: it is refused if a newer token was seen.
 FENCED_WRITE = """
@@ -25,7 +25,7 @@ FENCED_WRITE = """
 
 WORKER = """
     import os, sys, time, redis
-    from locking import Locker
+    from shared.locks.native_locks import Locker
     url, name, script, lease = sys.argv[1], sys.argv[2], sys.argv[3], float(sys.argv[4])
     locker, raw = Locker(url, timeout=10), redis.Redis.from_url(url, retry_on_timeout=True)
     write = raw.register_script(script)
@@ -41,7 +41,7 @@ WORKER = """
 # A process with many threads that wait for one lock.
 WAITERS = """
     import sys, threading
-    from locking import Locker
+    from shared.locks.native_locks import Locker
     url, name, kind, number, wait = sys.argv[1:]
     locker = Locker(url)
     def wait_for_lock():
@@ -251,8 +251,8 @@ def test_forked_child_starts_its_own_lock_thread(server, raw, name):
     output = programs.run_python(
         """
         import os, sys, threading
-        from locking import Locker
-        from waiting import wait_until
+        from shared.locks.native_locks import Locker
+        from shared.timing.waiting import wait_until
         locker, name = Locker(sys.argv[1]), sys.argv[2]
         def lock_threads():
             threads = os.listdir("/proc/self/task")
@@ -283,7 +283,7 @@ def test_child_forked_while_threads_take_locks_does_not_hang(server, name):
     output = programs.run_python(
         """
         import os, sys, threading
-        from locking import Locker
+        from shared.locks.native_locks import Locker
         locker, name = Locker(sys.argv[1]), sys.argv[2]
         stop = False
         def work(number):
@@ -314,7 +314,7 @@ def test_interpreter_exits_with_held_locks_and_waiters(server, raw, name, stoppe
     programs.run_python(
         f"""
         import atexit, sys, threading, time
-        from locking import Locker
+        from shared.locks.native_locks import Locker
         from redislock import _core
         if {stopped}:
             atexit.register(_core.end_locks)

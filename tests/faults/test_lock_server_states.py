@@ -4,12 +4,12 @@ import time
 
 import pytest
 import redis
-from busy_server import busy_server, connect_redis
-from client_adapters import combine_apis_with
-from lock_types import EXCLUSIVE_LOCKS, RENEWED, renewal_of, with_exclusive_locks
-from locking import queue_key
-from runtimes import make_runtime
-from waiting import at_most, in_background, wait_until
+from shared.clients.adapters import combine_apis_with
+from shared.clients.runtimes import make_runtime
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, RENEWED, renewal_of, with_exclusive_locks
+from shared.locks.native_locks import queue_key
+from shared.servers.busy_server import busy_server, connect_redis
+from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock
 

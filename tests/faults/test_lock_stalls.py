@@ -5,9 +5,9 @@ import random
 import time
 
 import pytest
-from lock_turns import KINDS, finish_processes, start_processes
-from matrix import LONG
-from server_changes import pause, resume
+from shared.cluster.server_changes import pause, resume
+from shared.locks.lock_turns import KINDS, finish_processes, start_processes
+from shared.suite.matrix import LONG
 
 pytestmark = pytest.mark.ci
 

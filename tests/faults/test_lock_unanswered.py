@@ -3,9 +3,9 @@
 import time
 
 import pytest
-from fake_server import FakeServer
-from lock_types import is_held, short_release_timeout
-from waiting import wait_until
+from shared.locks.lock_types import is_held, short_release_timeout
+from shared.network.fake_server import FakeServer
+from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio

@@ -4,10 +4,10 @@ import contextlib
 import itertools
 
 import pytest
-from changes import change
-from fake_server import HELLO, FakeServer
-from memory_use import peak_memory
-from waiting import at_most
+from shared.clients.balance_changes import change
+from shared.network.fake_server import HELLO, FakeServer
+from shared.processes.memory_use import peak_memory
+from shared.timing.waiting import at_most
 
 import redislock
 from redislock import OutcomeUnknownError, ProtocolError

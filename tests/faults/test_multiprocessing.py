@@ -3,9 +3,9 @@
 import sys
 from pathlib import Path
 
-import programs
 import pytest
-from changes import others_in_ci
+from shared.clients.balance_changes import others_in_ci
+from shared.processes import programs
 
 import redislock
 

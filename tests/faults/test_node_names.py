@@ -2,10 +2,10 @@
 
 import contextlib
 
-import programs
 import pytest
-from clocks import needs_shims
-from waiting import wait_until
+from shared.processes import programs
+from shared.timing.clocks import needs_shims
+from shared.timing.waiting import wait_until
 
 from redislock._servers.cluster import _Node
 from redislock._servers.group import BUS_OFFSET, _find_free_ports, read_info

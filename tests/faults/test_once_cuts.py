@@ -4,8 +4,8 @@ import itertools
 import threading
 
 import pytest
-from changes import SHORT_TIMEOUT
-from waiting import in_background, wait_until
+from shared.clients.balance_changes import SHORT_TIMEOUT
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 

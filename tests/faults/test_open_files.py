@@ -2,8 +2,8 @@
 
 import sys
 
-import programs
 import pytest
+from shared.processes import programs
 
 # Calls a new client with 0, 1, 2 ... descriptors, so that each place that needs one fails once.
 PROGRAM = """

@@ -8,9 +8,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
-from all_keys import read_all
-from changes import CHANGES, change
-from server_version import is_older_than, require_redis
+from shared.clients.balance_changes import CHANGES, change
+from shared.servers.all_keys import read_all
+from shared.servers.server_version import is_older_than, require_redis
 
 import redislock
 

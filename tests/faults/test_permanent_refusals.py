@@ -1,13 +1,13 @@
 """Redirections that the client cannot follow, and other permanent errors, are reported without a retry."""
 
 import pytest
-from changes import (
+from shared.clients.balance_changes import (
     CHANGES,
     change,
 )
-from fake_server import FakeServer, after_handshake
-from topology_load import SLOTS, slot_of
-from waiting import at_most
+from shared.cluster.topology_load import SLOTS, slot_of
+from shared.network.fake_server import FakeServer, after_handshake
+from shared.timing.waiting import at_most
 
 import redislock.asyncio
 from redislock import RedirectedError, ServerError

@@ -4,9 +4,9 @@ import logging
 import time
 
 import pytest
-from changes import CHANGES, WITHDRAWALS, change
-from passwords import SECRET, all_messages, assert_no_password, url_of
-from waiting import at_most
+from shared.clients.balance_changes import CHANGES, WITHDRAWALS, change
+from shared.servers.passwords import SECRET, all_messages, assert_no_password, url_of
+from shared.timing.waiting import at_most
 
 from redislock import OutcomeUnknownError, PermissionDeniedError
 

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 import redis
-from clocks import needs_shims
+from shared.timing.clocks import needs_shims
 
 pytestmark = needs_shims
 

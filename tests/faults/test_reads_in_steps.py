@@ -4,7 +4,7 @@ import re
 import time
 
 import pytest
-from waiting import in_background
+from shared.timing.waiting import in_background
 
 # Each returns the balance that it has found.
 CALLS = {

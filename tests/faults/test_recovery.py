@@ -7,9 +7,9 @@ test; the timing of the threads can differ.
 import contextlib
 
 import pytest
-from losing_servers import Cluster, OneServer, Sentinels
-from matrix import LONG, choose_seed
-from recovery_load import Run
+from shared.recovery.losing_servers import Cluster, OneServer, Sentinels
+from shared.recovery.recovery_load import Run
+from shared.suite.matrix import LONG, choose_seed
 
 import redislock.recovery.tables
 

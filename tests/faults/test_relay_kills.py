@@ -10,11 +10,11 @@ import functools
 import random
 import time
 
-import programs
 import pytest
-from matrix import LONG
-from sql_query import query
-from waiting import in_background, wait_until
+from shared.processes import programs
+from shared.servers.sql_query import query
+from shared.suite.matrix import LONG
+from shared.timing.waiting import in_background, wait_until
 
 pytest.importorskip("psycopg")
 

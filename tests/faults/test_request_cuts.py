@@ -5,8 +5,8 @@ import itertools
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from changes import HOLD, wait_for_six_digits
-from waiting import wait_until
+from shared.clients.balance_changes import HOLD, wait_for_six_digits
+from shared.timing.waiting import wait_until
 
 from redislock import OutcomeUnknownError, ReservationError
 

@@ -4,7 +4,7 @@ import random
 import time
 
 import pytest
-from programs import start_python
+from shared.processes.programs import start_python
 
 PROGRAM = """
 import sys

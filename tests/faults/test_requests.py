@@ -4,8 +4,15 @@ import concurrent.futures
 import threading
 
 import pytest
-from changes import CHANGES, change, count_bytes, expected_balance, others_in_ci, warm_up
-from waiting import in_background, wait_until
+from shared.clients.balance_changes import (
+    CHANGES,
+    change,
+    count_bytes,
+    expected_balance,
+    others_in_ci,
+    warm_up,
+)
+from shared.timing.waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError
 

@@ -8,9 +8,9 @@ import bisect
 import time
 
 import pytest
-from lock_load import Turns
-from server_changes import Observer, check_late_replies
-from topology_load import INITIAL_BALANCE, Load
+from shared.cluster.server_changes import Observer, check_late_replies
+from shared.cluster.topology_load import INITIAL_BALANCE, Load
+from shared.locks.lock_load import Turns
 
 import redislock
 from redislock._servers.redis import send_command

@@ -9,8 +9,8 @@ import threading
 from pathlib import Path
 
 import pytest
-from busy_server import busy_server, connect_redis
-from changes import (
+from shared.clients.adapters import ADAPTERS
+from shared.clients.balance_changes import (
     CHANGES,
     SHORT_TIMEOUT,
     WITHDRAWALS,
@@ -21,10 +21,10 @@ from changes import (
     receiver,
     warm_up,
 )
-from client_adapters import ADAPTERS
-from fake_server import FakeServer, after_handshake
-from server_version import is_older_than, require_redis
-from waiting import at_most, in_background, wait_until
+from shared.network.fake_server import FakeServer, after_handshake
+from shared.servers.busy_server import busy_server, connect_redis
+from shared.servers.server_version import is_older_than, require_redis
+from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock.asyncio
 from redislock import OutcomeUnknownError, ServerError

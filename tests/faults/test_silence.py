@@ -7,11 +7,11 @@ import os
 import signal
 import time
 
-import programs
 import pytest
 import redis
-from changes import CHANGES, change, expected_balance, warm_up
-from waiting import at_most, in_background, wait_until
+from shared.clients.balance_changes import CHANGES, change, expected_balance, warm_up
+from shared.processes import programs
+from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock.asyncio
 from redislock import OutcomeUnknownError

@@ -13,13 +13,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
-from increx import require_increx
-from matrix import LONG, choose_seed
-from migration import Migration
 from redis.crc import key_slot
-from relay_steps import agree, before_script, finish, switch_on
-from server_version import require_atomic_migration
-from waiting import in_background, wait_until
+from shared.cluster.slot_migration import Migration
+from shared.recovery.relay_steps import agree, before_script, finish, switch_on
+from shared.servers.increx import require_increx
+from shared.servers.server_version import require_atomic_migration
+from shared.suite.matrix import LONG, choose_seed
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock._servers.cluster import TemporaryCluster

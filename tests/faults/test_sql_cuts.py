@@ -11,12 +11,12 @@ import time
 import urllib.parse
 from pathlib import Path
 
-import programs
 import psutil
 import pytest
-from changes import others_in_ci
-from proxy import Proxy
-from waiting import at_most, in_background, wait_until
+from shared.clients.balance_changes import others_in_ci
+from shared.network.proxy import Proxy
+from shared.processes import programs
+from shared.timing.waiting import at_most, in_background, wait_until
 
 pytest.importorskip("psycopg")
 

@@ -6,8 +6,8 @@ import threading
 import time
 
 import pytest
-from fake_server import FakeServer
-from waiting import in_background, wait_until
+from shared.network.fake_server import FakeServer
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 import pytest
 import redis
-from changes import HOLD, wait_for_six_digits
-from server_version import rule_against
-from waiting import in_background, wait_until
+from shared.clients.balance_changes import HOLD, wait_for_six_digits
+from shared.servers.server_version import rule_against
+from shared.timing.waiting import in_background, wait_until
 
 from redislock import OutcomeUnknownError, PermissionDeniedError, ServerError
 

@@ -5,11 +5,11 @@ import time
 
 import pytest
 import redis
-from changes import CHANGES, SHORT_TIMEOUT, change, check_all_raise
-from programs import run, run_tool
-from proxy import Proxy
-from test_signals import check_sigpipe
-from waiting import at_most, wait_until
+from shared.clients.balance_changes import CHANGES, SHORT_TIMEOUT, change, check_all_raise
+from shared.network.proxy import Proxy
+from shared.network.sigpipe import check_sigpipe
+from shared.processes.programs import run, run_tool
+from shared.timing.waiting import at_most, wait_until
 
 import redislock
 from redislock import ConfigurationError, OutcomeUnknownError

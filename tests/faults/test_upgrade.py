@@ -16,10 +16,10 @@ from pathlib import Path
 
 import pytest
 import redis
-from all_keys import read_all
-from clocks import needs_shims
-from relay_steps import agree, finish, switch_on
-from sql_query import query
+from shared.recovery.relay_steps import agree, finish, switch_on
+from shared.servers.all_keys import read_all
+from shared.servers.sql_query import query
+from shared.timing.clocks import needs_shims
 
 import redislock
 from redislock.recovery.relay import Relay

@@ -10,9 +10,9 @@ import sys
 import sysconfig
 from textwrap import dedent
 
-import programs
 import pytest
-from changes import others_in_ci
+from shared.clients.balance_changes import others_in_ci
+from shared.processes import programs
 
 PREAMBLE = """
     import gc, logging, sys, time
@@ -279,7 +279,8 @@ def test_closed_event_loop_frees_its_running_calls(module, run_with_client):
     pytest.importorskip(module)
     output = run_with_client(
         """
-        import asyncio, importlib, logging, redislock.asyncio, waiting, weakref
+        import asyncio, importlib, logging, redislock.asyncio, weakref
+        from shared.timing import waiting
         logging.disable()  # asyncio reports the tasks that it destroys
         new_event_loop = importlib.import_module(sys.argv[2]).new_event_loop
         tasks = weakref.WeakSet()
@@ -326,7 +327,8 @@ def test_closed_event_loop_frees_its_running_calls(module, run_with_client):
 def test_gevent_hubs_of_ended_threads_close_their_connections(hub_end, run_with_client):
     output = run_with_client(
         """
-        import gevent, os, threading, waiting
+        import gevent, os, threading
+        from shared.timing import waiting
         own = redislock.Client(url)
         def work():
             gevent.sleep(0)

@@ -1,11 +1,11 @@
 """The server sends replies that follow the Redis protocol but make no sense."""
 
-import programs
 import pytest
-from changes import others_in_ci
-from fake_server import HELLO, FakeServer
-from fuzzed_replies import FuzzedReplies, encode
-from matrix import LONG
+from shared.clients.balance_changes import others_in_ci
+from shared.network.fake_server import HELLO, FakeServer
+from shared.network.fuzzed_replies import FuzzedReplies, encode
+from shared.processes import programs
+from shared.suite.matrix import LONG
 
 from redislock import ProtocolError, ServerError, WrongTypeError
 
@@ -24,7 +24,10 @@ def test_every_call_ends_with_a_result_or_an_error(seed, seconds, api, protocol,
         FakeServer(replies, HANDSHAKES[protocol]) as peer,
     ):
         try:
-            program = f"import fuzzed_calls; fuzzed_calls.main({api!r}, {peer.url!r}, {seed}, {seconds})"
+            program = f"""
+                from shared.network.fuzzed_calls import main
+                main({api!r}, {peer.url!r}, {seed}, {seconds})
+            """
             programs.run_python(program, sanitized=True)
         except AssertionError as error:
             error.add_note("\n".join(["The latest commands and replies:", *replies.latest]))

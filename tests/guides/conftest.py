@@ -10,9 +10,9 @@ import sysconfig
 from collections import defaultdict
 from pathlib import Path
 
-import programs
 import pytest
 import redis
+from shared.processes import programs
 
 from redislock import Client
 

@@ -4,7 +4,7 @@ import json
 from collections import Counter
 
 import pytest
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 # For each line of input, sends 25 requests at the same time and prints what they got.
 REQUESTS = """

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 import redis
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 pytest.importorskip("celery")
 

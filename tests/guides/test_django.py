@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 pytest.importorskip("django")
 

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
-from waiting import at_most, in_background, wait_until
+from shared.timing.waiting import at_most, in_background, wait_until
 
 from redislock import Client
 from redislock._servers.redis import check_port

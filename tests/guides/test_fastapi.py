@@ -6,8 +6,8 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from proxy import Proxy
-from waiting import wait_until
+from shared.network.proxy import Proxy
+from shared.timing.waiting import wait_until
 
 httpx = pytest.importorskip("httpx")
 pytest.importorskip("fastapi")

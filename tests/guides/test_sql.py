@@ -1,8 +1,8 @@
 """docs/how-to/sql.md: Alembic leaves the tables of redislock alone, or creates them; Django uses `F()`."""
 
-import programs
 import pytest
-from sql_query import query
+from shared.processes import programs
+from shared.servers.sql_query import query
 
 from redislock import sql
 

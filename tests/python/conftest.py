@@ -4,13 +4,13 @@ import importlib.util
 import itertools
 import os
 
-import fork_server
 import pytest
 import redis
-from client_adapters import ADAPTERS, APIS_AND_BACKENDS
-from lock_scripts import LockScripts
-from programs import VARIABLES
-from runtimes import make_runtime
+from shared.clients.adapters import ADAPTERS, APIS_AND_BACKENDS
+from shared.clients.runtimes import make_runtime
+from shared.locks.lock_scripts import LockScripts
+from shared.processes import fork_server
+from shared.processes.programs import VARIABLES
 
 from redislock._servers import redis as redis_server
 

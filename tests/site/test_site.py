@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from urllib.parse import unquote, urlsplit
 
 import pytest
-from programs import start
+from shared.processes.programs import start
 
 pytestmark = [pytest.mark.ci, pytest.mark.timeout(900)]
 

@@ -8,8 +8,8 @@ import signal
 import sys
 
 import pytest
-from command_line import OK, invoke
-from programs import finish, redislock_command, start
+from shared.processes.command_line import OK, invoke
+from shared.processes.programs import finish, redislock_command, start
 
 from redislock import load
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from command_line import FAULT, OK, REFUSED, USAGE, error_message, invoke
-from programs import finish, python, redislock_command, run, start
+from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_message, invoke
+from shared.processes.programs import finish, python, redislock_command, run, start
 
 import redislock
 from redislock.cli._common import make_console

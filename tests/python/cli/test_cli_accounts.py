@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from command_line import OK, REFUSED, USAGE, error_message, invoke
+from shared.processes.command_line import OK, REFUSED, USAGE, error_message, invoke
 
 import redislock
 

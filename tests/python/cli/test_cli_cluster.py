@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from command_line import FAULT, OK, USAGE, error_message, invoke
+from shared.processes.command_line import FAULT, OK, USAGE, error_message, invoke
 
 import redislock
 

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from command_line import FAULT, OK, REFUSED, USAGE, error_message
+from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_message
 
 import redislock
 

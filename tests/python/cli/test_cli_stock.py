@@ -2,7 +2,7 @@
 
 import json
 
-from command_line import OK, REFUSED, error_message
+from shared.processes.command_line import OK, REFUSED, error_message
 
 
 def test_set_and_level(cli, user):

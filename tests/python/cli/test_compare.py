@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 import redis
-from command_line import FAULT, INTERRUPTED, REFUSED, USAGE, error_message, invoke
-from increx import has_increx
-from programs import finish, redislock_command, start
-from waiting import wait_until
+from shared.processes.command_line import FAULT, INTERRUPTED, REFUSED, USAGE, error_message, invoke
+from shared.processes.programs import finish, redislock_command, start
+from shared.servers.increx import has_increx
+from shared.timing.waiting import wait_until
 
 from redislock import load
 from redislock.cli._target import server_from_environment

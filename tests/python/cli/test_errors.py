@@ -11,8 +11,8 @@ import socket
 import threading
 
 import pytest
-from command_line import FAULT, INTERRUPTED, OK, USAGE, error_message, invoke
-from programs import finish, redislock_command, run, start
+from shared.processes.command_line import FAULT, INTERRUPTED, OK, USAGE, error_message, invoke
+from shared.processes.programs import finish, redislock_command, run, start
 
 import redislock
 from redislock._servers.redis import TemporaryServer

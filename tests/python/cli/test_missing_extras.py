@@ -5,8 +5,8 @@ import shlex
 import sys
 
 import pytest
-from command_line import OK, error_message, invoke
-from programs import python, run
+from shared.processes.command_line import OK, error_message, invoke
+from shared.processes.programs import python, run
 
 OTHER_EXTRAS = ("aiosqlite", "psycopg", "sqlalchemy", "matplotlib", "locust", "gevent", "opentelemetry")
 DATABASE = "--database sqlite:///orders.db"

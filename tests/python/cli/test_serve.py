@@ -7,8 +7,8 @@ import signal
 
 import pytest
 import redis
-from command_line import FAULT, OK, USAGE, error_message, invoke
-from programs import finish, redislock_command, start
+from shared.processes.command_line import FAULT, OK, USAGE, error_message, invoke
+from shared.processes.programs import finish, redislock_command, start
 
 from redislock._servers.cluster import TemporaryCluster
 

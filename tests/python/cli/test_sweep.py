@@ -9,7 +9,7 @@ import json
 import signal
 
 import pytest
-from command_line import INTERRUPTED, REFUSED
+from shared.processes.command_line import INTERRUPTED, REFUSED
 
 from redislock import load
 from redislock._base.text import show_duration

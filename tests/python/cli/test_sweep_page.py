@@ -9,8 +9,8 @@ import xml.etree.ElementTree as ET
 from typing import NamedTuple
 
 import pytest
-from command_line import OK, error_message, invoke
-from programs import run
+from shared.processes.command_line import OK, error_message, invoke
+from shared.processes.programs import run
 
 from redislock.load import plots, sweep
 from redislock.load.metrics import METRICS

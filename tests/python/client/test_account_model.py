@@ -1,6 +1,6 @@
 """Accounts compared with a model in Python, on sequences of calls that hypothesis generates.
 
-account_machine.py and reservation_machine.py in tests/shared contain the calls. tests/faults also changes the
+account_machine and reservation_machine in shared.models contain the calls. tests/faults also changes the
 clock.
 """
 
@@ -8,9 +8,9 @@ import collections
 import itertools
 
 import pytest
-from account_machine import OPTIONS, AccountMachine, compare_with_model
 from hypothesis.stateful import invariant
-from reservation_machine import ReservationMachine
+from shared.models.account_machine import OPTIONS, AccountMachine, compare_with_model
+from shared.models.reservation_machine import ReservationMachine
 
 import redislock
 from redislock.recovery.entries import parse_entry

@@ -3,7 +3,7 @@
 import itertools
 
 import pytest
-from client_adapters import call
+from shared.clients.adapters import call
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from client_adapters import APIS_AND_BACKENDS
+from shared.clients.adapters import APIS_AND_BACKENDS
 
 import redislock
 

@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from account_model import EDGE_AMOUNTS, EDGE_BALANCES, MAX_AMOUNT, MAX_BALANCE
-from client_adapters import on_server
+from shared.clients.adapters import on_server
+from shared.models.account_model import EDGE_AMOUNTS, EDGE_BALANCES, MAX_AMOUNT, MAX_BALANCE
 
 import redislock
 

@@ -3,7 +3,7 @@
 import functools
 
 import pytest
-from client_adapters import call, on_server
+from shared.clients.adapters import call, on_server
 
 import redislock
 from redislock import NotReplicatedError

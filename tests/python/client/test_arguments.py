@@ -6,7 +6,7 @@ import fractions
 import math
 
 import pytest
-from client_adapters import on_server
+from shared.clients.adapters import on_server
 
 import redislock
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 import redis
-from budget_steps import compare_with_model
-from client_adapters import ADAPTERS
-from clocks import FROM_FILE, Clock, compile_shim, needs_shims
-from matrix import LONG
-from programs import run_python
-from waiting import wait_until
+from shared.clients.adapters import ADAPTERS
+from shared.models.budget_steps import compare_with_model
+from shared.processes.programs import run_python
+from shared.suite.matrix import LONG
+from shared.timing.clocks import FROM_FILE, Clock, compile_shim, needs_shims
+from shared.timing.waiting import wait_until
 
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import ServerProgram, TemporaryServer, find_server
@@ -60,8 +60,8 @@ def test_budgets_behave_like_the_model(api_and_backend, tmp_path):
 @pytest.mark.ci
 @pytest.mark.parametrize("api", ["threads", "asyncio"] if LONG else ["threads"])
 def test_budgets_in_memory_behave_like_the_model(api, tmp_path, monkeypatch):
-    if LONG:
-        monkeypatch.setattr("programs.LIMIT", 3000)  # on a busy machine, the program needs several minutes
+    if LONG:  # on a busy machine, the program needs several minutes
+        monkeypatch.setattr("shared.processes.programs.LIMIT", 3000)
     # The lifetime of keys in memory depends on the monotonic clock, so this changes all clocks of a process.
     shim = compile_shim(tmp_path, FROM_FILE, clock="clock")
     offset = tmp_path / "offset"

@@ -5,7 +5,7 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from client_adapters import call, on_server
+from shared.clients.adapters import call, on_server
 
 import redislock
 

@@ -1,7 +1,7 @@
 """Clients with `change_stream=True`: the first entry, and the option `backlog`."""
 
 import pytest
-from client_adapters import on_server
+from shared.clients.adapters import on_server
 
 CALLS = {
     "withdraw_lua": lambda client, user, key: client.withdraw_lua(user, 1, idempotency_key=key),

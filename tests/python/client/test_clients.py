@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from programs import run_python
-from waiting import in_background, wait_until
+from shared.processes.programs import run_python
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -6,8 +6,8 @@ import functools
 import threading
 
 import pytest
-from interleavings import switch_points
-from waiting import in_background
+from shared.timing.interleavings import switch_points
+from shared.timing.waiting import in_background
 
 import redislock
 import redislock.asyncio

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import redis
 import redis.asyncio
-from server_version import require_redis
+from shared.servers.server_version import require_redis
 
 import redislock
 import redislock.asyncio

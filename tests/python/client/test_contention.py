@@ -4,7 +4,7 @@ import collections
 import itertools
 
 import pytest
-from client_adapters import call
+from shared.clients.adapters import call
 
 import redislock
 

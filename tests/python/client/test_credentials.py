@@ -9,10 +9,10 @@ import weakref
 import pytest
 import redis
 import redis.asyncio
-from client_adapters import ADAPTERS
-from programs import run_in_child
-from server_version import require_redis
-from waiting import at_most, in_background, wait_until
+from shared.clients.adapters import ADAPTERS
+from shared.processes.programs import run_in_child
+from shared.servers.server_version import require_redis
+from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -6,7 +6,7 @@ import json
 import subprocess
 
 import pytest
-from programs import run_python
+from shared.processes.programs import run_python
 
 import redislock
 import redislock.asyncio

@@ -7,7 +7,7 @@ with more reservations than one script call returns.
 import time
 
 import pytest
-from client_adapters import call, on_server
+from shared.clients.adapters import call, on_server
 
 MANY = 3_000  # a call of a script returns 1,000 reservations
 

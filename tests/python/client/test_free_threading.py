@@ -9,7 +9,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from programs import run_python
+from shared.processes.programs import run_python
 
 import redislock
 import redislock.asyncio

@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from programs import run_python
+from shared.processes.programs import run_python
 
 pytest.importorskip("gevent")
 

@@ -1,8 +1,8 @@
 """Idempotency keys: repeated calls charge once and return the recorded result."""
 
 import pytest
-from account_model import EDGE_AMOUNTS, MAX_BALANCE
-from client_adapters import call, on_server
+from shared.clients.adapters import call, on_server
+from shared.models.account_model import EDGE_AMOUNTS, MAX_BALANCE
 
 import redislock
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
-from increx import has_increx, require_increx
+from shared.servers.increx import has_increx, require_increx
 
 from redislock import Client, ConfigurationError, NotReplicatedError
 

@@ -7,10 +7,10 @@ import asyncio
 import random
 
 import pytest
-from interruptions import interrupt_each_call
-from lock_types import cancellable
-from programs import run_python
-from waiting import wait_until
+from shared.locks.lock_types import cancellable
+from shared.processes.programs import run_python
+from shared.timing.interruptions import interrupt_each_call
+from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio
@@ -99,7 +99,7 @@ def test_exception_of_a_signal_handler_leaves_no_reservation(reserve, user):
 
 ALARMS = """
 import random, signal, sys, time, redislock
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 class Alarm(Exception): pass
 

@@ -1,8 +1,8 @@
 """Keys that another program has overwritten: they are reported and left unchanged."""
 
 import pytest
-from client_adapters import on_server
-from waiting import wait_until
+from shared.clients.adapters import on_server
+from shared.timing.waiting import wait_until
 
 import redislock
 

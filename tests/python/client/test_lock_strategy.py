@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from client_adapters import on_server
-from waiting import in_background, wait_until
+from shared.clients.adapters import on_server
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 

@@ -8,15 +8,15 @@ import sys
 import time
 
 import pytest
-from programs import run_in_child
+from shared.processes.programs import run_in_child
 
 pytest.importorskip("opentelemetry.sdk", reason="opentelemetry-sdk is not installed")
 
-from metric_callers import DURATION, STEPS, Callers
 from opentelemetry import metrics
-from programs import run_python
-from recorded import Recorded
-from waiting import wait_until
+from shared.metrics.metric_callers import DURATION, STEPS, Callers
+from shared.metrics.otel_providers import Recorded
+from shared.processes.programs import run_python
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock import Client, otel

@@ -4,7 +4,7 @@ import enum
 import time
 
 import pytest
-from client_adapters import call
+from shared.clients.adapters import call
 
 from redislock import IdempotencyMismatchError, ReservationError
 

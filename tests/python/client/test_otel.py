@@ -14,9 +14,9 @@ pytest.importorskip("opentelemetry.sdk", reason="opentelemetry-sdk is not instal
 
 import redis
 from opentelemetry.trace import SpanKind, StatusCode
-from programs import start
-from recorded import Recorded
-from waiting import wait_until
+from shared.metrics.otel_providers import Recorded
+from shared.processes.programs import start
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock import Client, otel

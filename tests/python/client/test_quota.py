@@ -8,12 +8,12 @@ from datetime import UTC, date, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
-from client_adapters import call, on_server
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from interleavings import switch_points
-from matrix import LONG
-from programs import run_python
+from shared.clients.adapters import call, on_server
+from shared.processes.programs import run_python
+from shared.suite.matrix import LONG
+from shared.timing.interleavings import switch_points
 
 import redislock
 from redislock import QuotaResult

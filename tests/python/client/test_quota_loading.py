@@ -5,7 +5,7 @@ from datetime import UTC, date, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
-from client_adapters import call
+from shared.clients.adapters import call
 
 import redislock
 

@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from client_adapters import call, on_server
-from waiting import wait_until
+from shared.clients.adapters import call, on_server
+from shared.timing.waiting import wait_until
 
 from redislock import IdempotencyMismatchError
 

@@ -7,7 +7,7 @@ import asyncio
 import time
 
 import pytest
-from lock_types import cancellable
+from shared.locks.lock_types import cancellable
 
 import redislock.asyncio
 

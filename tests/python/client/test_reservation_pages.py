@@ -1,7 +1,7 @@
 """`reservations` reads in pages. A reservation that stays open meanwhile appears exactly once."""
 
 import pytest
-from waiting import in_background
+from shared.timing.waiting import in_background
 
 from redislock import Client
 from redislock._servers.proxy import Proxy

@@ -1,7 +1,7 @@
 """`refund` of a request that has added to an account: the receivers pay back, and all change or none."""
 
 import pytest
-from client_adapters import call
+from shared.clients.adapters import call
 
 import redislock
 

@@ -5,7 +5,7 @@ import logging
 import sys
 import time
 
-from client_adapters import call, on_server
+from shared.clients.adapters import call, on_server
 
 import redislock.asyncio
 

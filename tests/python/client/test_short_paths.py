@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
-from account_model import MAX_AMOUNT, MAX_BALANCE
-from matrix import LONG
+from shared.models.account_model import MAX_AMOUNT, MAX_BALANCE
+from shared.suite.matrix import LONG
 
 import redislock
 

@@ -5,8 +5,8 @@ import time
 
 import pytest
 import redis
-from server_version import require_redis
-from waiting import in_background, wait_until
+from shared.servers.server_version import require_redis
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import Client

@@ -8,7 +8,7 @@ import math
 import time
 
 import pytest
-from client_adapters import call, on_server
+from shared.clients.adapters import call, on_server
 
 import redislock
 from redislock import IdempotencyMismatchError

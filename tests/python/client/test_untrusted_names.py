@@ -5,7 +5,7 @@ import itertools
 import re
 
 import pytest
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio

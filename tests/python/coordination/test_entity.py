@@ -4,9 +4,9 @@ import pickle
 import time
 
 import pytest
-from client_adapters import call, on_server
-from programs import finish, start_python
-from waiting import wait_until
+from shared.clients.adapters import call, on_server
+from shared.processes.programs import finish, start_python
+from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio

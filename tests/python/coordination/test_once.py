@@ -4,9 +4,9 @@ import enum
 import time
 
 import pytest
-from client_adapters import call, on_server
-from once_functions import adapt, is_async, start_run
-from waiting import wait_until
+from shared.clients.adapters import call, on_server
+from shared.clients.once_functions import adapt, is_async, start_run
+from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio

@@ -4,9 +4,9 @@ import re
 import signal
 
 import pytest
-from fork_warning import FORK_WARNING
-from programs import finish, start_python
-from waiting import at_most, in_background, wait_until
+from shared.processes.fork_warning import FORK_WARNING
+from shared.processes.programs import finish, start_python
+from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock
 import redislock.asyncio

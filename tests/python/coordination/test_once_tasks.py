@@ -5,7 +5,7 @@ import itertools
 import time
 
 import pytest
-from client_adapters import combine_apis_with
+from shared.clients.adapters import combine_apis_with
 
 import redislock
 import redislock.asyncio

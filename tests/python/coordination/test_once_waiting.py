@@ -5,9 +5,9 @@ import threading
 import time
 
 import pytest
-from client_adapters import call, on_server
-from once_functions import adapt, is_async, start_run
-from waiting import in_background
+from shared.clients.adapters import call, on_server
+from shared.clients.once_functions import adapt, is_async, start_run
+from shared.timing.waiting import in_background
 
 import redislock
 import redislock.asyncio

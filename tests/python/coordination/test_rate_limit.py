@@ -3,9 +3,9 @@
 import time
 
 import pytest
-from client_adapters import call, on_server
-from server_version import require_redis
-from waiting import in_background
+from shared.clients.adapters import call, on_server
+from shared.servers.server_version import require_redis
+from shared.timing.waiting import in_background
 
 import redislock
 import redislock.asyncio

@@ -8,8 +8,8 @@ import threading
 
 import pytest
 import redis
-from client_adapters import call
-from waiting import wait_until
+from shared.clients.adapters import call
+from shared.timing.waiting import wait_until
 
 import redislock
 import redislock.asyncio

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from matrix import LONG
+from shared.suite.matrix import LONG
 
 import redislock
 from redislock import _core

@@ -9,11 +9,11 @@ import threading
 
 import pytest
 import redis
-from bank_plans import EXPECTED_BALANCES, SMALL
-from command_line import OK, REFUSED, error_message, invoke
-from doc_snippets import last_snippet
-from matrix import LONG
-from programs import redislock_command, run
+from shared.examples.bank_plans import EXPECTED_BALANCES, SMALL
+from shared.examples.doc_snippets import last_snippet
+from shared.processes.command_line import OK, REFUSED, error_message, invoke
+from shared.processes.programs import redislock_command, run
+from shared.suite.matrix import LONG
 
 import redislock
 import redislock.asyncio

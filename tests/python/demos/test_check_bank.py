@@ -5,9 +5,9 @@ import threading
 import time
 
 import pytest
-from bank_plans import EXPECTED_BALANCES, SMALL
-from doc_snippets import last_snippet
-from web_application import serve
+from shared.examples.bank_plans import EXPECTED_BALANCES, SMALL
+from shared.examples.doc_snippets import last_snippet
+from shared.examples.web_application import serve
 
 import redislock
 import redislock.asyncio

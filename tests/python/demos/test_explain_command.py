@@ -13,9 +13,9 @@ from xml.etree import ElementTree as ET
 
 import pytest
 import redis
-from command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
 from rich.console import Console
-from waiting import in_background, wait_until
+from shared.processes.command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
+from shared.timing.waiting import in_background, wait_until
 
 from redislock.demos.explain import redis as redis_race
 from redislock.demos.explain import timeline

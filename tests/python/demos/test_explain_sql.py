@@ -4,8 +4,8 @@ import json
 import re
 
 import pytest
-from command_line import invoke
-from sql_query import query
+from shared.processes.command_line import invoke
+from shared.servers.sql_query import query
 
 from redislock import sql
 from redislock.demos.explain import sql as sql_race

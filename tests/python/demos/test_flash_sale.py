@@ -8,9 +8,9 @@ import shlex
 import signal
 
 import pytest
-from command_line import OK, invoke
-from programs import redislock_command, run
-from sql_query import query
+from shared.processes.command_line import OK, invoke
+from shared.processes.programs import redislock_command, run
+from shared.servers.sql_query import query
 
 import redislock
 from redislock.demos.flash_sale import run as flash_sale

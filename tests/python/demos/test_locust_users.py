@@ -2,9 +2,9 @@
 
 import re
 
-import locust_runs
 import pytest
-from command_line import invoke
+from shared.locust import locust_runs
+from shared.processes.command_line import invoke
 
 import redislock
 

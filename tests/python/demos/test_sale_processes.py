@@ -6,10 +6,10 @@ import math
 import re
 import signal
 
-import programs
 import pytest
-from matrix import LONG
-from waiting import in_background, wait_until
+from shared.processes import programs
+from shared.suite.matrix import LONG
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock.demos.flash_sale.backends import open_backend

@@ -4,7 +4,7 @@ import dataclasses
 
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from matrix import LONG
+from shared.suite.matrix import LONG
 
 from redislock.load.consistency import AccountRecord, check_account, combine
 

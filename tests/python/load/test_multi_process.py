@@ -8,8 +8,8 @@ import threading
 import psutil
 import pytest
 import redis
-from programs import start_python
-from waiting import wait_until
+from shared.processes.programs import start_python
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock import load

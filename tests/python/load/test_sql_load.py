@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from command_line import invoke
+from shared.processes.command_line import invoke
 
 import redislock
 from redislock import load, sql

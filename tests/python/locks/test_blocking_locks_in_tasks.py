@@ -5,8 +5,8 @@ import threading
 import time
 
 import pytest
-from lock_types import EXCLUSIVE_LOCKS, make_drop_in_lock, with_exclusive_locks
-from waiting import in_background, wait_until
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, make_drop_in_lock, with_exclusive_locks
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -3,7 +3,7 @@
 import gc
 
 import pytest
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 import redislock
 

@@ -5,8 +5,8 @@ import inspect
 import sys
 
 import pytest
-from client_adapters import on_server
-from lock_types import ALL_LOCKS, make_drop_in_lock, short_release_timeout, wait_until_free
+from shared.clients.adapters import on_server
+from shared.locks.lock_types import ALL_LOCKS, make_drop_in_lock, short_release_timeout, wait_until_free
 
 import redislock
 import redislock.asyncio

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 import redis.asyncio
-from client_adapters import on_server
-from lock_types import CriticalSection
-from waiting import in_background, wait_until
+from shared.clients.adapters import on_server
+from shared.locks.lock_types import CriticalSection
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from lock_scripts import CHANNEL, A, B, make_token
+from shared.locks.lock_scripts import CHANNEL, A, B, make_token
 
 import redislock.asyncio
 

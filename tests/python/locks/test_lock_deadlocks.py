@@ -5,7 +5,7 @@ lock has to claim it soon.
 """
 
 import pytest
-from lock_scripts import make_token
+from shared.locks.lock_scripts import make_token
 
 OTHER_CHANNEL = b"redislock:wake:other"
 

@@ -6,16 +6,16 @@ import copy
 import os
 import pickle
 
-import programs
 import pytest
 import redis
 import redis.asyncio
-from client_adapters import on_server
-from lock_types import EXCLUSIVE_LOCKS, with_all_locks
 from redis.asyncio.retry import Retry as AsyncRetry
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from waiting import at_most
+from shared.clients.adapters import on_server
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, with_all_locks
+from shared.processes import programs
+from shared.timing.waiting import at_most
 
 import redislock
 import redislock.asyncio

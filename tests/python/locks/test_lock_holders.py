@@ -6,10 +6,10 @@ import re
 import signal
 import time
 
-import programs
 import pytest
 import redis
-from waiting import in_background, wait_until
+from shared.processes import programs
+from shared.timing.waiting import in_background, wait_until
 
 from redislock import Client, LockLostError
 from redislock.asyncio import Client as AsyncClient

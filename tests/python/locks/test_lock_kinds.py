@@ -1,8 +1,8 @@
 """Semaphores, read-write locks and multi-locks, in every API and on every backend."""
 
 import pytest
-from client_adapters import on_server
-from lock_types import (
+from shared.clients.adapters import on_server
+from shared.locks.lock_types import (
     CriticalSection,
 )
 

@@ -13,9 +13,19 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from lock_model import CHANNELS, LIMIT, NAMES, TOKENS, UNKNOWN_TICKET, Model, channel_of, kind_of, limit_of
-from lock_scripts import LockScripts
-from matrix import LONG
+from shared.locks.lock_scripts import LockScripts
+from shared.models.lock_model import (
+    CHANNELS,
+    LIMIT,
+    NAMES,
+    TOKENS,
+    UNKNOWN_TICKET,
+    Model,
+    channel_of,
+    kind_of,
+    limit_of,
+)
+from shared.suite.matrix import LONG
 
 SETTINGS = settings(
     max_examples=300 if LONG else 60,

@@ -1,8 +1,8 @@
 """Errors, warnings and questions about a lock read only the holders that they need, and no waiters."""
 
 import pytest
-from lock_scripts import COUNTING, keys, read_script, side_key
-from waiting import in_background, wait_until
+from shared.locks.lock_scripts import COUNTING, keys, read_script, side_key
+from shared.timing.waiting import in_background, wait_until
 
 from redislock import Client, DeadlockError, LockError
 

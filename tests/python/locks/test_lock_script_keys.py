@@ -4,7 +4,7 @@ test_lock_scripts.py explains the terms.
 """
 
 import pytest
-from lock_scripts import LEASE, SLOWER, A, B, C, side_key
+from shared.locks.lock_scripts import LEASE, SLOWER, A, B, C, side_key
 
 # ---- Expired leases and fencing tokens
 

@@ -6,7 +6,7 @@ the queue. Kinds of locks: m mutex (the default), p permit of a semaphore, r rea
 """
 
 import pytest
-from lock_scripts import CHANNEL, SLOWER, A, B, C, D, make_token, side_key
+from shared.locks.lock_scripts import CHANNEL, SLOWER, A, B, C, D, make_token, side_key
 
 OTHER_CHANNEL = b"redislock:wake:other"
 

@@ -3,10 +3,10 @@
 import platform
 import sys
 
-import programs
 import pytest
-from lock_types import RENEWED, renewal_of
-from waiting import wait_until
+from shared.locks.lock_types import RENEWED, renewal_of
+from shared.processes import programs
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock._servers.redis import send_command

@@ -5,7 +5,7 @@ import re
 import time
 
 import pytest
-from lock_types import (
+from shared.locks.lock_types import (
     ALL_LOCKS,
     EXCLUSIVE_LOCKS,
     CriticalSection,
@@ -15,7 +15,7 @@ from lock_types import (
     with_all_locks,
     with_exclusive_locks,
 )
-from waiting import at_most
+from shared.timing.waiting import at_most
 
 import redislock
 

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 import pytest
-from lock_types import (
+from shared.locks.lock_types import (
     SHORT,
     make_drop_in_lock,
     wait_until_free,

@@ -8,9 +8,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lock_types import CriticalSection
-from programs import run_in_child
-from waiting import in_background, wait_until
+from shared.locks.lock_types import CriticalSection
+from shared.processes.programs import run_in_child
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import _core

@@ -1,7 +1,7 @@
 """Locks in IPython, where an event loop runs all cells, each in a task of its own."""
 
-import programs
 import pytest
+from shared.processes import programs
 
 pytest.importorskip("IPython")
 

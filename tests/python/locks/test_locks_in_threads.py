@@ -6,8 +6,8 @@ import functools
 
 import pytest
 import redis
-from interleavings import switch_points
-from waiting import in_background, wait_until
+from shared.timing.interleavings import switch_points
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

@@ -8,13 +8,13 @@ import signal
 import sys
 import time
 
-import programs
 import pytest
-from client_adapters import on_server
-from fork_warning import FORK_WARNING
-from interruptions import interrupt_each_call
-from lock_types import ALL_LOCKS, cancellable, is_held, with_all_locks, with_exclusive_locks
-from waiting import at_most
+from shared.clients.adapters import on_server
+from shared.locks.lock_types import ALL_LOCKS, cancellable, is_held, with_all_locks, with_exclusive_locks
+from shared.processes import programs
+from shared.processes.fork_warning import FORK_WARNING
+from shared.timing.interruptions import interrupt_each_call
+from shared.timing.waiting import at_most
 
 import redislock
 from redislock._locks.scope import Party

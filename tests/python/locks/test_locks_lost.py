@@ -3,10 +3,9 @@
 import sys
 import time
 
-import programs
 import pytest
-from client_adapters import APIS_AND_BACKENDS, on_server
-from lock_types import (
+from shared.clients.adapters import APIS_AND_BACKENDS, on_server
+from shared.locks.lock_types import (
     ALL_LOCKS,
     RENEWED,
     SHORT,
@@ -16,6 +15,7 @@ from lock_types import (
     wait_until_free,
     with_all_locks,
 )
+from shared.processes import programs
 
 import redislock
 

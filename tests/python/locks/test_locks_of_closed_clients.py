@@ -7,10 +7,18 @@ import signal
 import time
 import weakref
 
-import programs
 import pytest
-from lock_types import ALL_LOCKS, RENEWED, cancellable, close, is_held, make_drop_in_lock, renewal_of
-from programs import run_in_child
+from shared.locks.lock_types import (
+    ALL_LOCKS,
+    RENEWED,
+    cancellable,
+    close,
+    is_held,
+    make_drop_in_lock,
+    renewal_of,
+)
+from shared.processes import programs
+from shared.processes.programs import run_in_child
 
 import redislock
 

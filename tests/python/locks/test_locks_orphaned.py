@@ -4,7 +4,7 @@ import asyncio
 import time
 
 import pytest
-from lock_types import with_all_locks
+from shared.locks.lock_types import with_all_locks
 
 import redislock
 import redislock.asyncio

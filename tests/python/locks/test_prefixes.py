@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from lock_types import EXCLUSIVE_LOCKS, with_exclusive_locks
-from waiting import in_background, wait_until
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, with_exclusive_locks
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock._servers.cluster import TemporaryCluster

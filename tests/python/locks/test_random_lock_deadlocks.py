@@ -7,8 +7,8 @@ no owner can continue.
 import random
 
 import pytest
-from lock_scripts import make_token
-from matrix import LONG
+from shared.locks.lock_scripts import make_token
+from shared.suite.matrix import LONG
 
 RUNS = 400 if LONG else 60  # random sequences per test
 OWNERS = 5

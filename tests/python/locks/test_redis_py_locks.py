@@ -10,8 +10,8 @@ import re
 import sys
 from pathlib import Path
 
-import programs
 import pytest
+from shared.processes import programs
 
 FOLDER = os.environ.get("REDISLOCK_TEST_REDIS_PY")
 

@@ -5,8 +5,8 @@ import contextvars
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lock_types import EXCLUSIVE_LOCKS, close, make_drop_in_lock, with_exclusive_locks
-from waiting import in_background
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, close, make_drop_in_lock, with_exclusive_locks
+from shared.timing.waiting import in_background
 
 import redislock
 import redislock.asyncio

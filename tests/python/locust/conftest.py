@@ -1,12 +1,11 @@
 """Fixtures for all tests with Locust."""
 
 import sys
-from pathlib import Path
 
 import pytest
-from fork_server import LOCUST, Child
-from locust_runs import LOCUSTFILES, run_program
-from locust_site import START, LocustSite, wait_for_workers, wait_until
+from shared.locust.locust_runs import LOCUSTFILES, run_program
+from shared.locust.locust_site import START, LocustSite, wait_for_workers, wait_until
+from shared.processes.fork_server import LOCUST, Child
 
 from redislock._servers.redis import check_port
 
@@ -16,7 +15,7 @@ def use_locust_processes(locust_processes):
     """Every test in this folder starts Locust."""
 
 
-PROGRAM = f"""
+PROGRAM = """
 import json, os, signal, sys, time
 from locust.env import Environment
 import gevent
@@ -25,8 +24,7 @@ from redislock.locust import RedisLockUser
 from redislock.locust.outcomes import Recorder, Totals
 from redislock.locust.run import run_of
 
-sys.path.append({str(Path(__file__).parents[2] / "faults")!r})
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 class Buyer(RedisLockUser):
     def context(self):

@@ -4,7 +4,7 @@ import re
 import shlex
 
 import pytest
-from locust_runs import (
+from shared.locust.locust_runs import (
     LOCUSTFILES,
     ONLY_LUA,
     after_first_withdrawals,

@@ -1,8 +1,14 @@
 """Which changes the consistency check sees, and how users learn its result."""
 
 import pytest
-from fork_server import LOCUST, Child
-from locust_runs import balance_of, in_one_and_two_processes, needs_locust, run_locust, run_program
+from shared.locust.locust_runs import (
+    balance_of,
+    in_one_and_two_processes,
+    needs_locust,
+    run_locust,
+    run_program,
+)
+from shared.processes.fork_server import LOCUST, Child
 
 import redislock
 from redislock._servers.redis import check_port

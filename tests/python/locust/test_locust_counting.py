@@ -1,6 +1,6 @@
 """What a `RedisLockUser` counts for the consistency check, in programs that use Locust as a library."""
 
-from locust_runs import needs_locust
+from shared.locust.locust_runs import needs_locust
 
 pytestmark = needs_locust
 
@@ -126,7 +126,7 @@ buyer.on_stop()
 
 def test_repeated_outcome_counts_as_unknown_if_the_first_reply_was_lost(run_with_buyer, server, user):
     counts = run_with_buyer(f"""
-from proxy import Proxy
+from shared.network.proxy import Proxy
 with Proxy({server.port}) as proxy:
     environment.host = proxy.url
     buyer = Buyer(environment)
@@ -170,7 +170,7 @@ buyer.on_stop()
 
 def test_malformed_reply_is_unknown(run_with_buyer, user):
     counts = run_with_buyer(f"""
-from fake_server import FakeServer
+from shared.network.fake_server import FakeServer
 with FakeServer(lambda command: b"+garbage\\r\\n") as fake:
     environment.host = fake.url
     buyer = Buyer(environment)

@@ -4,16 +4,16 @@ import re
 import shlex
 import sys
 
-import programs
 import pytest
-from command_line import invoke
-from locust_runs import (
+from shared.locust.locust_runs import (
     LOCUSTFILES,
     balance_of,
     needs_locust,
     run_locust,
     run_program,
 )
+from shared.processes import programs
+from shared.processes.command_line import invoke
 
 import redislock
 

@@ -4,8 +4,8 @@ import csv
 import signal
 
 import pytest
-from locust_runs import ONLY_LUA, needs_locust, run_locust
-from locust_site import wait_until
+from shared.locust.locust_runs import ONLY_LUA, needs_locust, run_locust
+from shared.locust.locust_site import wait_until
 
 pytestmark = needs_locust
 

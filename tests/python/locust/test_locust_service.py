@@ -8,8 +8,8 @@ from importlib.util import find_spec
 from urllib.parse import parse_qs, unquote, urlsplit
 
 import pytest
-from locust_runs import balance_of, in_one_and_two_processes, run_locust
-from web_application import serve
+from shared.examples.web_application import serve
+from shared.locust.locust_runs import balance_of, in_one_and_two_processes, run_locust
 
 pytestmark = pytest.mark.skipif(
     not all(map(find_spec, ("locust", "fastapi", "uvicorn"))), reason="a package is not installed"

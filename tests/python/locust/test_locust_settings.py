@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from locust_runs import (
+from shared.locust.locust_runs import (
     ONLY_LUA,
     balance_of,
     needs_locust,

@@ -3,8 +3,8 @@
 from statistics import median
 
 import pytest
-from locust_runs import needs_locust
-from locust_site import wait_until
+from shared.locust.locust_runs import needs_locust
+from shared.locust.locust_site import wait_until
 
 pytestmark = needs_locust
 

@@ -1,6 +1,6 @@
 """`RedisLockUser`, in programs that use Locust as a library."""
 
-from locust_runs import needs_locust
+from shared.locust.locust_runs import needs_locust
 
 pytestmark = needs_locust
 

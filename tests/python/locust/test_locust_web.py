@@ -12,9 +12,9 @@ from itertools import pairwise
 
 import pytest
 import redis
-from locust_runs import LOCUSTFILES, ONLY_LUA, needs_locust
-from locust_site import START, TIMEOUT, wait_for_workers, wait_until
-from web_application import serve
+from shared.examples.web_application import serve
+from shared.locust.locust_runs import LOCUSTFILES, ONLY_LUA, needs_locust
+from shared.locust.locust_site import START, TIMEOUT, wait_for_workers, wait_until
 
 import redislock
 

@@ -5,9 +5,9 @@ import re
 import signal
 
 import pytest
-import waiting
-from locust_runs import LATE_INIT, LOCUSTFILES, ONLY_LUA, needs_locust
-from locust_site import START, wait_until
+from shared.locust.locust_runs import LATE_INIT, LOCUSTFILES, ONLY_LUA, needs_locust
+from shared.locust.locust_site import START, wait_until
+from shared.timing import waiting
 
 pytestmark = needs_locust
 

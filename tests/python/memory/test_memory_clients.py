@@ -7,10 +7,10 @@ calls also find keys of the wrong type, invalid balances, held locks and invalid
 import os
 
 import pytest
-from account_model import EDGE_AMOUNTS, EDGE_BALANCES, MAX_AMOUNT, MAX_BALANCE
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from matrix import LONG
+from shared.models.account_model import EDGE_AMOUNTS, EDGE_BALANCES, MAX_AMOUNT, MAX_BALANCE
+from shared.suite.matrix import LONG
 
 import redislock
 

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from matrix import LONG
-from server_version import require_redis
+from shared.servers.server_version import require_redis
+from shared.suite.matrix import LONG
 
 from redislock import _core
 

@@ -1,7 +1,7 @@
 """Fixtures for the tests of pages and examples."""
 
 import pytest
-from recipes import Recipes
+from shared.examples.recipes import Recipes
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from programs import run
+from shared.processes.programs import run
 
 from redislock._servers.redis import TemporaryServer
 

@@ -7,8 +7,8 @@ import shutil
 import sys
 from pathlib import Path
 
-import programs
 import pytest
+from shared.processes import programs
 
 TOP = Path(__file__).parents[3]
 

@@ -14,9 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from programs import start
-from proxy import Proxy
-from waiting import wait_until
+from shared.network.proxy import Proxy
+from shared.processes.programs import start
+from shared.timing.waiting import wait_until
 
 import redislock
 

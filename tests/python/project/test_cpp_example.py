@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from programs import LIMIT, start
+from shared.processes.programs import LIMIT, start
 
 from redislock import Client
 

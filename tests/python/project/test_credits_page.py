@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
-from doc_snippets import run_snippets
+from shared.examples.doc_snippets import run_snippets
 
 from redislock import Client
 

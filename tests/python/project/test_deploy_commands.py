@@ -7,12 +7,12 @@ import sys
 from itertools import pairwise
 from pathlib import Path
 
-import programs
 import pytest
 import redis
-from command_line import invoke
-from waiting import wait_until
-from web_application import serve
+from shared.examples.web_application import serve
+from shared.processes import programs
+from shared.processes.command_line import invoke
+from shared.timing.waiting import wait_until
 
 from redislock import Client
 from redislock._servers.redis import check_port, find_server

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from command_line import invoke
-from increx import require_increx
+from shared.processes.command_line import invoke
+from shared.servers.increx import require_increx
 
 from redislock import Client
 from redislock.demos.explain import redis as redis_race

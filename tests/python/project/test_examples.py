@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from nested_pytest import run_pytest
-from programs import SHORT_NAMES, VARIABLES, run, skip_without
+from shared.processes.nested_pytest import run_pytest
+from shared.processes.programs import SHORT_NAMES, VARIABLES, run, skip_without
 
 from redislock import Client
 from redislock._servers.redis import TemporaryServer

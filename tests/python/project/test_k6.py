@@ -6,8 +6,8 @@ import shutil
 import threading
 
 import pytest
-from programs import run, skip_without
-from web_application import EXAMPLES, serve
+from shared.examples.web_application import EXAMPLES, serve
+from shared.processes.programs import run, skip_without
 
 from redislock import Client
 

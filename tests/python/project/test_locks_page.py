@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from doc_snippets import snippets
+from shared.examples.doc_snippets import snippets
 
 TOP = Path(__file__).parents[3]
 PAGE = (TOP / "docs" / "how-to" / "locks.md").read_text(encoding="utf-8")

@@ -3,7 +3,7 @@
 import runpy
 
 import pytest
-from recipes import DAY, TOP, section
+from shared.examples.recipes import DAY, TOP, section
 
 from redislock import Client, Reservation
 

@@ -4,7 +4,7 @@ import random
 from pathlib import Path
 
 import pytest
-from doc_snippets import run_snippets, snippets
+from shared.examples.doc_snippets import run_snippets, snippets
 
 TOP = Path(__file__).parents[3]
 TEXTS = {

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
-from nested_pytest import run_pytest
+from shared.processes.nested_pytest import run_pytest
 
 TOP = Path(__file__).parents[3]
 PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 import redis
-from command_line import OK, invoke
-from doc_snippets import OTHER_PROGRAMS
-from nested_pytest import run_pytest
-from programs import finish, run, run_python, skip_without, start
-from waiting import in_background, wait_until
+from shared.examples.doc_snippets import OTHER_PROGRAMS
+from shared.processes.command_line import OK, invoke
+from shared.processes.nested_pytest import run_pytest
+from shared.processes.programs import finish, run, run_python, skip_without, start
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import Client, load

@@ -5,7 +5,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from recipes import DAY, section
+from shared.examples.recipes import DAY, section
 
 from redislock import Client, IdempotencyMismatchError
 

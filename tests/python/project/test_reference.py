@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from programs import run, skip_without
+from shared.processes.programs import run, skip_without
 
 import redislock
 from redislock._base.options import ClientOptions

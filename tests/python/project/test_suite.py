@@ -8,7 +8,7 @@ from collections import defaultdict
 from pathlib import Path
 
 import pytest
-from programs import finish, run, start
+from shared.processes.programs import finish, run, start
 
 TESTS = Path(__file__).parents[2]
 PYTEST = (sys.executable, "-m", "pytest", "-n0", "-p", "no:cacheprovider")

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from programs import run
+from shared.processes.programs import run
 
 import redislock
 from redislock import _core

@@ -7,8 +7,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from recipes import section
-from waiting import wait_until
+from shared.examples.recipes import section
+from shared.timing.waiting import wait_until
 
 COST = 1_600_000_000  # of a request; the estimate is 2 of the 5 dollars
 CALLS = range(1, 9)  # of the first request: find, reserve, sum, load, reserve, insert, find, confirm

@@ -5,8 +5,8 @@ import threading
 
 import pytest
 import redis
-from command_line import OK, invoke
-from relay_steps import finish
+from shared.processes.command_line import OK, invoke
+from shared.recovery.relay_steps import finish
 
 import redislock
 from redislock._servers.redis import TemporaryServer

@@ -5,7 +5,7 @@ import sys
 
 import greenlet
 import pytest
-from relay_steps import (
+from shared.recovery.relay_steps import (
     before_erasing,
     before_next,
     before_script,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from relay_steps import (
+from shared.recovery.relay_steps import (
     HASH,
     STREAM,
     before_next,
@@ -21,8 +21,8 @@ from relay_steps import (
     on_postgres,
     refusal,
 )
-from server_version import is_older_than
-from sql_query import query
+from shared.servers.server_version import is_older_than
+from shared.servers.sql_query import query
 
 import redislock
 from redislock.recovery.entries import FOREVER

@@ -10,12 +10,12 @@ import time
 import psycopg
 import pytest
 import sqlalchemy as sa
-from command_line import USAGE
-from programs import finish as finish_program
-from programs import redislock_command, start, start_python
-from relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
-from sql_query import query
-from waiting import wait_until
+from shared.processes.command_line import USAGE
+from shared.processes.programs import finish as finish_program
+from shared.processes.programs import redislock_command, start, start_python
+from shared.recovery.relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
+from shared.servers.sql_query import query
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock.recovery.errors import BusyError

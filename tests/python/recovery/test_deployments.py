@@ -2,10 +2,10 @@
 
 import pytest
 import redis
-from command_line import USAGE, error_message, invoke
-from relay_steps import HASH, agree, finish, step_until
-from sql_query import query
-from waiting import wait_until
+from shared.processes.command_line import USAGE, error_message, invoke
+from shared.recovery.relay_steps import HASH, agree, finish, step_until
+from shared.servers.sql_query import query
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock._servers.cluster import TemporaryCluster

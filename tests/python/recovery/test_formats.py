@@ -1,9 +1,9 @@
 """Nothing uses a state or a recovery hash that another version has written."""
 
 import pytest
-from command_line import OK, invoke
-from relay_steps import HASH, agree, contents, execute, on_both_databases, refusal
-from sql_query import query
+from shared.processes.command_line import OK, invoke
+from shared.recovery.relay_steps import HASH, agree, contents, execute, on_both_databases, refusal
+from shared.servers.sql_query import query
 
 CHANGES = {
     "other state": "UPDATE redislock_relay_state SET format = '2'",

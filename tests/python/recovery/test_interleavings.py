@@ -10,9 +10,9 @@ import random
 
 import greenlet
 import pytest
-from matrix import LONG
-from relay_steps import HASH, STREAM, contents, finish, go_back
-from sql_query import query
+from shared.recovery.relay_steps import HASH, STREAM, contents, finish, go_back
+from shared.servers.sql_query import query
+from shared.suite.matrix import LONG
 
 import redislock.recovery.relay
 from redislock.recovery import refusals, tables

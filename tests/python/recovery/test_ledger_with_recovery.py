@@ -6,10 +6,10 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from all_keys import read_all
-from increx import require_increx
-from relay_steps import HASH, STREAM, agree, contents, crash, finish, go_back
-from waiting import in_background, wait_until
+from shared.recovery.relay_steps import HASH, STREAM, agree, contents, crash, finish, go_back
+from shared.servers.all_keys import read_all
+from shared.servers.increx import require_increx
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 

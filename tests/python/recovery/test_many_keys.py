@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from command_line import OK, REFUSED, invoke
-from relay_steps import finish, step_until
+from shared.processes.command_line import OK, REFUSED, invoke
+from shared.recovery.relay_steps import finish, step_until
 
 from redislock.cli import _recovery_progress
 

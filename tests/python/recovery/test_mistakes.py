@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_line import FAULT
-from relay_steps import (
+from shared.processes.command_line import FAULT
+from shared.recovery.relay_steps import (
     HASH,
     STREAM,
     before_erasing,
@@ -22,7 +22,7 @@ from relay_steps import (
     step_until,
     switch_on,
 )
-from waiting import in_background, wait_until
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock.recovery import reconcile

@@ -3,12 +3,12 @@
 import signal
 import time
 
-import programs
 import pytest
-from command_line import FAULT, REFUSED, invoke
-from relay_steps import crash, finish, on_both_databases
-from sql_query import query
-from waiting import wait_until
+from shared.processes import programs
+from shared.processes.command_line import FAULT, REFUSED, invoke
+from shared.recovery.relay_steps import crash, finish, on_both_databases
+from shared.servers.sql_query import query
+from shared.timing.waiting import wait_until
 
 import redislock
 

@@ -9,10 +9,10 @@ import random
 
 import pytest
 import redis
-from command_line import OK, invoke
-from matrix import LONG
-from relay_steps import HASH, contents, go_back
-from sql_query import query
+from shared.processes.command_line import OK, invoke
+from shared.recovery.relay_steps import HASH, contents, go_back
+from shared.servers.sql_query import query
+from shared.suite.matrix import LONG
 
 import redislock
 from redislock._servers.redis import TemporaryServer

@@ -7,11 +7,11 @@ import sqlite3
 import threading
 
 import pytest
-from command_line import FAULT, REFUSED, USAGE, error_message, invoke
-from programs import redislock_command, start
-from relay_steps import HASH, STREAM, contents, crash, finish, on_both_databases
-from sql_query import query
-from waiting import in_background, wait_until
+from shared.processes.command_line import FAULT, REFUSED, USAGE, error_message, invoke
+from shared.processes.programs import redislock_command, start
+from shared.recovery.relay_steps import HASH, STREAM, contents, crash, finish, on_both_databases
+from shared.servers.sql_query import query
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from command_line import FAULT, REFUSED, invoke
-from relay_steps import (
+from shared.processes.command_line import FAULT, REFUSED, invoke
+from shared.recovery.relay_steps import (
     HASH,
     STREAM,
     before_next,
@@ -17,8 +17,8 @@ from relay_steps import (
     refusal,
     step_until,
 )
-from sql_query import query
-from waiting import wait_until
+from shared.servers.sql_query import query
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock._servers.redis import TemporaryServer

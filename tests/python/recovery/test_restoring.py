@@ -5,9 +5,9 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from relay_steps import STREAM, agree, contents, crash, finish, go_back, on_both_databases
-from sql_query import query
-from waiting import in_background, wait_until
+from shared.recovery.relay_steps import STREAM, agree, contents, crash, finish, go_back, on_both_databases
+from shared.servers.sql_query import query
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio

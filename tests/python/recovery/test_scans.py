@@ -5,7 +5,7 @@ import urllib.parse
 
 import pytest
 import redis
-from relay_steps import finish
+from shared.recovery.relay_steps import finish
 
 import redislock
 from redislock.recovery.entries import ZERO

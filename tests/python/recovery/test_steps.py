@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from relay_steps import (
+from shared.recovery.relay_steps import (
     HASH,
     STREAM,
     before_next,
@@ -14,8 +14,8 @@ from relay_steps import (
     on_both_databases,
     step_until,
 )
-from sql_query import query
-from waiting import in_background, wait_until
+from shared.servers.sql_query import query
+from shared.timing.waiting import in_background, wait_until
 
 from redislock.recovery import tables
 

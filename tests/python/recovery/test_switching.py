@@ -5,8 +5,8 @@ import json
 import sqlite3
 
 import pytest
-from command_line import FAULT, REFUSED
-from relay_steps import (
+from shared.processes.command_line import FAULT, REFUSED
+from shared.recovery.relay_steps import (
     HASH,
     STREAM,
     before_next,
@@ -21,7 +21,7 @@ from relay_steps import (
     refusal,
     step_until,
 )
-from sql_query import query
+from shared.servers.sql_query import query
 
 import redislock
 from redislock.recovery import switching

@@ -5,9 +5,9 @@ import json
 import time
 
 import pytest
-from command_line import OK, invoke
-from proxy import Proxy
-from relay_steps import (
+from shared.network.proxy import Proxy
+from shared.processes.command_line import OK, invoke
+from shared.recovery.relay_steps import (
     HASH,
     STREAM,
     before_next,
@@ -21,7 +21,7 @@ from relay_steps import (
     on_postgres,
     refusal,
 )
-from sql_query import query
+from shared.servers.sql_query import query
 
 import redislock
 from redislock._servers.redis import TemporaryServer

@@ -6,10 +6,10 @@ import socket
 
 import pytest
 import redis
-from programs import python, run
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
-from waiting import wait_until
+from shared.processes.programs import python, run
+from shared.timing.waiting import wait_until
 
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import PortInUseError, ServerError

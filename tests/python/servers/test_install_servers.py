@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from programs import run
+from shared.processes.programs import run
 
 SCRIPT = Path(__file__).parents[3] / "tools" / "install-servers"
 

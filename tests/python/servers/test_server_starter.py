@@ -14,8 +14,8 @@ from pathlib import Path
 from textwrap import dedent
 
 import pytest
-from programs import python, run
-from waiting import wait_until
+from shared.processes.programs import python, run
+from shared.timing.waiting import wait_until
 
 from redislock._servers import process
 from redislock._servers import redis as redis_server

@@ -5,7 +5,12 @@ import sqlite3
 
 import psycopg
 import pytest
-from sql_client_adapters import APIS_AND_DATABASES, POSTGRES_STRATEGIES, SQL_ADAPTERS, SQLITE_STRATEGIES
+from shared.clients.sql_adapters import (
+    APIS_AND_DATABASES,
+    POSTGRES_STRATEGIES,
+    SQL_ADAPTERS,
+    SQLITE_STRATEGIES,
+)
 
 
 @pytest.fixture(params=APIS_AND_DATABASES)

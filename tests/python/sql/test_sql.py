@@ -10,16 +10,16 @@ from datetime import timedelta
 import psycopg
 import pytest
 import sqlalchemy as sa
-from account_model import MAX_AMOUNT, MAX_BALANCE
-from client_adapters import call
-from sql_client_adapters import (
+from shared.clients.adapters import call
+from shared.clients.sql_adapters import (
     POSTGRES_STRATEGIES,
     SQL_ADAPTERS,
     SQLITE_STRATEGIES,
     on_postgres,
     on_sqlite,
 )
-from waiting import in_background, wait_until
+from shared.models.account_model import MAX_AMOUNT, MAX_BALANCE
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock import sql

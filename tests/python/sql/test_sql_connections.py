@@ -9,14 +9,14 @@ import shutil
 from pathlib import Path
 from uuid import uuid4
 
-import programs
 import pytest
 import sqlalchemy as sa
-from sql_client_adapters import POSTGRES_STRATEGIES
-from sql_query import query
+from shared.clients.sql_adapters import POSTGRES_STRATEGIES
+from shared.processes import programs
+from shared.servers.sql_query import query
+from shared.timing.waiting import in_background, wait_until
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from waiting import in_background, wait_until
 
 import redislock
 from redislock import sql

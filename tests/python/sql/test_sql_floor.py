@@ -3,8 +3,8 @@
 from collections import Counter
 
 import pytest
-from account_model import MAX_AMOUNT
-from client_adapters import call
+from shared.clients.adapters import call
+from shared.models.account_model import MAX_AMOUNT
 
 
 def test_withdrawals_stop_at_the_floor(client, strategies, user):

@@ -1,9 +1,9 @@
 """Idempotency keys on SQL databases: stored results, and their expiry."""
 
 import pytest
-from account_model import MAX_BALANCE
-from client_adapters import call
-from sql_query import query
+from shared.clients.adapters import call
+from shared.models.account_model import MAX_BALANCE
+from shared.servers.sql_query import query
 
 import redislock
 

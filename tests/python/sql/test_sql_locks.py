@@ -5,7 +5,7 @@ import contextlib
 
 import psycopg
 import pytest
-from waiting import in_background, wait_until
+from shared.timing.waiting import in_background, wait_until
 
 from redislock import sql
 

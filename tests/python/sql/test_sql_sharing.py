@@ -6,7 +6,7 @@ import contextlib
 import psycopg
 import pytest
 import sqlalchemy as sa
-from programs import run_in_child
+from shared.processes.programs import run_in_child
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 

@@ -6,7 +6,7 @@ import sqlite3
 import psycopg
 import pytest
 import sqlalchemy as sa
-from sql_query import query
+from shared.servers.sql_query import query
 
 from redislock import SchemaError, sql
 

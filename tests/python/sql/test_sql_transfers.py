@@ -4,9 +4,9 @@ import itertools
 
 import psycopg
 import pytest
-from account_model import MAX_BALANCE
-from client_adapters import call
-from sql_client_adapters import on_postgres
+from shared.clients.adapters import call
+from shared.clients.sql_adapters import on_postgres
+from shared.models.account_model import MAX_BALANCE
 
 import redislock
 

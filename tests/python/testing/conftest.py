@@ -3,7 +3,7 @@
 from textwrap import dedent
 
 import pytest
-from nested_pytest import run_pytest
+from shared.processes.nested_pytest import run_pytest
 
 ARGUMENTS = ["-W", "error"]
 # An editable install imports the package before pytest does, through the plugin's entry point.

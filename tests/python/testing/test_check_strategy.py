@@ -7,8 +7,8 @@ import time
 
 import pytest
 import redis
-from counted_clock import counted_clock  # noqa: F401 - a fixture for all tests
-from programs import python, run, run_python
+from shared.processes.programs import python, run, run_python
+from shared.timing.counted_clock import counted_clock  # noqa: F401 - a fixture for all tests
 
 import redislock
 from redislock import testing

@@ -1,7 +1,7 @@
 """libpq's variables must not redirect or disturb the connections to a temporary PostgreSQL."""
 
 import pytest
-from command_line import OK, invoke
+from shared.processes.command_line import OK, invoke
 
 from redislock._servers.process import ServerError
 from redislock.testing._race import postgres as race_module

@@ -2,9 +2,9 @@
 
 import os
 
-import programs
 import pytest
 import redis
+from shared.processes import programs
 
 # --- the server
 

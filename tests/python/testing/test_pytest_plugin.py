@@ -2,8 +2,8 @@
 
 import sys
 
-import programs
 import pytest
+from shared.processes import programs
 
 import pytest_redislock
 
@@ -128,7 +128,7 @@ NAIVE = """
 
 @pytest.mark.ci
 def test_naive_callables_fail_and_a_correct_one_passes(run_suite):
-    result = run_suite(NAIVE, "-p", "counted_clock")
+    result = run_suite(NAIVE, "-p", "shared.timing.counted_clock")
     result.assert_outcomes(passed=1, failed=2)
     result.stdout.fnmatch_lines_random(
         [
@@ -171,7 +171,7 @@ ASYNCIO = """
 @pytest.mark.ci
 def test_naive_async_callable_fails_and_a_correct_one_passes(run_suite):
     # redis-py does not close its connections here.
-    result = run_suite(ASYNCIO, "-p", "counted_clock", "-W", "ignore::ResourceWarning")
+    result = run_suite(ASYNCIO, "-p", "shared.timing.counted_clock", "-W", "ignore::ResourceWarning")
     result.assert_outcomes(passed=1, failed=1)
     result.stdout.fnmatch_lines(["E *LostMoneyError: test_naive.<locals>.pay: consistency check: lost *"])
 
@@ -192,7 +192,7 @@ def test_check_inside_an_event_loop_needs_the_async_fixture(run_suite):
                 with pytest.raises(RuntimeError, match="await check_strategy_async"):
                     check_strategy(client.withdraw_lua)
     """
-    run_suite(suite, *ASYNCIO_PLUGIN, "-p", "counted_clock").assert_outcomes(passed=1)
+    run_suite(suite, *ASYNCIO_PLUGIN, "-p", "shared.timing.counted_clock").assert_outcomes(passed=1)
 
 
 @pytest.mark.ci

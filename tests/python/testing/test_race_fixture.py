@@ -11,8 +11,8 @@ from textwrap import dedent
 import pytest
 import redis
 import redis.asyncio
-from nested_pytest import run_pytest
-from programs import run_python
+from shared.processes.nested_pytest import run_pytest
+from shared.processes.programs import run_python
 
 import redislock
 from redislock.testing import Race

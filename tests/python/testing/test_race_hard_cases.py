@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from waiting import wait_until
+from shared.timing.waiting import wait_until
 
 import redislock.asyncio
 from redislock.testing import Race

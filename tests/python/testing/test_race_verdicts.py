@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 import pytest
 import redis
 import redis.asyncio
-from programs import start_python
 from redis.backoff import NoBackoff
+from shared.processes.programs import start_python
 
 import redislock
 import redislock.asyncio

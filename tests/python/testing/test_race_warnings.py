@@ -10,7 +10,7 @@ from typing import Annotated
 
 import pytest
 import redis
-from nested_pytest import run_pytest
+from shared.processes.nested_pytest import run_pytest
 
 import redislock
 

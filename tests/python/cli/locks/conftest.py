@@ -4,9 +4,9 @@ import json
 
 import pytest
 import redis
-from command_line import OK
-from lock_worker_process import LockWorker
-from waiting import wait_until
+from shared.locks.lock_worker_process import LockWorker
+from shared.processes.command_line import OK
+from shared.timing.waiting import wait_until
 
 
 @pytest.fixture

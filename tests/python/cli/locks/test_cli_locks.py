@@ -5,10 +5,10 @@ import os
 import re
 
 import pytest
-from command_line import INTERRUPTED, OK, REFUSED
-from lock_worker_process import LockWorker, waiting
-from programs import redislock_command, start
-from waiting import wait_until
+from shared.locks.lock_worker_process import LockWorker, waiting
+from shared.processes.command_line import INTERRUPTED, OK, REFUSED
+from shared.processes.programs import redislock_command, start
+from shared.timing.waiting import wait_until
 
 import redislock
 

@@ -4,8 +4,8 @@ import json
 import re
 
 import pytest
-from command_line import OK, REFUSED, error_message
-from lock_worker_process import waiting
+from shared.locks.lock_worker_process import waiting
+from shared.processes.command_line import OK, REFUSED, error_message
 
 import redislock
 

@@ -1,0 +1,1 @@
+"""The helpers of the Python tests, with one package for each subject."""

@@ -1,0 +1,1 @@
+"""Failovers and slot migrations in clusters and Sentinel deployments, and load during them."""

@@ -1,0 +1,1 @@
+"""Run the code of the documentation, the examples and the demonstrations."""

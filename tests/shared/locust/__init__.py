@@ -1,0 +1,1 @@
+"""Run Locust, and use its web UI."""

@@ -1,0 +1,1 @@
+"""Record and check statistics, metrics and spans."""

@@ -1,0 +1,1 @@
+"""Faults between client and server: cut connections, and late, lost or wrong replies."""

@@ -1,0 +1,1 @@
+"""Run other programs and redislock's commands, and observe processes."""

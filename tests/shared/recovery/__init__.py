@@ -1,0 +1,1 @@
+"""Relays, servers that lose data, and load during these losses."""

@@ -1,0 +1,1 @@
+"""Inspect a Redis server or a database, or bring it into a certain state."""

@@ -1,0 +1,1 @@
+"""How the tests run: the choice of cases, defaults, and the repetition after a pause."""

@@ -1,0 +1,1 @@
+"""Set clocks, wait for conditions, and interrupt a call at a chosen instruction."""
