@@ -74,10 +74,7 @@ MODULES = (
         "_client/async_rules.py",
         words={' With the strategy "lock", it may be a coroutine function.': ""},
     ),
-    Module("_client/async_accounts.py"),
-    Module("_client/async_earlier_requests.py"),
     Module("_client/async_quota.py"),
-    Module("_client/async_requests.py"),
     Module("_client/async_reservation.py"),
     Module("_client/async_stock.py"),
     Module(

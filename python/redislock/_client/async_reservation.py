@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
-    from redislock._client.async_earlier_requests import EarlierRequestMethods
+    from redislock._client.async_client import Client
 
 
 _UNDO_TIMEOUT = 60.0  # seconds, for the background thread
@@ -30,7 +30,7 @@ Undo = Callable[..., "_core.Operation"]
 
 
 async def run_reserve(
-    client: EarlierRequestMethods,
+    client: Client,
     call: Callable[[], Any],
     undo: Undo,
     make: Callable[[Any], Reservation],
@@ -65,7 +65,7 @@ class Reservation(OnlyCopyable):
 
     def __init__(
         self,
-        client: EarlierRequestMethods,
+        client: Client,
         budget: Any,
         reservation_id: str | int,
         result: Result,

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.async_requests import RequestMethods
+    from redislock._client.async_client import Client
     from redislock._client.async_reservation import Reservation
     from redislock._client.quota_base import Per
     from redislock._client.reservation_call import ReservationCall
@@ -45,7 +45,7 @@ class Stock(OnlyCopyable, BudgetName):
         ...     await reservation.confirm()  # tickets and money: all or none
     """
 
-    def __init__(self, client: RequestMethods, sku: str | int) -> None:
+    def __init__(self, client: Client, sku: str | int) -> None:
         super().__init__(to_name("sku", sku), "stock")
         self._client = client
         client._accounts.keys(self)  # checks the name

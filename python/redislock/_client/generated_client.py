@@ -7,14 +7,23 @@ Each method creates an operation of the native core and waits for its result.
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+import functools
+import os
+import time
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, TypeAlias, overload
 
-from redislock._base.errors import Error
+from redislock._base.confirmations import Confirmation
+from redislock._base.durations import DEFAULT_HOLD, from_milliseconds, to_milliseconds, to_seconds
+from redislock._base.errors import ClosedError, Error, OutcomeUnknownError, ServerError
 from redislock._base.options import list_options
+from redislock._base.result import Result, transfer_changes
 from redislock._base.waiters import BlockingWaiter
+from redislock._client.account_types import OpenReservation, OpenReservations
 from redislock._client.base import BaseClient
+from redislock._client.budgets import check_payers, names_of_request, read_result, update_quotas
 from redislock._client.generated_quota import Quota
-from redislock._client.generated_requests import RequestMethods
+from redislock._client.generated_reservation import Reservation, run_reserve
 from redislock._client.generated_rules import RuleMethods
 from redislock._client.generated_stock import Stock
 from redislock._coordination.generated_factories import CoordinationFactory
@@ -22,21 +31,30 @@ from redislock._locks.clients import register
 from redislock._locks.generated_factories import LockFactory
 
 if TYPE_CHECKING:
-    from datetime import date
+    from collections.abc import Callable, Iterator
+    from datetime import date, datetime
     from typing import Self
 
     from typing_extensions import Unpack
 
+    from redislock import _core
+    from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
+    from redislock._base.strategies import Strategy
     from redislock._base.waiters import WaiterKind
+    from redislock._client.budgets import AccountOrStock, Budget
     from redislock._client.quota_base import Per
-    from redislock._core import Health
+    from redislock._core import Health, HistoryEntry
 
+    # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
+    ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], Acks | None, Seconds | None]
+
+_ATTEMPTS = 5  # to find the periods of quotas
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
 
 
-class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, BaseClient):
+class Client(RuleMethods, CoordinationFactory, LockFactory, BaseClient):
     """Changes balances, sells stock and creates locks on Redis, from any number of threads or greenlets.
 
     Each call chooses how to wait: in a thread where a gevent hub runs, other greenlets continue; elsewhere
@@ -81,6 +99,858 @@ class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, Base
         super().__init__(url, **options)
         self._set_waiter(BlockingWaiter(self._options, waiter))
 
+    # ---- Single accounts
+
+    def init(
+        self,
+        user: AccountOrStock,
+        balance: int,
+        *,
+        if_missing: bool = False,
+        expires_at: datetime | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Set the balance of an account, clear its history, and discard its reservations.
+
+        Args:
+            user: the account.
+            balance: the new balance, in the smallest unit of the currency, from -(2^53-1) to 2^53-1.
+            if_missing: leave an existing account as it is.
+            expires_at: when the account is deleted, with a time zone. What is reserved then can still be
+                charged. Servers with a `maxmemory-policy` of ``volatile-*`` can delete such accounts earlier.
+                Default: never.
+            memo: a note for the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with the balance. `created` tells whether this call created the account. The status is
+            ``missing`` if `expires_at` is in the past; then nothing changes.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
+        expires_at_ms = to_milliseconds(expires_at)
+        operation = self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, {"memo": memo})
+        return self._run(operation, acks)
+
+    def balance(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> int | None:
+        """Return the balance without reserved money, or None if the account does not exist."""
+        return self._run(self._accounts.balance(user, timeout))
+
+    def deposit(
+        self,
+        user: AccountOrStock,
+        amount: int,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Add to the balance.
+
+        Args:
+            user: the account.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
+            idempotency_key: a unique name for this deposit. A second call with the same key and account adds
+                nothing and returns the first result, with ``replayed=True``.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with status ``ok``, ``missing`` (no such account), ``overflow`` (the balance would exceed
+            2^53-1), ``retry_later`` (see the client's `backlog`) or ``refunded`` (a repetition of a deposit
+            that `refund` has reversed since).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
+        overrides = {"ttl": idempotency_ttl, "memo": memo}
+        operation = self._accounts.deposit(user, amount, idempotency_key, timeout, overrides)
+        return self._run(operation, acks)
+
+    def withdraw(
+        self,
+        user: AccountOrStock,
+        amount: int,
+        *,
+        strategy: Strategy = "lua",
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        floor: int | None = None,
+        max_retries: int | None = None,
+        wait: Seconds | None = None,
+        lease: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Subtract from the balance.
+
+        Args:
+            user: the account.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
+            strategy: "lua", "lock", "watch", "increx" or "naive". Each also has its own method, e.g.
+                `withdraw_lock`, which describes its further arguments. Arguments that a strategy does not use
+                are ignored, but an idempotency key with "increx" or "naive" raises an error. Default: "lua",
+                the fastest with a history.
+            idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
+                nothing and returns the first result, with ``replayed=True``.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
+            floor: lowest balance that may be left, at most 0. Default: the client's `floor`, 0.
+            max_retries: for "watch".
+            wait: seconds, for "lock".
+            lease: seconds, for "lock".
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with status ``ok``, ``insufficient``, ``missing`` (no such account), ``retry_later`` (see
+            the client's `backlog`) or ``refunded`` (it was withdrawn earlier, and then refunded completely).
+            It is false unless the money was withdrawn.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+            IdempotencyMismatchError: the key was used for another request, also as the id of a reservation.
+        """
+        overrides = {
+            "ttl": idempotency_ttl,
+            "floor": floor,
+            "max_retries": max_retries,
+            "wait": wait,
+            "lease": lease,
+            "memo": memo,
+        }
+        operation = self._accounts.withdraw(strategy, user, amount, idempotency_key, timeout, overrides)
+        if acks and strategy == "naive":
+            raise ValueError("the naive strategy does not support acks")
+        return self._run(operation, acks)
+
+    def withdraw_lua(
+        self,
+        user: AccountOrStock,
+        amount: int,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        floor: int | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        operation = self._accounts.withdraw("lua", user, amount, idempotency_key, timeout, overrides)
+        return self._run(operation, acks)
+
+    def withdraw_lock(
+        self,
+        user: AccountOrStock,
+        amount: int,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        floor: int | None = None,
+        wait: Seconds | None = None,
+        lease: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Subtract from the balance under the account's lock, in two round trips.
+
+        Args:
+            user: the account.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
+            idempotency_key: as for `withdraw`.
+            idempotency_ttl: as for `withdraw`.
+            floor: as for `withdraw`.
+            wait: how long to wait for the lock. Default: the client's `lock_wait`, 1 second.
+            lease: time after which the lock expires if it is not released. Default: the client's
+                `lock_lease`, 5 seconds.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with one of the statuses of `withdraw`, ``lock_busy`` (other callers held the lock
+            during the whole `wait`) or ``lock_lost`` (the lease ended before the change; nothing was
+            subtracted).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "wait": wait, "lease": lease, "memo": memo}
+        operation = self._accounts.withdraw("lock", user, amount, idempotency_key, timeout, overrides)
+        return self._run(operation, acks)
+
+    def withdraw_watch(
+        self,
+        user: AccountOrStock,
+        amount: int,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        floor: int | None = None,
+        max_retries: int | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Subtract from the balance by WATCH and EXEC, two round trips per attempt.
+
+        Args:
+            user: the account.
+            amount: in the smallest unit of the currency, from 1 to 10^15-1.
+            idempotency_key: as for `withdraw`.
+            idempotency_ttl: as for `withdraw`.
+            floor: as for `withdraw`.
+            max_retries: maximum number of further attempts if other clients change the account. Default: the
+                client's `max_retries`.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with one of the statuses of `withdraw`, or ``conflict`` (another client changed the
+            account during every attempt).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "max_retries": max_retries, "memo": memo}
+        operation = self._accounts.withdraw("watch", user, amount, idempotency_key, timeout, overrides)
+        return self._run(operation, acks)
+
+    def withdraw_increx(
+        self,
+        user: AccountOrStock,
+        amount: int,
+        *,
+        floor: int | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Subtract from the balance by the command INCREX of Redis 8.8, without a script.
+
+        This needs the least time of the server, but writes no history and no change stream. So the client
+        needs ``history_limit=0``. Arguments and result: see `withdraw`. If the account has reservations and
+        the connection is lost after the withdrawal, the `balance` of the result is None.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+            ConfigurationError: the server lacks INCREX; nothing was withdrawn.
+            ValueError: the client writes a history or a change stream.
+        """
+        operation = self._accounts.withdraw("increx", user, amount, None, timeout, {"floor": floor})
+        return self._run(operation, acks)
+
+    def withdraw_naive(
+        self, user: AccountOrStock, amount: int, *, floor: int | None = None, timeout: Seconds | None = None
+    ) -> Result:
+        """Read, compute and write. This loses updates under contention; it is for comparison only.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
+        operation = self._accounts.withdraw("naive", user, amount, None, timeout, {"floor": floor})
+        return self._run(operation)
+
+    def deposit_naive(self, user: AccountOrStock, amount: int, *, timeout: Seconds | None = None) -> Result:
+        """Add to the balance without protection against lost updates; for comparison only.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
+        return self._run(self._accounts.deposit_naive(user, amount, timeout))
+
+    def history(
+        self, user: AccountOrStock, limit: int | None = None, *, timeout: Seconds | None = None
+    ) -> list[HistoryEntry]:
+        """Return the latest changes of the balance, newest first.
+
+        Args:
+            user: the account.
+            limit: maximum number of entries. Default: all that are stored; see `history_limit`.
+            timeout: total time of the call, in seconds.
+        """
+        return self._run(self._accounts.history(user, limit, timeout))
+
+    def expire(
+        self,
+        user: AccountOrStock,
+        at: datetime | None,
+        *,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Change when an account expires. Its balance, history and reservations stay as they are.
+
+        Args:
+            user: the account.
+            at: the time, with a time zone; see `expires_at` of `init`. None: never. If it is in the past, the
+                account is deleted at once.
+            memo: a note for the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (no such account, also if it has expired).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
+        operation = self._accounts.expire(user, to_milliseconds(at, "at"), timeout, {"memo": memo})
+        return self._run(operation, acks)
+
+    def expires_at(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> datetime | None:
+        """Return when an account expires, in UTC. None if it never does, or does not exist."""
+        milliseconds = self._run(self._accounts.expires_at(user, timeout))
+        return None if milliseconds is None else from_milliseconds(milliseconds)
+
+    def delete(
+        self,
+        user: AccountOrStock,
+        *,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Delete an account with its history and open reservations, but not the stored results of requests.
+
+        Durations are in seconds.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (no such account).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
+                the call; this error's docstring says why.
+        """
+        return self._run(self._accounts.delete(user, timeout, {"memo": memo}), acks)
+
+    def accounts(self, start: str = "", *, timeout: Seconds | None = None) -> Iterator[str]:
+        """Yield the names of all accounts that begin with `start`, in no particular order.
+
+        This reads all keys, on a cluster those of all nodes, in small steps that do not block the server. An
+        account that is created or deleted meanwhile may be missing, and a name can appear twice.
+
+        Args:
+            start: the beginning of the names.
+            timeout: total time of each step, in seconds.
+        """
+        cursor = ""
+        while True:
+            users, cursor = self._run(self._accounts.scan(start, cursor, timeout).continuing(bool(cursor)))
+            for user in users:
+                if user.startswith(start):
+                    yield user
+            if not cursor:
+                return
+
+    # ---- Requests that can have several budgets
+
+    @overload
+    def reserve(
+        self,
+        budget: Mapping[Any, int],
+        reservation_id: str | int,
+        /,
+        *,
+        hold: Seconds = DEFAULT_HOLD,
+        floor: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Reservation: ...
+    @overload
+    def reserve(
+        self,
+        budget: Budget,
+        amount: int,
+        reservation_id: str | int,
+        *,
+        hold: Seconds = DEFAULT_HOLD,
+        floor: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Reservation: ...
+    def reserve(
+        self,
+        budget: Any,
+        amount: Any,
+        reservation_id: Any = None,
+        *,
+        hold: Seconds = DEFAULT_HOLD,
+        floor: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Reservation:
+        """Reserve money whose final amount is known later. Until then, nobody else can spend it.
+
+            with client.reserve("acme", 5_000, "req-81", hold=120) as reservation:
+                answer = model(prompt)
+                reservation.confirm(answer.usage.total_tokens)
+
+        The block runs only if this call has reserved the money, so not for a repeated id. If it ends without
+        `confirm`, the money returns.
+
+        A request can reserve in several budgets, in all or in none: ``client.reserve({"key:k1": 5_000,
+        "team:ml": 5_000}, "req-81")``. A budget is an account, a stock, a quota, or a tuple of accounts and
+        quotas, which pay in this order. On a cluster, all names need a common hash tag, as in
+        ``{acme}:team:ml``.
+
+        **Python keeps only the last of equal keys in a dict.** If a customer can name an item twice, add up
+        the amounts first, e.g. with `collections.Counter`. Otherwise you reserve less than you deliver.
+
+        Args:
+            budget: what pays, or a dict with an amount for each budget.
+            amount: what to reserve, in whole units such as cents or tokens, at most 10^15-1. Omit it after a
+                dict.
+            reservation_id: names the request for each of its budgets, like an idempotency key. After a
+                refusal, you can use it for any request. After a cancellation or the end of `hold`, only
+                `reserve` with the same budgets can use it; for an order, only with the same amounts, and not
+                after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. All
+                calls with one id are charged once together. So continue after a repetition only if it
+                delivers nothing new, without `with`, and call `extend` first.
+            hold: seconds after which the reservation expires and its money returns.
+            floor: lowest balance that may be left, also by a `confirm` without a `floor`. The members of a
+                tuple never fall below 0. Default: the client's `floor`.
+            idempotency_ttl: how many seconds the server stores the result. Default: that of the client, 1
+                day.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A reservation with status ``ok``, ``insufficient``, ``missing`` (no such account, or a cancelled
+            order), ``retry_later`` (see the client's `backlog`), or after a confirmation ``partial`` or
+            ``refunded``. It is true if the status is ``ok``. Without `with`, also check `replayed`: then
+            another call is working on this request, or has charged it (`result.state` is ``confirmed``).
+
+        Raises:
+            OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
+                work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
+            IdempotencyMismatchError: the id was used with other budgets or another amount.
+            ReservationError: `with` was used, and nothing is reserved, or the id is a repetition.
+            ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
+        """
+        if not isinstance(budget, str) and isinstance(budget, Mapping):  # the second check is slow
+            if reservation_id is not None:
+                raise TypeError("after a dict of budgets, pass only the reservation id")
+            budget, amount, reservation_id = dict(budget), None, amount  # the caller may change its dict
+        token = os.urandom(8).hex()
+        core = self._accounts
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        make = functools.partial(
+            core.reserve, budget, amount, reservation_id, hold, token, timeout, overrides
+        )
+        operation = make()  # checks the arguments
+        check_payers(list(budget) if isinstance(budget, dict) else [budget])
+
+        def undo(timeout: float | None = None) -> _core.Operation:
+            return core.cancel(budget, reservation_id, token, timeout)[0]
+
+        def finish(result: Result) -> Reservation:
+            return Reservation(self, budget, reservation_id, result, undo=undo, acks=acks)
+
+        call = functools.partial(self._run_request, make, acks, operation)
+        return run_reserve(self, call, undo, finish)
+
+    def _run_request(
+        self,
+        make: Callable[[], tuple[_core.Operation, list[Any]]],
+        acks: Acks | None = None,
+        first: tuple[_core.Operation, list[Any]] | None = None,
+    ) -> Result:
+        """Run a request. If a quota has another period now, repeat it with this period."""
+        for attempt in range(_ATTEMPTS):
+            operation, budgets = first or make()
+            reply = self._run(operation.continuing() if attempt else operation, acks)
+            if not reply.has_other_period:
+                return read_result(reply, budgets)
+            update_quotas(budgets, reply.server_ms)
+            first = None
+        raise ServerError("the server's clock keeps changing to another period; nothing was changed")
+
+    def move(
+        self,
+        changes: Mapping[Any, int],
+        *,
+        idempotency_key: str | int | None = None,
+        floor: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Change several budgets: all or none.
+
+            client.move({"ann": -30, "bob": +30})
+            client.move({"user:ann": -5, "team:red": -5, monthly: -5})  # from all three, or none
+
+        **Python keeps only the last of equal keys in a dict.** If the buyer is the seller, ``{tees: -1,
+        buyer: -1000, seller: 900}`` loses the payment and creates money, and `move` cannot notice it. So
+        refuse ``buyer == seller``, and add up repeated items first, e.g. with `collections.Counter`.
+
+        Args:
+            changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and
+                quotas. Stocks, quotas and tuples can only pay; see `refund` and `Stock.add`.
+            idempotency_key: a unique name for this move. A second call with the same key changes nothing and
+                returns the first result, with ``replayed=True``, in whatever order the budgets are named.
+            floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the
+                client's `floor`.
+            idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
+                day.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with status ``ok``, ``insufficient``, ``overflow``, ``missing``, ``refunded`` or
+            ``retry_later`` (see the client's `backlog`). `refused_by` is a budget that refused the move.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+            ValueError: no change is negative. To add money, use `deposit`.
+        """
+        if not isinstance(changes, Mapping):
+            raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
+        check_payers(list(changes))
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        make = functools.partial(self._accounts.move, changes, idempotency_key, timeout, overrides)
+        return self._run_request(make, acks)
+
+    def transfer(
+        self,
+        source: str | int,
+        target: str | int,
+        amount: int,
+        *,
+        idempotency_key: str | int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Move an amount from one account to another. The same as `move` with two changes.
+
+        Durations are in seconds.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
+                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+        """
+        changes = transfer_changes(source, target, amount)
+        return self.move(
+            changes,
+            idempotency_key=idempotency_key,
+            idempotency_ttl=idempotency_ttl,
+            memo=memo,
+            acks=acks,
+            timeout=timeout,
+        )
+
+    # ---- Calls about an earlier request
+
+    def confirm(
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        amount: int | Mapping[Any, int] | None = None,
+        *,
+        floor: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Charge all budgets of a request. What is left of the reserved money goes back to them.
+
+        A request is charged at most once. If `amount` is more than was reserved, the balances pay the
+        difference, down to their `floor`. If the reservation has expired, they pay everything. A quota
+        counts the whole amount, even beyond its limit; inside a tuple, only up to its limit.
+
+        An order, which takes from a stock, is paid completely or not at all, and never with more than was
+        reserved. If a budget cannot pay what is no longer reserved, the order is cancelled for good: this and
+        every later `confirm` or `reserve` return ``insufficient``. Quotas pay for it only within their
+        limits.
+
+        If the caller is cancelled or interrupted, it gets its exception at once, and the call is finished in
+        the background, within `timeout` from then on. Closing the client and the end of the process wait for
+        it. The logger ``redislock`` reports an error, or any status but ``ok``. To learn the result, repeat
+        `confirm` with the same amount. Do not call `cancel`, which could come first.
+
+        **A process that a signal kills does not wait**, and uvicorn ends in this way after SIGTERM. So at
+        shutdown, wait for the tasks of your requests, and then close the client.
+
+        A repetition returns the first result, even after a partial refund. Before you deliver the goods
+        again, ask `outcome` what was `refunded`.
+
+        Args:
+            budget: one of the request's budgets, or the dict that was given to `reserve`.
+            reservation_id: the id that was given to `reserve`.
+            amount: what to charge; it can be 0, or more than was reserved. Default: the reserved amount. If
+                the budgets have different units, a dict: ``{tokens: 900}``. Budgets that it does not name are
+                charged what was reserved, except that the amount of a stock also applies to the buyer's
+                limit.
+            floor: down to which balance accounts outside tuples pay what is not reserved, e.g. -1_000 to
+                record a debt for work that is done. Not for orders. A repetition may have another one.
+                Default: the `floor` of `reserve`.
+            idempotency_ttl: how many seconds the server stores the result. Default: that of the client, 1
+                day.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with status ``ok``, ``partial`` (a budget was too low; see `shortfalls`),
+            ``insufficient`` (only for an order), ``refunded`` (it was confirmed earlier, and then refunded
+            completely) or ``missing`` (no such reservation, it was cancelled, or none of the accounts exists
+            any more).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
+            IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
+            ValueError: `amount` does not fit the reservation, `budget` is a dict with other amounts than
+                those of `reserve`, or an order got a `floor`.
+        """
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        call, was_closed = (budget, reservation_id, amount, overrides, acks, timeout), self._waiter._closed
+        try:
+            return self._run_confirm(call)
+        except BaseException as error:
+            if not was_closed:
+                self._finish_confirm(call, error)
+            raise
+
+    def _run_confirm(self, call: ConfirmCall) -> Result:
+        budget, reservation_id, amount, overrides, acks, timeout = call
+        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
+        return read_result(self._run(operation, acks), budgets)
+
+    def _finish_confirm(self, call: ConfirmCall, error: BaseException) -> None:
+        """Repeat a call in the background if `error` has interrupted it, or if the client was closed."""
+        is_closed = self._waiter._closed and type(error) in (ClosedError, OutcomeUnknownError)
+        if isinstance(error, Error | TypeError | ValueError | OverflowError) and not is_closed:
+            return
+        budget, reservation_id, amount, overrides, acks, timeout = call
+        # The caller may change its dicts.
+        budget, amount = (dict(each) if isinstance(each, Mapping) else each for each in (budget, amount))
+
+        def make_operation(time_left: float) -> _core.Operation:
+            operation, _ = self._accounts.confirm(budget, reservation_id, amount, time_left, overrides)
+            return operation.with_acks(acks)
+
+        make_operation(1.0)  # checks the arguments, in case the interruption came first
+        payer = list(budget) if isinstance(budget, dict) else budget
+        charge = "as reserved" if amount is None else amount
+        confirmation = Confirmation(
+            names=names_of_request(budget, reservation_id),
+            description=f"{reservation_id!r} (budget {payer!r}, amount {charge})",
+            make_operation=make_operation,
+            deadline=time.monotonic() + (to_seconds("timeout", timeout) or self._options.timeout),
+        )
+        self._confirmations.add(confirmation)
+        if is_closed:
+            raise OutcomeUnknownError(
+                f"the client was closed, so the confirm of {confirmation.description} is finished in the "
+                "background; to learn its result, repeat it with another client"
+            ) from None
+
+    def cancel(
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        *,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Return the money of a reservation to all its budgets.
+
+        `budget` is one of them, or the dict that was given to `reserve`. Another dict raises `ValueError`,
+        because you cannot cancel a part; pass lower amounts to `confirm` instead.
+
+        Durations are in seconds.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (nothing is reserved any more). The result's `state`
+            says whether it was confirmed or had expired. If it was not confirmed, a later `confirm` returns
+            ``missing``; for an order, a later `reserve` does so, too.
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
+        """
+        operation, budgets = self._accounts.cancel(budget, reservation_id, "", timeout)
+        return read_result(self._run(operation, acks), budgets)
+
+    def extend(
+        self,
+        budget: Budget | Mapping[Any, int],
+        reservation_id: str | int,
+        hold: Seconds,
+        *,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Let a reservation last for at least `hold` seconds from now.
+
+        Returns:
+            A result with status ``ok`` or ``missing`` (the reservation is not open).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
+        """
+        operation, budgets = self._accounts.extend(budget, reservation_id, hold, timeout)
+        return read_result(self._run(operation, acks), budgets)
+
+    def refund(
+        self,
+        budget: Budget | Mapping[Any, int],
+        id: str | int,  # noqa: A002
+        amount: int | Mapping[Any, int] | None = None,
+        *,
+        idempotency_key: str | int | None = None,
+        floor: int | None = None,
+        idempotency_ttl: Seconds | None = None,
+        memo: str | None = None,
+        acks: Acks | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Give back what a request has charged, or reverse a deposit or a transfer, in one step.
+
+            client.refund(tickets, order_id, {caps: 1, "ann": 500}, idempotency_key="return-1")
+            client.refund(tickets, order_id)  # the rest
+
+        No budget gets more than it has paid, and a repetition returns the first result. This works as long as
+        the server stores the charge: for its `idempotency_ttl`. After a complete refund, a repetition of the
+        charge changes nothing, and returns ``refunded``; a new refund returns ``insufficient``. All refunds
+        of a charge without `idempotency_key` count as one, so code that returns a card payment needs a key.
+
+        In a tuple, the last member that has paid is refunded first. A quota gets nothing if its period is
+        over, and its usage never falls below 0. An account or stock that has expired or was deleted is not
+        created again. All of this counts as refunded.
+
+        If the request has added to accounts, like a deposit or a transfer, they pay it back from their
+        balances. Such a refund changes all budgets or none, and its refusal is not stored. Their open
+        reservations can still be confirmed, so cancel them after a chargeback.
+
+        Args:
+            budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
+            id: the idempotency key of the charge, or the id of its reservation or order.
+            amount: a number for each budget, if all have paid the same, and at most one is a stock. Or a
+                dict: budgets that it does not name get nothing, except that the amount of a stock also
+                applies to the buyer's limit.
+                If the request has added to an account: only a number, if all budgets have changed by the same
+                size. Default: all that is left.
+            idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
+                can have 100 keys, which are forgotten together with it.
+            floor: lowest balance that may be left in accounts that pay back. Default: the client's `floor`.
+            idempotency_ttl: how many seconds the server stores the charge from now on, at least. Default and
+                minimum: that of the client.
+            memo: a note for the history and the change stream, at most 256 bytes.
+            acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with status ``ok``, ``partial`` (an account or stock no longer exists; see `shortfalls`),
+            ``insufficient`` (less than `amount` is left, nothing is left, or an account cannot pay back),
+            ``overflow`` or ``missing`` (no such charge, and `state` says whether it is a reservation that was
+            not confirmed; or for a deposit or transfer, `refused_by` no longer exists).
+
+        Raises:
+            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
+                `PartlyAppliedError`.
+            IdempotencyMismatchError: a deposit or rule has added to a stock, or the key was used for a refund
+                with another amount.
+            ValueError: `amount` does not fit the charge, or the charge has 100 keys.
+        """
+        overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
+        operation, budgets = self._accounts.refund(budget, id, amount, idempotency_key, timeout, overrides)
+        return read_result(self._run(operation, acks), budgets)
+
+    def outcome(
+        self,
+        budget: Budget | Mapping[Any, int],
+        id: str | int,  # noqa: A002
+        *,
+        timeout: Seconds | None = None,
+    ) -> Result | None:
+        """Return the present state of any request, or None if it is not known. Changes nothing.
+
+            found = client.outcome("acme", "req-81")
+            found.state, found.amounts, found.expires_in  # "reserved", {"acme": 5000}, 117.3
+
+        The server stores a request for `idempotency_ttl` after its last change, and a reservation always
+        until it expires. It stores no refusals of orders and of `reserve`.
+
+        Args:
+            budget: one of the request's budgets.
+            id: its idempotency key, or the id of its reservation or order.
+            timeout: total time of the call, in seconds.
+
+        Returns:
+            A result with the status of the request, and with `state`, `paid`, `refunded` and `expires_in`. It
+            is false for a reservation that has expired or was cancelled, and after a complete refund. Its
+            balances are those after the request, not the present ones.
+        """
+        operation, budgets = self._accounts.outcome(budget, id, timeout)
+        found = read_result(self._run(operation), budgets)
+        return found if found.replayed else None
+
+    def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
+        """Return the open reservations of an account or a stock. Their `total` is not part of the balance.
+
+        They are read in pages of 1,000, so the result is no snapshot. A reservation that stays open during
+        the call appears exactly once. One that begins or ends meanwhile may be missing. `expires_in` counts
+        from the first page. `timeout` is in seconds, for all pages together.
+        """
+        found = self._run(self._accounts.reservations(user, timeout))
+        return OpenReservations(OpenReservation(*each) for each in found)
+
+    # ---- Stocks and quotas
+
     def stock(self, sku: str | int) -> Stock:
         """Return the stock of an item, which is independent of an account with its name. Nothing is sent."""
         return Stock(self, sku)
@@ -111,6 +981,8 @@ class Client(RequestMethods, RuleMethods, CoordinationFactory, LockFactory, Base
                 cannot be in a tuple.
         """
         return Quota(self, name, limit, per, start=start, tz=tz, create=create)
+
+    # ---- The server and the connections
 
     def health(self, *, timeout: Seconds | None = None) -> Health:
         """Return facts about the server, such as its version. If it cannot be reached, the result says so."""

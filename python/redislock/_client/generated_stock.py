@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.generated_requests import RequestMethods
+    from redislock._client.generated_client import Client
     from redislock._client.generated_reservation import Reservation
     from redislock._client.quota_base import Per
 
@@ -45,7 +45,7 @@ class Stock(OnlyCopyable, BudgetName):
         ...     reservation.confirm()  # tickets and money: all or none
     """
 
-    def __init__(self, client: RequestMethods, sku: str | int) -> None:
+    def __init__(self, client: Client, sku: str | int) -> None:
         super().__init__(to_name("sku", sku), "stock")
         self._client = client
         client._accounts.keys(self)  # checks the name
