@@ -19,6 +19,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from typing import Self
 
+ARGUMENT_ERRORS = (TypeError, ValueError, OverflowError)
+"""What a call raises for an invalid argument. Some subclasses of `Error` are a `ValueError`, too."""
+
 
 class Error(Exception):
     """The base class of all errors except those for invalid arguments."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, overload
 
 from redislock._base.confirmations import Confirmation
 from redislock._base.durations import DEFAULT_HOLD, from_milliseconds, to_milliseconds, to_seconds
-from redislock._base.errors import ClosedError, Error, OutcomeUnknownError, ServerError
+from redislock._base.errors import ARGUMENT_ERRORS, ClosedError, Error, OutcomeUnknownError, ServerError
 from redislock._base.loop_waiter import AsyncWaiter
 from redislock._base.options import list_options
 from redislock._base.result import Result, transfer_changes
@@ -779,7 +779,7 @@ class Client(RuleMethods, CoordinationFactory, LockFactory, BaseClient):
     def _finish_confirm(self, call: ConfirmCall, error: BaseException) -> None:
         """Repeat a call in the background if `error` has interrupted it, or if the client was closed."""
         is_closed = self._waiter._closed and type(error) in (ClosedError, OutcomeUnknownError)
-        if isinstance(error, Error | TypeError | ValueError | OverflowError) and not is_closed:
+        if isinstance(error, (Error, *ARGUMENT_ERRORS)) and not is_closed:
             return
         budget, reservation_id, amount, overrides, acks, timeout = call
         # The caller may change its dicts.

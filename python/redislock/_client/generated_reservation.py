@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from redislock._base.errors import Error, PartlyAppliedError, ReservationError
+from redislock._base.errors import ARGUMENT_ERRORS, Error, PartlyAppliedError, ReservationError
 from redislock._base.pickling import OnlyCopyable
 from redislock._client.budgets import names_of_request, read_result
 
@@ -201,7 +201,7 @@ class Reservation(OnlyCopyable):
             return self._client._run_confirm(call)
         except BaseException as error:
             self._client._finish_confirm(call, error)
-            if isinstance(error, TypeError | ValueError | OverflowError) and not isinstance(error, Error):
+            if isinstance(error, ARGUMENT_ERRORS) and not isinstance(error, Error):
                 self._ended, self._cleanup.needed = False, needed  # an argument was invalid
             raise
 
