@@ -46,13 +46,6 @@ private:
     load::histogram histogram_;
 };
 
-py::typing::List<py::typing::Tuple<double, std::uint64_t>> counts(const shared_histogram& histogram) {
-    py::typing::List<py::typing::Tuple<double, std::uint64_t>> result;
-    histogram.copy().for_each(
-        [&](nanos value, std::uint64_t count) { result.append(py::make_tuple(seconds(value), count)); });
-    return result;
-}
-
 }  // namespace
 
 py::dict summarize(const load::histogram& latencies) {
@@ -79,7 +72,6 @@ void register_histogram(py::module_& m) {
             "encode", [](const shared_histogram& histogram) { return py::bytes(histogram.copy().encode()); },
             "Return the histogram in a compact form for `merge`.")
         .def("clear", &shared_histogram::clear, "Remove all latencies.")
-        .def("counts", &counts, "Return pairs of (seconds, count), in ascending order.")
         .def(
             "summary",
             [](const shared_histogram& histogram) -> py::typing::Dict<py::str, py::object> {

@@ -36,14 +36,6 @@ public:
     /// Merges an encoded histogram. Returns false and changes nothing if `text` is invalid.
     bool merge_encoded(std::string_view text);
 
-    /// Calls `visit(value, count)` for each non-empty counter, in ascending order of values.
-    template <class Visitor>
-    void for_each(Visitor&& visit) const {
-        for (std::size_t i = 0; i < counters; ++i) {
-            if (counts_[i] > 0) visit(std::clamp(middle_of(i), min_, max_), counts_[i]);
-        }
-    }
-
     std::uint64_t count() const noexcept { return count_; }
     nanos min() const noexcept { return count_ == 0 ? 0 : min_; }  ///< exact; 0 if nothing was recorded
     nanos max() const noexcept { return max_; }                    ///< exact

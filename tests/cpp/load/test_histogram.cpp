@@ -156,15 +156,6 @@ TEST(histogram, encoded_histogram_can_be_merged) {
     EXPECT_EQ(merged.max(), combined.max());
     EXPECT_NEAR(merged.mean(), combined.mean(), combined.mean() * 1e-9);
     for (double share : shares) EXPECT_EQ(merged.quantile(share), combined.quantile(share)) << share;
-
-    std::uint64_t visited = 0;
-    nanos before = -1;
-    merged.for_each([&](nanos value, std::uint64_t count) {
-        EXPECT_GT(value, before);
-        before = value;
-        visited += count;
-    });
-    EXPECT_EQ(visited, combined.count());
 }
 
 TEST(histogram, invalid_text_changes_nothing) {

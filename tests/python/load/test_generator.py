@@ -94,4 +94,7 @@ def test_histogram_counts_the_latencies_of_all_threads():
 
     with concurrent.futures.ThreadPoolExecutor(4) as threads:
         list(threads.map(work, range(4)))
-    assert [count for _, count in histogram.counts()] == [8000, 800]
+    expected = _core.Histogram()
+    for seconds in [0.001] * 8000 + [0.5] * 800:
+        expected.record(seconds)
+    assert histogram.encode() == expected.encode()
