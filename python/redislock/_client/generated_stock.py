@@ -13,7 +13,7 @@ from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.strategies import check_supports_acks
 from redislock._base.text import to_name
-from redislock._coordination.generated_quota import Quota
+from redislock._client.generated_quota import Quota
 
 if TYPE_CHECKING:
     from datetime import date
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.generated_requests import RequestMethods
+    from redislock._client.generated_client import Client
     from redislock._client.generated_reservation import Reservation
-    from redislock._coordination.quota_base import Per
+    from redislock._client.quota_base import Per
 
 
 class Stock(OnlyCopyable, BudgetName):
@@ -45,7 +45,7 @@ class Stock(OnlyCopyable, BudgetName):
         ...     reservation.confirm()  # tickets and money: all or none
     """
 
-    def __init__(self, client: RequestMethods, sku: str | int) -> None:
+    def __init__(self, client: Client, sku: str | int) -> None:
         super().__init__(to_name("sku", sku), "stock")
         self._client = client
         client._accounts.keys(self)  # checks the name
