@@ -74,9 +74,7 @@ MODULES = (
         "_client/async_rules.py",
         words={' With the strategy "lock", it may be a coroutine function.': ""},
     ),
-    Module("_client/async_accounts.py"),
-    Module("_client/async_earlier_requests.py"),
-    Module("_client/async_requests.py"),
+    Module("_client/async_quota.py"),
     Module("_client/async_reservation.py"),
     Module("_client/async_stock.py"),
     Module(
@@ -85,7 +83,6 @@ MODULES = (
     ),
     Module("_coordination/async_factories.py"),
     Module("_coordination/async_once.py"),
-    Module("_coordination/async_quota.py"),
     Module("_coordination/async_rate_limit.py"),
     Module("_locks/async_factories.py"),
     Module("_locks/async_held.py"),

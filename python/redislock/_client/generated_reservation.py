@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from redislock._base.errors import Error, PartlyAppliedError, ReservationError
+from redislock._base.errors import ARGUMENT_ERRORS, Error, PartlyAppliedError, ReservationError
 from redislock._base.pickling import OnlyCopyable
 from redislock._client.budgets import names_of_request, read_result
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
-    from redislock._client.generated_earlier_requests import EarlierRequestMethods
+    from redislock._client.generated_client import Client
 
 
 _UNDO_TIMEOUT = 60.0  # seconds, for the background thread
@@ -31,7 +31,7 @@ Undo = Callable[..., "_core.Operation"]
 
 
 def run_reserve(
-    client: EarlierRequestMethods,
+    client: Client,
     call: Callable[[], Any],
     undo: Undo,
     make: Callable[[Any], Reservation],
@@ -66,7 +66,7 @@ class Reservation(OnlyCopyable):
 
     def __init__(
         self,
-        client: EarlierRequestMethods,
+        client: Client,
         budget: Any,
         reservation_id: str | int,
         result: Result,
@@ -201,7 +201,7 @@ class Reservation(OnlyCopyable):
             return self._client._run_confirm(call)
         except BaseException as error:
             self._client._finish_confirm(call, error)
-            if isinstance(error, TypeError | ValueError | OverflowError) and not isinstance(error, Error):
+            if isinstance(error, ARGUMENT_ERRORS) and not isinstance(error, Error):
                 self._ended, self._cleanup.needed = False, needed  # an argument was invalid
             raise
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include <utility>
 #include "engine/operations/router.hpp"
 
 namespace redislock::engine {
@@ -19,7 +20,7 @@ error unanswered_error(const error& reason) {
 }  // namespace
 
 shared_channel::shared_channel(engine::loop& loop, endpoint& endpoint, bool needs_wait)
-    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait), not_ready_(loop, *this) {}
+    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait), postponed_(loop, *this) {}
 
 shared_channel::~shared_channel() { loop_.forget(*this); }
 
@@ -178,7 +179,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
     }
     if (request->batch.check && request->is_refused_by(*request->batch.check) &&
         !request->delivery.abandoned) {
-        not_ready_.add(std::move(request));
+        postponed_.add(std::move(request));
         return;
     }
     if (!connection.trusted() && !request->delivery.abandoned) {
@@ -307,7 +308,7 @@ void shared_channel::handle_unanswered(std::deque<request_ptr> unanswered, const
 }
 
 std::deque<request_ptr> shared_channel::take_queued() {
-    std::deque<request_ptr> taken = not_ready_.take();
+    std::deque<request_ptr> taken = postponed_.take();
     for (auto* queue : {&resend_queue_, &pending_}) {
         for (auto& each : std::exchange(*queue, {})) {
             auto& target = each->options.stays_on_server ? *queue : taken;
@@ -342,7 +343,7 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
         for (auto* queue : {&resend_queue_, &pending_}) {
             std::erase_if(*queue, [&](const request_ptr& each) { return each.get() == &request; });
         }
-        not_ready_.remove(request);
+        postponed_.remove(request);
     }
     replace_if_unresponsive(timed_out);
 }
@@ -364,7 +365,7 @@ void shared_channel::replace_if_unresponsive(bool timed_out) {
 }
 
 std::string shared_channel::condition(const pending_request& request) const {
-    if (not_ready_.contains(request)) {
+    if (postponed_.contains(request)) {
         const std::string_view effect = request.delivery.in_doubt ? "" : "; nothing was applied";
         return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for +
                std::string(effect);
@@ -377,6 +378,46 @@ std::string shared_channel::condition(const pending_request& request) const {
     else if (losses_ > 0 || failovers_ > 0) reason = last_error_;  // no request has succeeded since
     if (!reason.empty()) text += " (" + reason + ")";
     return text;
+}
+
+// ---- The option `fail_fast`
+// This channel finds out whether the server is down, and when it is back. The other channels to this server
+// ask it. `request_wait::fail_if_down` decides which calls fail.
+
+void shared_channel::keep_trying() {
+    // If all calls use other channels, nothing would show that this connection is lost.
+    if (is_ready() && connection_->empty() &&
+        loop_.now() - connection_->last_active_at() > endpoint_.settings.timeout)
+        replace(*connection_);
+    if (is_ready() || std::exchange(keeps_trying_, true)) return;
+    ++loop_.reconnecting;
+    loop_.mark_dirty(*this);
+}
+
+void shared_channel::stop_trying() {
+    if (std::exchange(keeps_trying_, false)) --loop_.reconnecting;
+    connect_failure_.clear();
+}
+
+void shared_channel::on_failed_attempt(const error& reason) {
+    connect_failure_ = reason.message;
+    loop_.has_failed_to_connect = true;
+    // Other errors, such as a wrong password, fail all calls anyway, and need their own exception.
+    if (reason.code != errc::connection_failed) stop_trying();
+}
+
+// Whether the next attempt is long overdue, because the event loop runs only during calls. Then the last
+// failure no longer counts. Otherwise, calls would end too early for an attempt to succeed.
+bool shared_channel::is_late() const noexcept { return loop_.now() - at() > second; }
+
+std::string_view shared_channel::connect_failure(const pending_request& /*request*/) {
+    const shared_channel* shared = endpoint_.shared;
+    if (shared == nullptr || is_ready() || (shared->armed() && shared->is_late())) return {};
+    // In a loop that runs, a newer attempt would have begun: this one would have ended, and so would the
+    // pause.
+    const nanos longest_attempt = 2 * endpoint_.settings.effective_connect_timeout();
+    if (loop_.now() - shared->attempt_began_at_ > longest_attempt + 2 * second) return {};
+    return shared->connect_failure_;
 }
 
 }  // namespace redislock::engine

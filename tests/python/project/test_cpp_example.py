@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from programs import LIMIT, run, start
+from shared.processes.programs import LIMIT, run, start
 
 from redislock import Client
 

@@ -5,8 +5,8 @@ import re
 import shutil
 from pathlib import Path
 
-import programs
 import pytest
+from shared.processes import programs
 
 from redislock import _core
 

@@ -5,12 +5,12 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from recipes import DAY, section
+from shared.examples.recipes import DAY, section
 
 from redislock import Client, IdempotencyMismatchError
 
 PAGES = {
-    "README": section("README.md", "**[Credits]", "**[Locks]"),
+    "README": section("README.md", "### Credits", "### Locks"),
     "tutorial": [  # the first two parts explain withdrawals without ids, and leave this state
         'from redislock import Client; client = Client(); client.init("alice", 70)',
         *section("docs/tutorial.md", "## 3.", "## 5."),
