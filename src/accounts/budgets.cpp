@@ -38,9 +38,10 @@ call reservation_call(const engine::script& script, const settings& settings, co
 std::optional<request> find_stored_request(const wire::reply& reply, const settings& settings,
                                            const request& asked) {
     if (field(reply.text, "status") != "other_budgets") return std::nullopt;
-    auto budgets =
-        parse_budgets(settings.client->scheme, field(reply.text, "budgets"), field(reply.text, "floors"));
-    if (!budgets) return std::nullopt;
+    const auto names = field(reply.text, "budgets");
+    auto budgets = parse_budgets(settings.client->scheme, names, field(reply.text, "floors"));
+    // If a damaged record spells the names differently, the script would ask for them again and again.
+    if (!budgets || names_of(*budgets) != names) return std::nullopt;
     return request{std::move(*budgets), asked.id, asked.token, asked.hold};
 }
 
