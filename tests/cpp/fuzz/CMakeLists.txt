@@ -10,6 +10,8 @@ if(REDISLOCK_SANITIZE MATCHES "fuzzer")
   if(TARGET redislock_lua_static)
     # Lua converts each number to int to see whether it is an index. Only clang has this check by default.
     target_compile_options(redislock_lua_static PRIVATE -fno-sanitize=float-cast-overflow)
+    # The coverage of the interpreter says little about the scripts, and measuring it is slow.
+    target_compile_options(redislock_lua_static PRIVATE -O1 -fno-sanitize=fuzzer-no-link)
   endif()
   foreach(target urls replies topologies records)
     add_executable(fuzz_${target} main.cpp)
