@@ -1,15 +1,15 @@
 """Measure redislock and other clients, and print the results.
 
     pip install . && pip install --group bench   install redislock and the other clients
-    python -m bench                              run all benchmarks, which takes half an hour
-    python -m bench --only asyncio gevent        run only these
-    python -m bench --strategies                 run only those that compare strategies
-    python -m bench --save                       also save the results, and update README and docs
-    python -m bench --render                     only update the tables
+    python -m bench                              run all groups of benchmarks, which takes 40 minutes
+    python -m bench --groups clients locks       run only these groups
+    python -m bench --groups locks --save        also save each group when it has finished
+    python -m bench --only asyncio gevent        run only these benchmarks, which cannot be saved
+    python -m bench --render                     write the saved results into README and docs
 
-The tables are updated only if the results about strategies come from one commit, and all others come from one
-commit. The benchmark `server-cost` runs last, because it needs Redis 8.8 or newer as the first
-`redis-server` on the PATH.
+The benchmarks of a group take turns. If a group fails, the others still run, and the exit code is 1.
+The group `increx` needs Redis 8.8 or newer as the first `redis-server` on the PATH. The group `hardening`
+is skipped unless --without-hardening names the interpreter of a build without the hardening flags.
 
 Compare two builds, for example before and after a change:
 
@@ -23,51 +23,81 @@ from __future__ import annotations
 
 import argparse
 import sys
+import traceback
 
-from bench import report
-from bench.rows import OF_STRATEGIES, ROWS
-from bench.runner import check_commands, run_row
+from bench import figures, report
+from bench.rows import GROUPS, ROWS, Row
+from bench.runner import check_commands, run_group
 
 
 def _parse() -> argparse.Namespace:
+    listing = []
+    for group, rows in GROUPS.items():
+        listing += [f"group {group}:", *(f"  {name:<20} {row.title}" for name, row in rows.items())]
     parser = argparse.ArgumentParser(
         prog="python -m bench",
         description=__doc__,
-        epilog="\n".join(["benchmarks:", *(f"  {name:<20} {row.title}" for name, row in ROWS.items())]),
+        epilog="\n".join(listing),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--only", nargs="+", choices=ROWS, default=ROWS, metavar="NAME", help="default: all")
-    parser.add_argument("--strategies", dest="only", action="store_const", const=OF_STRATEGIES)
-    parser.add_argument("--rounds", type=int, default=5, help="runs of each client (default 5)")
-    parser.add_argument("--warmup", type=float, default=0.5, help="seconds (default 0.5)")
-    parser.add_argument("--duration", type=float, default=1.5, help="seconds of each run (default 1.5)")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--groups", nargs="+", choices=GROUPS, metavar="GROUP", help="default: all")
+    choice.add_argument("--only", nargs="+", choices=ROWS, metavar="BENCHMARK")
+    parser.add_argument("--rounds", type=int, default=figures.ROUNDS, help="default %(default)s")
+    parser.add_argument("--warmup", type=float, default=0.3, help="seconds (default %(default)s)")
+    parser.add_argument(
+        "--duration", type=float, default=figures.SECONDS, help="seconds of each run (default %(default)s)"
+    )
+    parser.add_argument("--without-hardening", metavar="PYTHON", help="for the group hardening")
     parser.add_argument("--idle-timeout", type=float, default=0, help="seconds (default 0)")
     action = parser.add_mutually_exclusive_group()
     action.add_argument("--save", action="store_true")
     action.add_argument("--render", action="store_true")
     action.add_argument("--old-build", metavar="PYTHON", help="the interpreter in the old environment")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.save and options.only:
+        parser.error("--save needs whole groups: use --groups instead of --only")
+    return options
+
+
+def _measure(rows: dict[str, Row], options: argparse.Namespace) -> None:
+    """Run the benchmarks in turns, print their results, and save them if wanted."""
+    if options.old_build:
+        rows = {name: row.with_builds(options.old_build) for name, row in rows.items()}
+    clients = [client for row in rows.values() for client in row.clients]
+    if not options.without_hardening and not all(each.hardened for each in clients):
+        print(f"skipped: {' '.join(rows)}; pass --without-hardening", file=sys.stderr)
+        return
+    if missing := {each.name for each in clients if not each.is_installed()}:
+        message = f"not installed: {', '.join(sorted(missing))}; run pip install --group bench"
+        if options.save:
+            sys.exit(message)
+        print(message, file=sys.stderr)
+    commit = report.current_commit() if options.save else ""
+    for name, measurement in run_group(rows, options).items():
+        if options.save:
+            report.save(name, commit, measurement.conditions, measurement.samples)
+        print(report.describe(rows[name].title, measurement.samples), flush=True)
 
 
 def main() -> None:
     options = _parse()
-    if not options.render:
-        clients = [client for name in options.only for client in ROWS[name].clients]
-        if missing := {each.name for each in clients if not each.is_installed()}:
-            message = f"not installed: {', '.join(sorted(missing))}; run pip install --group bench"
-            if options.save:
-                sys.exit(message)
-            print(message, file=sys.stderr)
-        commit = report.current_commit() if options.save else ""
-        check_commands()
-        for name in options.only:
-            row = ROWS[name].with_builds(options.old_build) if options.old_build else ROWS[name]
-            conditions, samples = run_row(row, options)
-            print(report.describe(row.title, samples), flush=True)
-            if options.save:
-                report.save(name, commit, conditions, samples)
-    if options.save or options.render:
+    if options.render:
         report.update_pages()
+        return
+    check_commands()
+    if options.only:
+        _measure({name: ROWS[name] for name in options.only}, options)
+        return
+    failed = []
+    for group in options.groups or GROUPS:
+        try:
+            _measure(GROUPS[group], options)
+        except Exception:  # noqa: BLE001  # the other groups still run
+            traceback.print_exc()
+            failed.append(group)
+    if failed:
+        sys.exit(f"some groups have failed; repeat them with --groups {' '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import json
 import re
 import statistics
+import time
 from collections import defaultdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -20,6 +22,7 @@ import redis
 
 import redislock.asyncio
 from bench import growth_calls, machine, recovery, report
+from bench.figures import ROUNDS, SECONDS, tie, two_digits
 from bench.growth_calls import HOUR, Scene
 from bench.work import BALANCE
 from redislock.testing import TemporaryServer
@@ -30,7 +33,6 @@ if TYPE_CHECKING:
 RESULT: Final = Path(__file__).with_suffix(".json")
 PAGE: Final = report.TOP / "docs/explanation/scaling.md"
 SIZES: Final = (10, 10_000)
-ROUNDS: Final = 9
 BATCH: Final = 200
 OWN_ROW_ABOVE: Final = 2  # a call that grows by a larger factor gets its own row
 
@@ -73,41 +75,68 @@ def _open_scene(size: int) -> Iterator[Scene]:
             raise RuntimeError("waiters have left the queue")
 
 
-def measure(sizes: tuple[int, int], rounds: int) -> dict[str, dict[str, list[int]]]:
-    """Return the median microseconds for both sizes, by group and call."""
-    samples: Any = defaultdict(lambda: defaultdict(lambda: ([], [])))
+def _time_calls(scenes: tuple[Scene, Scene], key: str) -> Iterator[tuple[tuple[str, str, int], float]]:
+    """Make each call once in both scenes. Yield its group, name and scene, and the server's seconds."""
+    for group, list_calls in growth_calls.GROUPS.items():
+        for index, scene in enumerate(scenes):
+            for name, call in list_calls(scene, key):
+                before = machine.server_seconds(*scene.pids)
+                result = call()
+                yield (group, name, index), machine.server_seconds(*scene.pids) - before
+                if isinstance(result, redislock.Result | redislock.Reservation) and not result:
+                    raise RuntimeError(f"{name} was refused: {result}")
+
+
+def measure(sizes: tuple[int, int], rounds: int, seconds: float) -> dict[str, Any]:
+    """Return the median microseconds of each round, by group, call and size. A round repeats all calls."""
+    medians: dict[str, Any] = defaultdict(lambda: defaultdict(lambda: ([], [])))
+    numbers = itertools.count()
     with _open_scene(sizes[0]) as small, _open_scene(sizes[1]) as large:
-        for number in range(rounds):
-            for group, list_calls in growth_calls.GROUPS.items():
-                for index, scene in enumerate((small, large)):
-                    for name, call in list_calls(scene, f"round-{number}"):
-                        before = machine.server_seconds(*scene.pids)
-                        result = call()
-                        samples[group][name][index].append(machine.server_seconds(*scene.pids) - before)
-                        if isinstance(result, redislock.Result | redislock.Reservation) and not result:
-                            raise RuntimeError(f"{name} was refused: {result}")
-    return {
-        group: {name: [round(1e6 * statistics.median(each)) for each in both] for name, both in calls.items()}
-        for group, calls in samples.items()
-    }
+        for _ in range(rounds):
+            samples: dict[tuple[str, str, int], list[float]] = defaultdict(list)
+            end = time.monotonic() + seconds
+            while not samples or time.monotonic() < end:
+                for call, used in _time_calls((small, large), f"request-{next(numbers)}"):
+                    samples[call].append(used)
+            for (group, name, index), values in samples.items():
+                medians[group][name][index].append(round(1e6 * statistics.median(values)))
+    return medians
 
 
-def _span(microseconds: tuple[int, ...]) -> str:
-    ends = (f"{each / 1000:.2f}" for each in (min(microseconds), max(microseconds)))
-    return " to ".join(dict.fromkeys(ends)) + " ms"
+def _span(calls: tuple[list[float], ...]) -> str:
+    milliseconds = [statistics.median(each) / 1000 for each in calls]
+    return " to ".join(dict.fromkeys(map(two_digits, (min(milliseconds), max(milliseconds))))) + " ms"
+
+
+def _rows(calls: dict[str, Any]) -> Iterator[str]:
+    """Yield a row for the calls that tie, one for those that differ a little, and one for each that grows."""
+
+    def row(names: list[str], template: str) -> str:
+        few, many = map(_span, zip(*(calls[name] for name in names), strict=True))
+        return f"{', '.join(names)} | {few} | {template.format(many)}"
+
+    tied, similar, growing = [], [], []
+    for name, (few, many) in calls.items():
+        if tie(few, many):
+            tied.append(name)
+        elif statistics.median(many) > OWN_ROW_ABOVE * statistics.median(few):
+            growing.append(name)
+        else:
+            similar.append(name)
+    if tied:
+        yield row(tied, "{} (tie)")
+    if similar:
+        yield row(similar, "{}")
+    yield from (row([name], "**{}**") for name in growing)
 
 
 def render(page: str, result: dict[str, Any]) -> str:
-    """Return the page with the table of this result. The calls of a group that do not grow share a row."""
+    """Return the page with the table of this result."""
     lines = ["| beside | calls | {:,} | {:,} |".format(*result["sizes"]), "| --- | --- | ---: | ---: |"]
     for group, calls in result["microseconds"].items():
-        growing = [name for name, (few, many) in calls.items() if many > OWN_ROW_ABOVE * few]
-        constant = [name for name in calls if name not in growing]
-        for names in filter(None, [constant, *([name] for name in growing)]):
-            few, many = map(_span, zip(*(calls[name] for name in names), strict=True))
-            mark = "" if names is constant else "**"
-            lines.append(f"| {group} | {', '.join(names)} | {few} | {mark}{many}{mark} |")
-    lines += ["", "Commit {commit}: {conditions}. Medians of {rounds} calls.".format(**result), ""]
+        lines += (f"| {group} | {row} |" for row in _rows(calls))
+    conditions = "Commit {commit}: {conditions}. Medians of {rounds} rounds of {seconds:g} s."
+    lines += ["", conditions.format(**result), ""]
     return re.sub(r"(?s)(?<=<!-- growth -->\n).*(?=<!-- growth end -->)", "\n".join(lines), page)
 
 
@@ -120,9 +149,10 @@ def main() -> None:
         "conditions": conditions,
         "sizes": SIZES,
         "rounds": ROUNDS,
-        "microseconds": measure(SIZES, ROUNDS),
+        "seconds": SECONDS,
+        "microseconds": measure(SIZES, ROUNDS, SECONDS),
     }
-    text = re.sub(r"\[\s+(\d+),\s+(\d+)\s+\]", r"[\1, \2]", json.dumps(result, indent=1))
+    text = re.sub(r"\[[\d\s,\[\]]+\]", lambda match: " ".join(match[0].split()), json.dumps(result, indent=1))
     RESULT.write_text(f"{text}\n", encoding="utf-8")
     PAGE.write_text(render(PAGE.read_text(encoding="utf-8"), result), encoding="utf-8")
     print(text)

@@ -7,8 +7,8 @@ import urllib.parse
 from typing import Any
 
 Sample = dict[str, float]
-"""The results of one run, by the names in `report.FIGURES`. Also `ok`: the successful calls of the whole run,
-including the warm-up, for the comparison with the balances."""
+"""The results of one run, by the names in `figures.FIGURES`. Also `ok`: the successful calls of the whole
+run, including the warm-up, for the comparison with the balances."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -2,66 +2,37 @@
 
 The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<!-- bench end -->`.
 
-- With one figure, each benchmark is a row, and each client of the first benchmark is a column. A row can
-  have another figure: `server_cpu:server`. If calls of a strategy gave up, its cell also has their share.
+- With one figure, each benchmark is a row, and each client of the first benchmark is a column. If calls of
+  a strategy gave up, its cell also has their share.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
-  `asyncio/redislock` selects one client of a benchmark.
+  `asyncio/redislock` selects one client of a benchmark. `asyncio/` gives this layout to one figure, too.
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured.
 
-README also has a sentence with the rates of PostgreSQL and Redis, which `DATABASES` finds.
-
-All results about strategies must come from one commit, and so must all others, so that the tables cannot
-contradict each other.
+A cell shows the median of the rounds. Timings of the same kind in a row or column get a common letter if they
+tie. All benchmarks of a table must belong to one group, whose results must come from one commit.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import re
 import statistics
+import string
 import subprocess
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from bench.rows import OF_STRATEGIES, ROWS
+from bench.figures import FIGURES, find_ties, show
+from bench.rows import GROUPS, OF_STRATEGIES, ROWS
 
 if TYPE_CHECKING:
     from bench.job import Sample
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
-DATABASES: Final = re.compile(
-    r"PostgreSQL made [\d,]+\swithdrawals per second .*? from many \(Redis: [\d,]+\)"
-)
-FIGURES: Final = {
-    "rate": ("per second", 1, ""),
-    "cpu": ("client CPU time", 1, " µs"),
-    "server_cpu": ("server CPU time", 1, " µs"),
-    "mean": ("mean latency", 1e3, " ms"),
-    "p50": ("median latency", 1e3, " ms"),
-    "p99": ("p99 latency", 1e3, " ms"),
-    "service_p99": ("p99 since start", 1e3, " ms"),
-    "gave_up": ("gave up", 100, "%"),
-    "attempts": ("attempts", 1, ""),
-    "round_trips": ("round trips", 1, ""),
-    "commands": ("commands", 1, ""),
-    "lost": ("money lost", 100, "%"),
-    "wait": ("calls wait", 1, " s"),
-    "limit": ("at most per second", 1, ""),
-    "memory": ("memory", 1, " bytes"),
-    "keys": ("keys", 1, ""),
-}
-"""Title, factor and unit of each figure. Attempts, times and the like are per successful call.
-
-`gave_up` is a share of all calls, `lost` a share of the money that was paid out.
-"""
-
-
-def show(figure: str, value: float) -> str:
-    """Return the value with three significant digits and its unit."""
-    _, factor, unit = FIGURES[figure]
-    return f"{float(f'{value * factor:.3g}'):,.10g}{unit}"
+TIES: Final = "Figures with the same letter tie: the ranges of their rounds overlap."
 
 
 def describe(title: str, samples: dict[str, list[Sample]]) -> str:
@@ -75,26 +46,15 @@ def describe(title: str, samples: dict[str, list[Sample]]) -> str:
             ]
             ratio = f"{statistics.median(ratios):.3f}" if ratios else "-"
             value = show(figure, statistics.median(run[figure] for run in runs))
-            lines.append(f"    {FIGURES[figure][0]:<20} {value:>12} {ratio:>8}")
+            lines.append(f"    {FIGURES[figure].title:<20} {value:>12} {ratio:>8}")
     return "\n".join(lines)
 
 
-def quartiles(values: list[float]) -> list[float]:
-    """Return the quartiles with five significant digits: three numbers, or one if there was only one run."""
-    cuts = statistics.quantiles(values, n=4, method="inclusive") if len(values) > 1 else values
-    return [float(f"{each:.5g}") for each in cuts]
-
-
-def median(cuts: list[float]) -> float:
-    """Return the median from the result of `quartiles`."""
-    return cuts[len(cuts) // 2]
-
-
 def load() -> dict[str, Any]:
-    """Return the saved results by the names of the benchmarks. Exit if they come from different commits."""
+    """Return the saved results by the names of the benchmarks. Exit if a group has several commits."""
     results = _read()
-    _check_commits({name: each["commit"] for name, each in results.items() if name in OF_STRATEGIES})
-    _check_commits({name: each["commit"] for name, each in results.items() if name not in OF_STRATEGIES})
+    for group in GROUPS.values():
+        _check_commits({name: results[name]["commit"] for name in group if name in results})
     return results
 
 
@@ -104,7 +64,7 @@ def _check_commits(commits: dict[str, str]) -> None:
             commit: [name for name in commits if commits[name] == commit] for commit in commits.values()
         }
         listing = "".join(f"\n  {commit}: {' '.join(names)}" for commit, names in groups.items())
-        sys.exit(f"the results come from different commits; measure the older ones again:{listing}")
+        sys.exit(f"the results come from different commits; measure their group again:{listing}")
 
 
 def _read() -> dict[str, Any]:
@@ -124,9 +84,11 @@ def current_commit() -> str:
 
 
 def save(name: str, commit: str, conditions: str, samples: dict[str, list[Sample]]) -> None:
-    """Replace the saved result of a benchmark."""
+    """Replace the saved result of a benchmark. Each figure has one value for each round."""
     clients = {
-        client: {figure: quartiles([run[figure] for run in runs]) for figure in FIGURES if figure in runs[0]}
+        client: {
+            figure: [float(f"{run[figure]:.4g}") for run in runs] for figure in FIGURES if figure in runs[0]
+        }
         for client, runs in samples.items()
     }
     write({**_read(), name: {"commit": commit, "conditions": conditions, "clients": clients}})
@@ -139,55 +101,72 @@ def write(results: dict[str, Any]) -> None:
     RESULTS.write_text(f"{text}\n", encoding="utf-8")
 
 
+@dataclasses.dataclass(eq=False)
+class _Cell:
+    figure: str
+    measured: dict[str, list[float]]
+    """All figures of the client. Empty if the benchmark does not have this client."""
+    shows_gave_up: bool = False
+    letters: str = ""
+
+    def __str__(self) -> str:
+        if self.figure not in self.measured:
+            return "-"
+        text = show(self.figure, statistics.median(self.measured[self.figure]))
+        if self.letters:
+            text += f"<sup>{self.letters}</sup>"
+        if self.shows_gave_up and (share := statistics.median(self.measured["gave_up"])):
+            text += f" ({show('gave_up', share)} gave up)"
+        return text
+
+
+def _mark_ties(rows: list[list[_Cell]]) -> bool:
+    """Give a common letter to the timings of a row or column that tie. Return whether there are any."""
+    ties = []
+    for line in (*rows, *zip(*rows, strict=True)):
+        timings = [each for each in line if each.figure in each.measured and FIGURES[each.figure].is_timing]
+        if len({each.figure for each in timings}) == 1:
+            ties += find_ties({each: each.measured[each.figure] for each in timings})
+    for number, cells in enumerate(ties):
+        for cell in cells:
+            cell.letters += string.ascii_letters[number]
+    return bool(ties)
+
+
+def _markdown(head: list[str], rows: dict[str, list[_Cell]]) -> str:
+    has_ties = _mark_ties(list(rows.values()))
+    lines = [head, ["---", *["---:"] * (len(head) - 1)]]
+    lines += ([title, *map(str, cells)] for title, cells in rows.items())
+    text = "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    return f"{text}\n\n{TIES}" if has_ties else text
+
+
 def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
     results = load()
+    benchmarks = [each.partition("/")[0] for each in names]
+    if missing := [each for each in benchmarks if each not in results]:
+        sys.exit(f"there are no results of {', '.join(missing)}; measure their group with --save")
     if figures == ["conditions"]:
         return "\n\n".join(
             dict.fromkeys("Commit {commit}, {conditions}".format(**results[each]) for each in names)
         )
-
-    def cells(benchmark: str, client: str, *figures: str) -> list[str]:
-        """Return the medians of a client, and - for figures that were not measured."""
-        values = results[benchmark]["clients"].get(client, {})
-        return [show(each, median(values[each])) if each in values else "-" for each in figures]
-
-    def cell_with_share(benchmark: str, client: str, figure: str) -> str:
-        value, share = cells(benchmark, client, figure, "gave_up")
-        return f"{value} ({share} gave up)" if benchmark in OF_STRATEGIES and share != "0%" else value
-
-    titles = [FIGURES[each][0] for each in figures]
-    if len(figures) == 1:
+    if not any(group.keys() >= set(benchmarks) for group in GROUPS.values()):
+        sys.exit(f"{', '.join(benchmarks)} do not take turns; put them into one group or separate tables")
+    titles, rows = [FIGURES[each].title for each in figures], {}
+    if len(figures) == 1 and "/" not in names[0]:
         columns = list(results[names[0]]["clients"])
-        head = [*titles, *columns]
-        lines = []
         for name in names:
-            own, _, benchmark = name.rpartition(":")
-            figure = own or figures[0]
-            lines.append(
-                [ROWS[benchmark].title, *(cell_with_share(benchmark, each, figure) for each in columns)]
-            )
-    else:
-        head = [ROWS[names[0].partition("/")[0]].title, *titles]
-        lines = []
-        for name in names:
-            benchmark, _, only = name.partition("/")
-            clients = [only] if only else [each.name for each in ROWS[benchmark].clients]
-            measured = [each for each in clients if each in results[benchmark]["clients"]]
-            lines += ([each, *cells(benchmark, each, *figures)] for each in measured)
-    rule = ["---", *["---:"] * (len(head) - 1)]
-    return "\n".join(f"| {' | '.join(line)} |" for line in (head, rule, *lines))
-
-
-def _update_rates(sentence: re.Match[str]) -> str:
-    """Return README's sentence about databases with the saved rates, rounded to two digits."""
-    results = load()
-    rates = (
-        median(results[name]["clients"][client]["rate"])
-        for name in ("databases", "databases-accounts")
-        for client in ("atomic, PostgreSQL", "lua, Redis")
-    )
-    return re.sub(r"\d[\d,]*", lambda _: f"{float(f'{next(rates):.2g}'):,.0f}", sentence[0])
+            clients = results[name]["clients"]
+            cells = [_Cell(figures[0], clients.get(each, {}), name in OF_STRATEGIES) for each in columns]
+            rows[ROWS[name].title] = cells
+        return _markdown([*titles, *columns], rows)
+    for name in names:
+        benchmark, _, only = name.partition("/")
+        clients = results[benchmark]["clients"]
+        for client in [only] if only else clients:
+            rows[client] = [_Cell(each, clients[client]) for each in figures]
+    return _markdown([ROWS[benchmarks[0]].title, *titles], rows)
 
 
 def render(page: str) -> str:
@@ -197,7 +176,6 @@ def render(page: str) -> str:
         figures, *names = match[2].split()
         return f"{match[1]}\n{table(figures.split(','), names)}\n{match[3]}"
 
-    page = DATABASES.sub(_update_rates, page)
     return re.sub(r"(<!-- bench: (.*?) -->)\n.*?(<!-- bench end -->)", replace, page, flags=re.DOTALL)
 
 

@@ -17,11 +17,11 @@ from typing import Final
 import redis
 
 from bench import machine, recovery, report
+from bench.figures import ROUNDS, two_digits
 from redislock.testing import TemporaryServer
 
 RESULT: Final = Path(__file__).with_suffix(".json")
 KEYS: Final = 400_000
-ROUNDS: Final = 3
 
 
 def _cpu_seconds(raw: redis.Redis) -> float:
@@ -48,6 +48,7 @@ def measure(url: str, keys: int) -> list[float]:
 def main() -> None:
     commit = report.current_commit()
     with TemporaryServer(port=0) as server:
+        conditions = f"{server.name.partition(' (')[0]} over TCP, SQLite; {machine.describe()}"
         server_core, client_core = machine.choose_cores()
         machine.pin_server(server.pid, server_core)
         if client_core is not None:
@@ -55,10 +56,10 @@ def main() -> None:
         seconds = measure(server.url, KEYS)
         result = {
             "commit": commit,
-            "conditions": f"{server.name.partition(' (')[0]} over TCP, SQLite; {machine.describe()}",
+            "conditions": conditions,
             "keys": KEYS,
             "cpu_seconds": [round(each, 2) for each in seconds],
-            "cpu_seconds_per_million_keys": round(statistics.median(seconds) * 1_000_000 / KEYS),
+            "cpu_seconds_per_million_keys": two_digits(statistics.median(seconds) * 1_000_000 / KEYS),
         }
     text = json.dumps(result, indent=1)
     RESULT.write_text(f"{text}\n", encoding="utf-8")

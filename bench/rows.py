@@ -1,4 +1,4 @@
-"""The benchmarks. Each of them is a task, and the clients that perform it one after another."""
+"""The benchmarks. Each of them is a task, and the clients that perform it."""
 
 from __future__ import annotations
 
@@ -33,6 +33,8 @@ class Client:
     """The end of the URL, for example ?acks=1."""
     python: str = sys.executable
     """The interpreter of the environment that contains the client."""
+    hardened: bool = True
+    """If false, the interpreter is that of the option `--without-hardening`."""
 
     def is_installed(self) -> bool:
         """Return whether all modules are installed."""
@@ -51,7 +53,7 @@ class Row:
     check_balance: bool = True
     """The clients withdraw money, and the balances must match their successful calls."""
     length: str = ""
-    """The length of a run, if it does not depend on `--duration`."""
+    """The length of a run, if it does not depend on `--duration`. It measures no time, so it runs once."""
 
     def with_builds(self, old_python: str) -> Row:
         """Return the same benchmark for its first client in another environment, and in this one."""
@@ -123,14 +125,6 @@ def _databases(title: str, accounts: int) -> Row:
     return Row(title, tuple(clients), 16, accounts, check_balance=False)
 
 
-def _wait_for_recovery(title: str, accounts: int, results: int = 0) -> Row:
-    clients = (
-        Client(name, "recovery", "wait", {"keeps_data": keeps_data, "results": results})
-        for name, keeps_data in (("all data are there", True), ("Redis is empty", False))
-    )
-    return Row(title, tuple(clients), users=1, accounts=accounts, check_balance=False)
-
-
 def _speed_of_relay() -> Row:
     clients = (
         Client(name, "recovery", "copy", {"postgres": name == "PostgreSQL"}, needs=("psycopg",))
@@ -141,39 +135,31 @@ def _speed_of_relay() -> Row:
     )
 
 
-def _cost_of_recovery() -> Row:
-    options = {
-        "`change_stream=True`": {"change_stream": True},
-        "`recovery=True`": {"recovery": True},
-        '`recovery=True, acks="database"`': {"recovery": True, "acks": "database"},
-    }
-    clients = (Client(name, "recovery", "cost", {"client": each}) for name, each in options.items())
-    return Row("64 asyncio tasks", tuple(clients), check_balance=False)
+def _hardening(title: str, client: Client, users: int) -> Row:
+    builds = (
+        dataclasses.replace(client, name="with hardening"),
+        dataclasses.replace(client, name="without", hardened=False),
+    )
+    return Row(title, builds, users, check_balance=client.module == "redislock_client")
 
 
-def _server_cost() -> Row:
-    no_history, stream = {"history_limit": 0}, {"change_stream": True}
-    calls = {
-        "`withdraw_lua`": ("lua", {}, False),
-        "`withdraw_lua` with an idempotency key": ("lua", {}, True),
-        "`withdraw_lua` with a change stream": ("lua", stream, False),
-        "`withdraw_lua` without a history": ("lua", no_history, False),
-        "`withdraw_increx`": ("increx", no_history, False),
-    }
-    clients = [
-        Client(name, "server_cost", "client", {"strategy": strategy, "client": options, "keyed": keyed})
-        for name, (strategy, options, keyed) in calls.items()
-    ]
-    commands = {
-        "minimal script with a history: GET, compare, DECRBY, LPUSH, LTRIM": "script with history",
-        "minimal script: GET, compare, DECRBY": "script",
-        "`INCREX` alone": "increx",
-    }
-    clients += [
-        Client(name, "server_cost", "command", {"command": each}, ("hiredis",))
-        for name, each in commands.items()
-    ]
-    return Row("a withdrawal", tuple(clients), users=1)
+def _increx() -> Row:
+    def withdraw(name: str, strategy: str, **client: int) -> Client:
+        return Client(name, "server_cost", "client", {"strategy": strategy, "client": client, "keyed": False})
+
+    clients = (
+        withdraw("`withdraw_lua` with a history", "lua"),
+        _command("short script with a history", "script with history"),
+        withdraw("`withdraw_lua` without a history", "lua", history_limit=0),
+        _command("short script without a history", "script"),
+        withdraw("`withdraw_increx`", "increx", history_limit=0),
+        _command("`INCREX` alone", "increx"),
+    )
+    return Row("a withdrawal", clients, users=1)
+
+
+def _command(name: str, command: str) -> Client:
+    return Client(name, "server_cost", "command", {"command": command}, ("hiredis",))
 
 
 def _batches(title: str, kind: str, **options: Any) -> Row:
@@ -205,7 +191,7 @@ def _memory() -> Row:
     return Row("one request", tuple(clients), users=1, check_balance=False, length="10,000 requests")
 
 
-ROWS: Final = {
+_CLIENTS: Final = {
     "sync": Row("1 thread", _clients("sync"), users=1),
     "threads": Row("16 threads", _clients("threads"), users=16),
     "asyncio": Row("64 asyncio tasks", _clients("asyncio")),
@@ -226,11 +212,13 @@ ROWS: Final = {
     ),
     "gevent": Row("64 greenlets", _clients("gevent", "redislock", "redis-py")),
     "locust": _locust("64 Locust users", {"redislock": "redislock", "redis-py": "redis-py"}),
+}
+_SERVER: Final = {
     "server": Row(
         "a withdrawal",
         (
             Client("redislock", "server_cost", "client", {"strategy": "lua", "client": {}, "keyed": False}),
-            Client("short script", "server_cost", "command", {"command": "script"}, ("hiredis",)),
+            _command("short script", "script with history"),
         ),
         users=1,
     ),
@@ -244,6 +232,9 @@ ROWS: Final = {
         client={"change_stream": True},
         keyed=False,
     ),
+    "server-recovery": Row(
+        "a withdrawal with recovery", (Client("redislock", "recovery", "cost"),), users=1, check_balance=False
+    ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
     "server-reserve": Row(
@@ -255,48 +246,60 @@ ROWS: Final = {
         users=1,
         check_balance=False,
     ),
-    "order": _batches("an order of one item", "orders", sold_out=False, limit=False),
-    "order-refused": _batches("a refused order", "orders", sold_out=True, limit=False),
-    "order-limit": _batches("an order with `limit=`", "orders", sold_out=False, limit=True),
-    "budgets": _budgets(one_account=1, four_accounts=4),
-    "quota": _budgets(one_quota=0),
-    "move": _budgets(move=True, two_accounts=2),
-    "memory": _memory(),
-    "lock-sync": Row(
-        "1 thread", _locks("sync", "python-redis-lock", "pottery"), users=1, check_balance=False
-    ),
-    "lock-asyncio": Row("64 asyncio tasks", _locks("asyncio"), check_balance=False),
-    "lock-turns": Row(
-        "8 processes that hold the same lock for 1 ms each",
-        _locks("turns", "python-redis-lock", "pottery", module="contended_lock"),
-        users=8,
-        check_balance=False,
-    ),
-    "cluster-threads": _cluster("threads", "16 threads", 16),
-    "cluster-asyncio": _cluster("asyncio", "64 asyncio tasks", 64),
-    "acks-1": _acks("1 asyncio task", 1),
-    "acks-16": _acks("16 asyncio tasks", 16),
-    "acks-64": _acks("64 asyncio tasks", 64),
-    "users-1": _strategies("1 user", users=1),
-    "users-8": _strategies("8 users", users=8),
-    "users-64": _strategies("64 users"),
-    "users-256": _strategies("256 users", users=256),
-    "rtt-0.5": _strategies("64 users, +0.5 ms", rtt=0.0005),
-    "rtt-2": _strategies("64 users, +2 ms", rtt=0.002),
+    "order": _batches("an order of one item", "orders", limit=False),
+    "order-limit": _batches("an order with `limit=`", "orders", limit=True),
+}
+_STRATEGIES: Final = {
     "accounts": _strategies("64 users, 1,000 accounts", accounts=1000),
+    "naive-accounts": _strategies("64 users, 1,000 accounts, no protection", "naive", accounts=1000),
     "accounts-rtt-0.5": _strategies("64 users, 1,000 accounts, +0.5 ms", accounts=1000, rtt=0.0005),
     "accounts-rtt-2": _strategies("64 users, 1,000 accounts, +2 ms", accounts=1000, rtt=0.002),
+    "rtt-0.5": _strategies("64 users, +0.5 ms", rtt=0.0005),
+    "rtt-2": _strategies("64 users, +2 ms", rtt=0.002),
+    "users-1": _strategies("1 user", users=1),
+    "users-8": _strategies("8 users", users=8),
+    "users-256": _strategies("256 users", users=256),
     "naive": _strategies("64 users, no protection", "naive"),
-    "naive-accounts": _strategies("64 users, 1,000 accounts, no protection", "naive", accounts=1000),
-    "open": _strategies("20,000 withdrawals due per second", users=256, rate=20_000),
-    "recovery": _cost_of_recovery(),
-    "recovery-copy": _speed_of_relay(),
-    "recovery-1k": _wait_for_recovery("1,000 accounts", 1000),
-    "recovery-100k": _wait_for_recovery("100,000 accounts", 100_000),
-    "recovery-results": _wait_for_recovery("... and 1,000,000 stored results", 100_000, 1_000_000),
-    "databases": _databases("16 callers, one account", 1),
-    "databases-accounts": _databases("16 callers, 1,000 accounts", 1000),
-    "server-cost": _server_cost(),
+    "users-64": _strategies("64 users"),
 }
+GROUPS: Final = {
+    "clients": _CLIENTS,
+    "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
+    "open": {},
+    "databases": {
+        "databases": _databases("16 callers, one account", 1),
+        "databases-accounts": _databases("16 callers, 1,000 accounts", 1000),
+    },
+    "budgets": {},
+    "locks": {
+        "lock-sync": Row(
+            "1 thread", _locks("sync", "python-redis-lock", "pottery"), users=1, check_balance=False
+        ),
+        "lock-asyncio": Row("64 asyncio tasks", _locks("asyncio"), check_balance=False),
+        "lock-turns": Row(
+            "8 processes that hold the same lock for 1 ms each",
+            _locks("turns", "python-redis-lock", "pottery", module="contended_lock"),
+            users=8,
+            check_balance=False,
+        ),
+    },
+    "cluster": {
+        "cluster-threads": _cluster("threads", "16 threads", 16),
+        "cluster-asyncio": _cluster("asyncio", "64 asyncio tasks", 64),
+    },
+    "acks": {
+        "acks-1": _acks("1 asyncio task", 1),
+        "acks-64": _acks("64 asyncio tasks", 64),
+    },
+    "relay": {"recovery-copy": _speed_of_relay()},
+    "memory": {"memory": _memory()},
+    "hardening": {
+        "hardening-threads": _hardening("a withdrawal, 8 threads", _clients("threads")[0], 8),
+        "hardening-asyncio": _hardening("a withdrawal, 32 asyncio tasks", _clients("asyncio")[0], 32),
+    },
+    "increx": {"server-cost": _increx()},
+}
+"""The benchmarks that a reader compares. Those of a group take turns, and are saved together."""
+ROWS: Final = {name: row for group in GROUPS.values() for name, row in group.items()}
 OF_STRATEGIES: Final = [name for name, row in ROWS.items() if row.clients[0].module == "strategies"]
-"""The benchmarks that compare strategies. They have their own tables, so they can be measured alone."""
+"""The benchmarks that compare strategies. Their tables show how many calls gave up."""

@@ -1,6 +1,7 @@
 """Run the clients one after another, each in a process of its own, and check the balances.
 
-In each round, every client runs once: A B C, A B C, ... So other programs disturb all of them.
+In each round, every client of every benchmark of a group runs once: A B C, A B C, ... So changes in the
+machine's speed affect all of them.
 """
 
 from __future__ import annotations
@@ -8,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import datetime as dt
-import itertools
 import json
 import subprocess
 import sys
@@ -44,22 +44,38 @@ def check_commands() -> None:
         work.check_command(server.url)
 
 
-def run_row(row: Row, options: argparse.Namespace) -> tuple[str, dict[str, list[Sample]]]:
-    """Return how the benchmark was measured, and the samples of each client that is installed."""
+@dataclasses.dataclass
+class Measurement:
+    """How a benchmark was measured, and the samples of each client that is installed."""
+
+    conditions: str = ""
+    samples: dict[str, list[Sample]] = dataclasses.field(default_factory=dict)
+
+
+def run_group(rows: dict[str, Row], options: argparse.Namespace) -> dict[str, Measurement]:
+    """Let the benchmarks take turns, and return their measurements by name."""
+    measurements = {name: Measurement() for name in rows}
+    for number in range(options.rounds):
+        for name, row in rows.items():
+            if number == 0 or not row.length:
+                _add_round(measurements[name], row, options)
+    return measurements
+
+
+def _add_round(measurement: Measurement, row: Row, options: argparse.Namespace) -> None:
+    """Run each client once. The servers are new, so they have no data of other benchmarks or rounds."""
     clients = [each for each in row.clients if each.is_installed()]
-    samples: dict[str, list[Sample]] = {each.name: [] for each in clients}
     with contextlib.ExitStack() as stack:
         names = dict.fromkeys(each.server for each in clients)
         servers = {name: stack.enter_context(SERVERS[name]()) for name in names}
-        for _, client in itertools.product(range(options.rounds), clients):
+        for client in clients:
             machine.wait_until_idle(options.idle_timeout)
-            samples[client.name].append(_run(row, client, servers[client.server], options))
+            sample = _run(row, client, servers[client.server], options)
+            measurement.samples.setdefault(client.name, []).append(sample)
         programs = ", ".join(dict.fromkeys(_describe(each) for each in servers.values()))
-    conditions = (
-        f"{dt.datetime.now(dt.UTC).date()}: {programs}; {machine.describe()}, {machine.versions()}. "
-        f"Medians of {options.rounds} runs of {row.length or f'{options.duration:g} s'}."
-    )
-    return conditions, samples
+    length = row.length or f"Medians of {options.rounds} rounds of {options.duration:g} s"
+    today = dt.datetime.now(dt.UTC).date()
+    measurement.conditions = f"{today}: {programs}; {machine.describe()}, {machine.versions()}. {length}."
 
 
 def _members(server: Any) -> list[Any]:
@@ -93,7 +109,8 @@ def _run(row: Row, client: Client, server: Any, options: argparse.Namespace) -> 
     )
     with contextlib.ExitStack() as stack:
         checked = stack.enter_context(work.checked_accounts(job)) if row.check_balance else {}
-        command = [client.python, "-m", "bench.worker", json.dumps(dataclasses.asdict(job))]
+        python = client.python if client.hardened else options.without_hardening
+        command = [python, "-m", "bench.worker", json.dumps(dataclasses.asdict(job))]
         timeout = job.warmup + job.duration + TIMEOUT
         output = subprocess.run(
             command, cwd=TOP, stdout=subprocess.PIPE, text=True, timeout=timeout, check=True

@@ -1,4 +1,4 @@
-"""What a request costs the server: redislock, beside minimal scripts and the command INCREX.
+"""What a request costs the server: redislock, beside short scripts and the command INCREX.
 
 All of them send 64 requests together and wait for all replies, so the server needs equally many system calls.
 """
@@ -30,8 +30,10 @@ SCRIPT: Final = """
 if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end
 local balance = redis.call('DECRBY', KEYS[1], ARGV[1])
 """
+# It writes the same entry as redislock: amount, balance, time and strategy.
 WITH_HISTORY: Final = f"""{SCRIPT}
-redis.call('LPUSH', KEYS[2], '-' .. ARGV[1] .. ' ' .. string.format('%.0f', balance))
+local now = redis.call('TIME')
+redis.call('LPUSH', KEYS[2], string.format('-%s %d %s%03d lua', ARGV[1], balance, now[1], now[2] / 1000))
 redis.call('LTRIM', KEYS[2], 0, {HISTORY - 1})
 """
 # What somebody would write by hand. KEYS: the balance, the open reservations, and the state of this request.
@@ -118,8 +120,8 @@ def run_client(job: Job) -> Sample:
 
 
 def run_orders(job: Job) -> Sample:
-    """Order one unit of an item in batches with redislock. `job.options` has `sold_out` and `limit`."""
-    numbers, sold_out = itertools.count(1), job.options["sold_out"]
+    """Order one unit of an item in batches with redislock. `job.options` has `limit`."""
+    numbers = itertools.count(1)
     buyer = {"user": USER, "limit": BALANCE} if job.options["limit"] else {}
     with redis.Redis.from_url(job.url) as server:
         server.flushall()
@@ -128,13 +130,13 @@ def run_orders(job: Job) -> Sample:
     async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
         async with redislock.asyncio.Client(job.url, prefix=PREFIX, timeout=60) as client:
             stock = client.stock("item")
-            await stock.set(0 if sold_out else BALANCE)
+            await stock.set(BALANCE)
             order: Callable[..., Any] = functools.partial(stock.order, 1)
 
             async def send_batch() -> bool:
                 calls = (order(f"request-{each}", **buyer) for each in itertools.islice(numbers, BATCH))
-                if any(bool(each) == sold_out for each in await asyncio.gather(*calls)):
-                    raise ConsistencyError("an order has not ended as the benchmark expects")
+                if not all(await asyncio.gather(*calls)):
+                    raise ConsistencyError("an order was refused")
                 return True
 
             yield lambda _: send_batch
@@ -160,4 +162,4 @@ def run_budgets(job: Job) -> Sample:
 
 def _per_request(batches: Sample) -> Sample:
     cost = batches["server_cpu"] / BATCH
-    return {"ok": batches["ok"] * BATCH, "server_cpu": cost, "limit": 1e6 / cost}
+    return {"ok": batches["ok"] * BATCH, "server_cpu": cost}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from bench import machine
 from redislock import load
 
 if TYPE_CHECKING:
@@ -12,8 +13,15 @@ if TYPE_CHECKING:
 
 def run_strategy(job: Job) -> Sample:
     """Run one strategy. Only `naive` may lose money."""
+    server_seconds: dict[int, float] = {}  # by the number of successful withdrawals so far
+
+    def read_server(progress: load.Progress) -> None:
+        if progress.phase == "measuring":
+            server_seconds[progress.statuses.get("ok", 0)] = machine.server_seconds(*job.server_pids)
+
     report = load.run(
         job.url,
+        on_progress=read_server,
         users=job.users,
         accounts=job.accounts,
         warmup=job.warmup,
@@ -24,7 +32,7 @@ def run_strategy(job: Job) -> Sample:
     if not report.consistency and report.strategy != "naive":
         raise RuntimeError(report.consistency.detail)
     ok = report.statuses["ok"]
-    return {
+    sample = {
         "rate": report.throughput,
         "mean": report.latency.mean,
         "p50": report.latency.p50,
@@ -36,3 +44,7 @@ def run_strategy(job: Job) -> Sample:
         "commands": report.statements / ok,
         "lost": report.consistency.lost / report.withdrawn,
     }
+    if len(server_seconds) > 1:
+        first, last = min(server_seconds), max(server_seconds)
+        sample["server_cpu"] = 1e6 * (server_seconds[last] - server_seconds[first]) / (last - first)
+    return sample

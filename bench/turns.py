@@ -1,6 +1,6 @@
 """Compare each strategy's rate in README's Locust run, where they take turns, with its rate alone.
 
-    python -m bench.turns    measure for about seven minutes, and write turns.json
+    python -m bench.turns    measure for about two minutes, and write turns.json
 
 The speed of a machine can change within a minute. So the runs are short, and alternate for several rounds.
 The exit code is 1 if the median ratio of a strategy's two rates differs from 1 by more than 20 %. As in
@@ -9,7 +9,6 @@ README, no process is bound to a core.
 
 from __future__ import annotations
 
-import itertools
 import json
 import operator
 import re
@@ -21,12 +20,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from bench import machine, report
+from bench.figures import ROUNDS, SECONDS, tie
 from redislock.testing import TemporaryServer
 
 RESULT: Final = Path(__file__).with_suffix(".json")
 TOP: Final = Path(__file__).parents[1]
-ROUNDS: Final = 5
-SECONDS: Final = 2  # for each strategy in each run
 TOLERANCE: Final = 0.2
 
 
@@ -42,42 +40,41 @@ def _rates(*arguments: str) -> dict[str, int]:
     return {row[0].removeprefix("withdraw_"): int(row[header.index("rate")]) for row in rows}
 
 
-def measure(url: str, users: int, processes: int) -> list[dict[str, Any]]:
+def measure(url: str) -> list[dict[str, Any]]:
     """Return the successful withdrawals per second of each strategy, in turns and alone."""
-    arguments = ["--host", url, "-u", str(users), "-r", str(users)]
-    if processes > 1:
-        arguments += ["--processes", str(processes)]
+    arguments = ["--host", url]
     rows: list[dict[str, Any]] = [
-        {"users": users, "processes": processes, "strategy": each, "in_turns": [], "alone": []}
-        for each in ("lua", "lock", "watch")
+        {"strategy": each, "in_turns": [], "alone": []} for each in ("lua", "lock", "watch")
     ]
     for _ in range(ROUNDS):
-        in_turns = _rates(*arguments, "-t", f"{SECONDS * len(rows)}s")
+        in_turns = _rates(*arguments, "-t", f"{SECONDS * len(rows):.0f}s")
         for row in rows:
             strategy = row["strategy"]
             row["in_turns"].append(in_turns[strategy])
-            row["alone"].append(_rates(*arguments, "--strategies", strategy, "-t", f"{SECONDS}s")[strategy])
+            row["alone"].append(
+                _rates(*arguments, "--strategies", strategy, "-t", f"{SECONDS:.0f}s")[strategy]
+            )
     for row in rows:
-        row["ratio"] = round(statistics.median(map(operator.truediv, row["in_turns"], row["alone"])), 3)
+        row["ratio"] = round(statistics.median(map(operator.truediv, row["in_turns"], row["alone"])), 2)
+        row["tie"] = tie(row["in_turns"], row["alone"])
         print(row, flush=True)
     return rows
 
 
 def main() -> None:
-    commit, rows = report.current_commit(), []
+    commit = report.current_commit()
     with TemporaryServer(port=0) as server:
-        for users, processes in itertools.product((16, 64), (1, 2)):
-            rows += measure(server.url, users, processes)
+        rows = measure(server.url)
         conditions = f"{server.name.partition(' (')[0]} over TCP; {machine.describe(pins=False)}"
     largest = max(abs(row["ratio"] - 1) for row in rows)
     result = {
         "commit": commit,
         "conditions": conditions,
-        "largest_difference": round(largest, 3),
+        "largest_difference": round(largest, 2),
         "rates": rows,
     }
     RESULT.write_text(f"{json.dumps(result, indent=1)}\n", encoding="utf-8")
-    print(f"largest difference: {largest:.1%}")
+    print(f"largest difference: {largest:.0%}")
     sys.exit(int(largest > TOLERANCE))
 
 

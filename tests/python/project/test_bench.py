@@ -1,4 +1,4 @@
-"""bench/: every kind of benchmark runs, and wrong balances are found. The figures are not checked."""
+"""bench/: every kind of benchmark runs, wrong balances are found, and the saved results are plausible."""
 
 import argparse
 import dataclasses
@@ -9,8 +9,10 @@ import sys
 from pathlib import Path
 
 import pytest
+import redis
 from programs import run
 
+from redislock import Client
 from redislock._servers.redis import TemporaryServer
 
 TOP = Path(__file__).parents[3]
@@ -33,11 +35,11 @@ CLOSED_LOOPS = [
     "http",
     "gevent",
     "server-reserve",
-    "order-refused",
+    "server",
     "order-limit",
     "locust",
 ]
-CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-16", "recovery"]
+CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-64", "server-recovery"]
 
 
 @pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts", "recovery-copy"])
@@ -48,10 +50,14 @@ def test_benchmarks_run(bench, name, monkeypatch):
     # Calls that begin in the warm-up are not measured. If the server pauses, there may be no others.
     warmup, duration = (0.01, 0.01) if name in CLOSED_LOOPS else (0, 0.2)
     options = argparse.Namespace(rounds=1, warmup=warmup, duration=duration, idle_timeout=0)
-    _, samples = bench("runner").run_row(row, options)
+    samples = bench("runner").run_group({name: row}, options)[name].samples
     title, _, figures = bench("report").describe(row.title, samples).partition("\n")
     assert title == row.title
-    assert figures.count("per second") == len(samples) > 0
+    assert (
+        figures.count("server CPU time" if name.startswith(("server", "order")) else "per second")
+        == len(samples)
+        > 0
+    )
 
 
 def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
@@ -85,10 +91,16 @@ def test_two_builds_are_compared():
     assert "  redislock\n" in output
 
 
-def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
+@pytest.fixture
+def report(bench, monkeypatch, tmp_path):
+    """Return the module `report` without saved results."""
     report = bench("report")
     monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
     report.write({})
+    return report
+
+
+def test_saved_results_appear_in_pages(report):
     runs = {"redislock": [{"rate": 3000}, {"rate": 1000}, {"rate": 2000}], "redis-py": [{"cpu": 5}]}
     report.save("sync", "abc", "today", runs)
     page = "<!-- bench: {} sync -->\n{}\n<!-- bench end -->"
@@ -98,18 +110,107 @@ def test_saved_results_appear_in_pages(bench, monkeypatch, tmp_path):
     table += "| redislock | 2,000 | - |\n| redis-py | - | 5 µs |"
     assert report.render(page.format("rate,cpu", "old")) == page.format("rate,cpu", table)
     assert report.render(page.format("conditions", "old")) == page.format("conditions", "Commit abc, today")
-    for name, rate in (("databases", 1234), ("databases-accounts", 5678)):
-        report.save(
-            name, "abc", "", {"atomic, PostgreSQL": [{"rate": rate}], "lua, Redis": [{"rate": 10 * rate}]}
-        )
-    sentence = report.DATABASES.search((TOP / "README.md").read_text(encoding="utf-8"))[0]
-    assert re.findall(r"\d[\d,]*", report.render(sentence)) == ["1,200", "12,000", "5,700", "57,000"]
-    report.save("sync", "def", "today", runs)
-    assert "Commit def" in report.render(page.format("conditions", "old"))  # strategies have their own commit
-    for name, commit, other in (("threads", "abc", "def: sync"), ("users-1", "def", "abc: databases")):
-        report.save(name, commit, "today", runs)
-        with pytest.raises(SystemExit, match=f"(?s)different commits.*{other}"):
-            report.render(page.format("rate", "old"))
+    report.save("users-1", "def", "today", runs)
+    assert "Commit abc" in report.render(page.format("conditions", "old"))  # each group has its own commit
+    with pytest.raises(SystemExit, match="do not take turns"):
+        report.table(["rate"], ["sync", "users-1"])
+    report.save("threads", "def", "today", runs)
+    with pytest.raises(SystemExit, match=r"(?s)different commits.*abc: sync"):
+        report.render(page.format("rate", "old"))
+
+
+def test_figures_have_two_significant_digits(bench):
+    shown = map(bench("figures").two_digits, (81_700, 15.3, 0.6541, 0.0000123, 99.7, 0))
+    assert list(shown) == ["82,000", "15", "0.65", "0.000012", "100", "0"]
+
+
+def test_tables_mark_ties_in_rows_and_columns(report):
+    rates = {"sync": [(10, 20), (18, 30), (28, 40)], "threads": [(2, 12), (50, 60), (70, 80)]}
+    for name, clients in rates.items():
+        runs = ([{"rate": each, "attempts": 1} for each in rounds] for rounds in clients)
+        report.save(name, "abc", "", dict(zip("xyz", runs, strict=True)))
+    assert report.table(["rate"], list(rates)).splitlines()[2:] == [
+        "| 1 thread | 15<sup>ac</sup> | 24<sup>ab</sup> | 34<sup>b</sup> |",
+        "| 16 threads | 7<sup>c</sup> | 55 | 75 |",
+        "",
+        report.TIES,
+    ]
+    assert "| y | 24<sup>ab</sup> | 1 |" in report.table(["rate", "attempts"], ["sync"])
+    assert report.TIES not in report.table(["rate", "attempts"], ["threads"])
+
+
+def test_a_group_takes_turns_and_is_saved_after_another_has_failed(bench, report, monkeypatch, capsys):
+    monkeypatch.setattr(report, "current_commit", lambda: "abc")  # the clone may have changes
+    arguments = "bench --save --rounds 2 --warmup 0 --duration 0.01 --groups hardening budgets"
+    monkeypatch.setattr(sys, "argv", [*arguments.split(), "--without-hardening", "/missing/python"])
+    with pytest.raises(SystemExit, match=r"--groups hardening$"):
+        bench("__main__").main()
+    order = re.findall(r"^budgets, (.+?):", capsys.readouterr().err, re.MULTILINE)
+    assert order == ["one account", "four accounts", "one quota", "two accounts"] * 2
+    assert list(report.load()) == ["budgets", "quota", "move"]
+
+
+def test_short_script_keeps_the_same_history(bench, start_server):
+    cost, url = bench("server_cost"), start_server(port=0).url
+    _, short = bench("rows").ROWS["server"].clients
+    with Client(url) as client, redis.Redis.from_url(url) as raw:
+        client.init(cost.USER, 9)
+        client.withdraw_lua(cost.USER, 3)
+        raw.execute_command(*cost.COMMANDS[short.options["command"]])
+        entries = raw.lrange(client.keys(cost.USER)["history"], 0, 1)
+    assert [re.sub(rb"\d{13}", b"TIME", each) for each in entries] == [b"-3 3 TIME lua", b"-3 6 TIME lua"]
+
+
+def test_saved_timings_have_five_rounds_of_three_seconds(bench):
+    results = bench("report").load()
+    assert list(results) == list(bench("rows").ROWS)
+    del results["memory"]
+    assert [name for name, each in results.items() if "5 rounds of 3 s" not in each["conditions"]] == []
+    growth, restore, turns = (
+        json.loads(bench(each).RESULT.read_bytes()) for each in ("growth", "restore", "turns")
+    )
+    assert growth["rounds"] == len(restore["cpu_seconds"]) == len(turns["rates"][0]["alone"]) == 5
+    assert min(growth["seconds"], *restore["cpu_seconds"]) >= 3
+
+
+@pytest.mark.parametrize("figure", ["cpu", "server_cpu"])
+def test_no_saved_run_needs_more_than_one_core(bench, figure):
+    cores = {
+        (name, client): max(rate * time / 1e6 for rate, time in zip(runs["rate"], runs[figure], strict=True))
+        for name, result in bench("report").load().items()
+        for client, runs in result["clients"].items()
+        if "rate" in runs and figure in runs
+    }
+    assert cores
+    # The load generator reads the server's CPU time in a slightly shorter window than the rate.
+    assert {cell: used for cell, used in cores.items() if used > 1.05} == {}
+
+
+def test_saved_cost_of_a_withdrawal_allows_the_rates_in_readme(bench):
+    """They come from different runs, so only their ranges must fit."""
+    results = bench("report").load()
+    seconds = min(results["server"]["clients"]["redislock"]["server_cpu"]) / 1e6
+    for name, client in (("users-64", "lua"), ("asyncio", "redislock")):
+        assert min(results[name]["clients"][client]["rate"]) * seconds < 1.05
+
+
+def test_every_benchmark_is_shown_on_a_page(bench):
+    pages = "".join(each.read_text(encoding="utf-8") for each in TOP.glob("docs/**/*.md"))
+    names = " ".join(re.findall(r"<!-- bench: (?!conditions)\S+ (.*?) -->", pages)).split()
+    assert {each.partition("/")[0] for each in names} == set(bench("rows").ROWS)
+
+
+def test_a_call_that_ties_is_not_shown_as_growing(bench):
+    calls = {"noisy": [[100, 100, 300], [250] * 3], "near": [[100], [151]], "slow": [[100], [12_345]]}
+    result = {"sizes": [1, 2], "commit": "", "conditions": "", "rounds": 3, "seconds": 1}
+    page = bench("growth").render(
+        "<!-- growth -->\n<!-- growth end -->", {**result, "microseconds": {"keys": calls}}
+    )
+    assert page.splitlines()[3:6] == [
+        "| keys | noisy | 0.1 ms | 0.25 ms (tie) |",
+        "| keys | near | 0.1 ms | 0.15 ms |",
+        "| keys | slow | 0.1 ms | **12 ms** |",
+    ]
 
 
 def test_tables_of_strategies_show_what_gave_up_and_no_median(bench):
@@ -119,7 +220,7 @@ def test_tables_of_strategies_show_what_gave_up_and_no_median(bench):
     )
     for figures, names in re.findall(r"<!-- bench: (\S+) (.*?) -->", pages):
         if of_strategies.intersection(names.split()):
-            assert of_strategies.issuperset(names.split())  # others may come from another commit
+            assert of_strategies.issuperset(names.split())
             assert "p50" not in figures
             assert "gave_up" in figures or "," not in figures
     assert "% gave up) |" in bench("report").table(["rate"], ["rtt-2"])
@@ -154,7 +255,7 @@ def test_wrong_balance_is_detected(bench):
 def test_growth_runs_all_calls_of_its_saved_result(bench):
     growth = bench("growth")
     saved = json.loads(growth.RESULT.read_text(encoding="utf-8"))["microseconds"]
-    measured = growth.measure((2, 3), rounds=1)
+    measured = growth.measure((2, 3), rounds=1, seconds=0)
     assert list(map(list, measured.values())) == list(map(list, saved.values()))
 
 

@@ -1,6 +1,7 @@
 """The pages about strategies: their lists, and their statements about the results."""
 
 import importlib
+import statistics
 from pathlib import Path
 
 import pytest
@@ -38,7 +39,7 @@ def measured(monkeypatch):
     monkeypatch.syspath_prepend(str(TOP))
     report = importlib.import_module("bench.report")
     results = report.load()
-    return lambda row, client, figure: report.median(results[row]["clients"][client][figure])
+    return lambda row, client, figure: statistics.median(results[row]["clients"][client][figure])
 
 
 def test_statements_about_strategies_match_the_results(measured):
