@@ -1,0 +1,66 @@
+"""How all tables show a measurement: with two significant digits, and as a tie if ranges overlap."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, TypeVar
+
+Key = TypeVar("Key")
+
+ROUNDS: Final = 5
+SECONDS: Final = 3.0
+"""Each published timing comes from `ROUNDS` rounds, and is measured at least this long in each."""
+
+
+class Figure(NamedTuple):
+    """Something that a run measures."""
+
+    title: str
+    factor: float = 1
+    unit: str = ""
+    is_timing: bool = True
+
+
+FIGURES: Final = {
+    "rate": Figure("per second"),
+    "cpu": Figure("client CPU time", 1, " µs"),
+    "server_cpu": Figure("server CPU time", 1, " µs"),
+    "mean": Figure("mean latency", 1e3, " ms"),
+    "p50": Figure("median latency", 1e3, " ms"),
+    "p99": Figure("p99 latency", 1e3, " ms"),
+    "service_p99": Figure("p99 since start", 1e3, " ms"),
+    "gave_up": Figure("gave up", 100, "%", is_timing=False),
+    "attempts": Figure("attempts", is_timing=False),
+    "round_trips": Figure("round trips", is_timing=False),
+    "commands": Figure("commands", is_timing=False),
+    "lost": Figure("money lost", 100, "%", is_timing=False),
+    "memory": Figure("memory", 1, " bytes", is_timing=False),
+    "keys": Figure("keys", is_timing=False),
+}
+"""Attempts, times and the like are per successful call.
+
+`gave_up` is a share of all calls, `lost` a share of the money that was paid out.
+"""
+
+
+def two_digits(value: float) -> str:
+    """Return the value with two significant digits, and without zeros at the end of a fraction."""
+    return f"{float(f'{value:.2g}'):,.10f}".rstrip("0").rstrip(".")
+
+
+def show(name: str, value: float) -> str:
+    """Return the value of a figure with its unit."""
+    figure = FIGURES[name]
+    return two_digits(value * figure.factor) + figure.unit
+
+
+def tie(one: list[float], other: list[float]) -> bool:
+    """Return whether the ranges of two measurements overlap. Each has one value for each round."""
+    return min(one) <= max(other) and min(other) <= max(one)
+
+
+def find_ties(measurements: dict[Key, list[float]]) -> list[set[Key]]:
+    """Return the largest sets of measurements in which each ties with all others."""
+    # If ranges overlap, all of them contain the start of one of them.
+    starts = dict.fromkeys(map(min, measurements.values()))
+    sets = [{key for key, values in measurements.items() if tie([start], values)} for start in starts]
+    return [each for each in sets if len(each) > 1 and not any(each < other for other in sets)]
