@@ -265,12 +265,16 @@ _STRATEGIES: Final = {
 GROUPS: Final = {
     "clients": _CLIENTS,
     "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
-    "open": {},
+    "open": {"open": _strategies("20,000 withdrawals due per second", users=256, rate=20_000)},
     "databases": {
         "databases": _databases("16 callers, one account", 1),
         "databases-accounts": _databases("16 callers, 1,000 accounts", 1000),
     },
-    "budgets": {},
+    "budgets": {
+        "budgets": _budgets(one_account=1, four_accounts=4),
+        "quota": _budgets(one_quota=0),
+        "move": _budgets(move=True, two_accounts=2),
+    },
     "locks": {
         "lock-sync": Row(
             "1 thread", _locks("sync", "python-redis-lock", "pottery"), users=1, check_balance=False
