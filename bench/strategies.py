@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING
 
 from bench import machine
@@ -13,11 +14,11 @@ if TYPE_CHECKING:
 
 def run_strategy(job: Job) -> Sample:
     """Run one strategy. Only `naive` may lose money."""
-    server_seconds: dict[int, float] = {}  # by the number of successful withdrawals so far
+    server_seconds: dict[float, float] = {}  # by the time at which they were read
 
     def read_server(progress: load.Progress) -> None:
         if progress.phase == "measuring":
-            server_seconds[progress.statuses.get("ok", 0)] = machine.server_seconds(*job.server_pids)
+            server_seconds[time.perf_counter()] = machine.server_seconds(*job.server_pids)
 
     report = load.run(
         job.url,
@@ -44,7 +45,8 @@ def run_strategy(job: Job) -> Sample:
         "commands": report.statements / ok,
         "lost": report.consistency.lost / report.withdrawn,
     }
-    if len(server_seconds) > 1:
+    if len(server_seconds) > 1 and report.throughput:
         first, last = min(server_seconds), max(server_seconds)
-        sample["server_cpu"] = 1e6 * (server_seconds[last] - server_seconds[first]) / (last - first)
+        cores = (server_seconds[last] - server_seconds[first]) / (last - first)
+        sample["server_cpu"] = 1e6 * cores / report.throughput
     return sample

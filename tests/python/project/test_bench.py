@@ -182,7 +182,7 @@ def test_no_saved_run_needs_more_than_one_core(bench, figure):
         if "rate" in runs and figure in runs
     }
     assert cores
-    # The load generator reads the server's CPU time in a slightly shorter window than the rate.
+    # The clocks are not read at exactly the same time.
     assert {cell: used for cell, used in cores.items() if used > 1.05} == {}
 
 
