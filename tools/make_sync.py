@@ -68,11 +68,8 @@ MODULES = (
             "        options: timeouts,": """        waiter: "thread" or "gevent", to wait always in this way.
         options: timeouts,""",
             '"asyncio"': '"blocking"',
+            ' With the strategy "lock", it may be a coroutine function.': "",
         },
-    ),
-    Module(
-        "_client/async_rules.py",
-        words={' With the strategy "lock", it may be a coroutine function.': ""},
     ),
     Module("_client/async_quota.py"),
     Module("_client/async_reservation.py"),

@@ -256,5 +256,5 @@ class Stock(OnlyCopyable, BudgetName):
 
 
 def _to_buyer(user: str | int | None) -> str | int:
-    """Return the core's setting `buyer`. With "", the order must have no buyer if it is a repetition."""
+    """Return the core's setting `buyer`. "" means no buyer; with None, the core would not compare buyers."""
     return "" if user is None else user
