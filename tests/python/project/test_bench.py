@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from programs import run
+from shared.processes.programs import run
 
 from redislock import Client
 from redislock._servers.redis import TemporaryServer

@@ -1,17 +1,17 @@
-"""docs/how-to/credits.md: the permissions in guarantees.md suffice for the snippets and for other calls."""
+"""docs/how-to/credits.md: the documented permissions suffice for the snippets and for other calls."""
 
 import re
 import time
 from pathlib import Path
 
 import pytest
-from doc_snippets import run_snippets
+from shared.examples.doc_snippets import run_snippets
 
 from redislock import Client
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "how-to" / "credits.md").read_text(encoding="utf-8")
-GUARANTEES = (DOCS / "reference" / "guarantees.md").read_text(encoding="utf-8")
+GUARANTEES = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 
 
 def documented_rule(user):
