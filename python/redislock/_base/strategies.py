@@ -106,9 +106,3 @@ def runs_on_sqlite(names: Iterable[str]) -> bool:
 def is_sql_url(url: str | None) -> bool:
     """Return whether this is the URL of a SQL database."""
     return url is not None and backend_of(url) in _SQL
-
-
-def check_supports_acks(strategy: Strategy, acks: object) -> None:
-    """Raise ValueError if the strategy cannot wait for the `acks` of a call."""
-    if acks and strategy == "naive":
-        raise ValueError("the naive strategy does not support acks")

@@ -55,3 +55,9 @@ def seconds_until(deadline: float) -> float:
     if left <= 0:
         raise TimeoutError("the timeout expired before the change was sent; nothing was changed")
     return left
+
+
+def check_supports_acks(strategy: str, acks: object) -> None:
+    """Raise ValueError if the strategy cannot wait for the `acks` of a call."""
+    if acks and strategy == "naive":
+        raise ValueError("the naive strategy does not support acks")

@@ -23,12 +23,12 @@ from redislock._base.loop_waiter import AsyncWaiter
 from redislock._base.options import list_options
 from redislock._base.result import Result, transfer_changes
 from redislock._base.status import Status
-from redislock._base.strategies import check_supports_acks
 from redislock._client.account_types import (
     Account,
     OpenReservation,
     OpenReservations,
     check_rule,
+    check_supports_acks,
     seconds_until,
 )
 from redislock._client.async_quota import Quota

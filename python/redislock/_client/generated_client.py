@@ -22,13 +22,13 @@ from redislock._base.errors import ARGUMENT_ERRORS, ClosedError, Error, OutcomeU
 from redislock._base.options import list_options
 from redislock._base.result import Result, transfer_changes
 from redislock._base.status import Status
-from redislock._base.strategies import check_supports_acks
 from redislock._base.waiters import BlockingWaiter
 from redislock._client.account_types import (
     Account,
     OpenReservation,
     OpenReservations,
     check_rule,
+    check_supports_acks,
     seconds_until,
 )
 from redislock._client.base import BaseClient

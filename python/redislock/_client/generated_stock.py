@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from redislock._base.durations import DEFAULT_HOLD
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
-from redislock._base.strategies import check_supports_acks
 from redislock._base.text import to_name
+from redislock._client.account_types import check_supports_acks
 from redislock._client.generated_quota import Quota
 
 if TYPE_CHECKING:
