@@ -1,6 +1,6 @@
 """The client Valkey GLIDE, sync and async, with the same EVALSHA as the others.
 
-GLIDE has two ways to run a script; `custom_command` is about a tenth faster.
+GLIDE has two ways to run a script. The benchmarks use the faster one, `custom_command`.
 """
 
 from __future__ import annotations

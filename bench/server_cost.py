@@ -36,8 +36,8 @@ local now = redis.call('TIME')
 redis.call('LPUSH', KEYS[2], string.format('-%s %d %s%03d lua', ARGV[1], balance, now[1], now[2] / 1000))
 redis.call('LTRIM', KEYS[2], 0, {HISTORY - 1})
 """
-# What somebody would write by hand. KEYS: the balance, the open reservations, and the state of this request.
-# ARGV: the amount, and the request's id.
+# What somebody would write by hand. KEYS: the balance, the open reservations, the state of this request,
+# and the history. ARGV: the amount, and the request's id.
 RESERVE: Final = """
 if redis.call('EXISTS', KEYS[3]) == 1 then return 'replayed' end
 if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end
@@ -46,9 +46,13 @@ redis.call('ZADD', KEYS[2], redis.call('TIME')[1] + 60, ARGV[2])
 redis.call('SET', KEYS[3], ARGV[1], 'EX', 86400)
 return 'ok'
 """
-CONFIRM: Final = """
+CONFIRM: Final = f"""
 if redis.call('ZREM', KEYS[2], ARGV[2]) == 0 then return 'missing' end
-redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[3]) - ARGV[1])
+local balance = redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[3]) - ARGV[1])
+local now = redis.call('TIME')
+local entry = string.format('-%s %d %s%03d confirm %s', ARGV[1], balance, now[1], now[2] / 1000, ARGV[2])
+redis.call('LPUSH', KEYS[4], entry)
+redis.call('LTRIM', KEYS[4], 0, {HISTORY - 1})
 redis.call('SET', KEYS[3], 'confirmed', 'EX', 86400)
 return 'ok'
 """
@@ -90,7 +94,7 @@ def run_reservations(job: Job) -> Sample:
             for script, amount in steps:
                 with client.pipeline(transaction=False) as pipeline:
                     for index, request in enumerate(requests):
-                        keys = [f"short:{index}{end}" for end in ("", ":open", f":{request}")]
+                        keys = [f"short:{index}{end}" for end in ("", ":open", f":{request}", ":history")]
                         pipeline.evalsha(script, len(keys), *keys, amount, request)
                     if set(pipeline.execute()) != {b"ok"}:
                         raise ConsistencyError("a short script has refused a request")
