@@ -1,4 +1,4 @@
-"""The types of the methods for accounts, and the checks of `Client.change`."""
+"""The types of the methods for accounts, and the checks of their arguments that the core does not make."""
 
 from __future__ import annotations
 
