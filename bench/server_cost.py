@@ -1,4 +1,4 @@
-"""What a request costs the server: redislock, beside minimal scripts and the command INCREX.
+"""What a request costs the server: redislock, beside short scripts and the command INCREX.
 
 All of them send 64 requests together and wait for all replies, so the server needs equally many system calls.
 """
@@ -30,12 +30,14 @@ SCRIPT: Final = """
 if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end
 local balance = redis.call('DECRBY', KEYS[1], ARGV[1])
 """
+# It writes the same entry as redislock: amount, balance, time and strategy.
 WITH_HISTORY: Final = f"""{SCRIPT}
-redis.call('LPUSH', KEYS[2], '-' .. ARGV[1] .. ' ' .. string.format('%.0f', balance))
+local now = redis.call('TIME')
+redis.call('LPUSH', KEYS[2], string.format('-%s %d %s%03d lua', ARGV[1], balance, now[1], now[2] / 1000))
 redis.call('LTRIM', KEYS[2], 0, {HISTORY - 1})
 """
-# What somebody would write by hand. KEYS: the balance, the open reservations, and the state of this request.
-# ARGV: the amount, and the request's id.
+# What somebody would write by hand. KEYS: the balance, the open reservations, the state of this request,
+# and the history. ARGV: the amount, and the request's id.
 RESERVE: Final = """
 if redis.call('EXISTS', KEYS[3]) == 1 then return 'replayed' end
 if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end
@@ -44,9 +46,13 @@ redis.call('ZADD', KEYS[2], redis.call('TIME')[1] + 60, ARGV[2])
 redis.call('SET', KEYS[3], ARGV[1], 'EX', 86400)
 return 'ok'
 """
-CONFIRM: Final = """
+CONFIRM: Final = f"""
 if redis.call('ZREM', KEYS[2], ARGV[2]) == 0 then return 'missing' end
-redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[3]) - ARGV[1])
+local balance = redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[3]) - ARGV[1])
+local now = redis.call('TIME')
+local entry = string.format('-%s %d %s%03d confirm %s', ARGV[1], balance, now[1], now[2] / 1000, ARGV[2])
+redis.call('LPUSH', KEYS[4], entry)
+redis.call('LTRIM', KEYS[4], 0, {HISTORY - 1})
 redis.call('SET', KEYS[3], 'confirmed', 'EX', 86400)
 return 'ok'
 """
@@ -88,7 +94,7 @@ def run_reservations(job: Job) -> Sample:
             for script, amount in steps:
                 with client.pipeline(transaction=False) as pipeline:
                     for index, request in enumerate(requests):
-                        keys = [f"short:{index}{end}" for end in ("", ":open", f":{request}")]
+                        keys = [f"short:{index}{end}" for end in ("", ":open", f":{request}", ":history")]
                         pipeline.evalsha(script, len(keys), *keys, amount, request)
                     if set(pipeline.execute()) != {b"ok"}:
                         raise ConsistencyError("a short script has refused a request")
@@ -118,8 +124,8 @@ def run_client(job: Job) -> Sample:
 
 
 def run_orders(job: Job) -> Sample:
-    """Order one unit of an item in batches with redislock. `job.options` has `sold_out` and `limit`."""
-    numbers, sold_out = itertools.count(1), job.options["sold_out"]
+    """Order one unit of an item in batches with redislock. `job.options` has `limit`."""
+    numbers = itertools.count(1)
     buyer = {"user": USER, "limit": BALANCE} if job.options["limit"] else {}
     with redis.Redis.from_url(job.url) as server:
         server.flushall()
@@ -128,13 +134,13 @@ def run_orders(job: Job) -> Sample:
     async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
         async with redislock.asyncio.Client(job.url, prefix=PREFIX, timeout=60) as client:
             stock = client.stock("item")
-            await stock.set(0 if sold_out else BALANCE)
+            await stock.set(BALANCE)
             order: Callable[..., Any] = functools.partial(stock.order, 1)
 
             async def send_batch() -> bool:
                 calls = (order(f"request-{each}", **buyer) for each in itertools.islice(numbers, BATCH))
-                if any(bool(each) == sold_out for each in await asyncio.gather(*calls)):
-                    raise ConsistencyError("an order has not ended as the benchmark expects")
+                if not all(await asyncio.gather(*calls)):
+                    raise ConsistencyError("an order was refused")
                 return True
 
             yield lambda _: send_batch
@@ -160,4 +166,4 @@ def run_budgets(job: Job) -> Sample:
 
 def _per_request(batches: Sample) -> Sample:
     cost = batches["server_cpu"] / BATCH
-    return {"ok": batches["ok"] * BATCH, "server_cpu": cost, "limit": 1e6 / cost}
+    return {"ok": batches["ok"] * BATCH, "server_cpu": cost}

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING
 
+from bench import machine
 from redislock import load
 
 if TYPE_CHECKING:
@@ -12,8 +14,15 @@ if TYPE_CHECKING:
 
 def run_strategy(job: Job) -> Sample:
     """Run one strategy. Only `naive` may lose money."""
+    server_seconds: dict[float, float] = {}  # by the time at which they were read
+
+    def read_server(progress: load.Progress) -> None:
+        if progress.phase == "measuring":
+            server_seconds[time.perf_counter()] = machine.server_seconds(*job.server_pids)
+
     report = load.run(
         job.url,
+        on_progress=read_server,
         users=job.users,
         accounts=job.accounts,
         warmup=job.warmup,
@@ -24,7 +33,7 @@ def run_strategy(job: Job) -> Sample:
     if not report.consistency and report.strategy != "naive":
         raise RuntimeError(report.consistency.detail)
     ok = report.statuses["ok"]
-    return {
+    sample = {
         "rate": report.throughput,
         "mean": report.latency.mean,
         "p50": report.latency.p50,
@@ -36,3 +45,8 @@ def run_strategy(job: Job) -> Sample:
         "commands": report.statements / ok,
         "lost": report.consistency.lost / report.withdrawn,
     }
+    if len(server_seconds) > 1 and report.throughput:
+        first, last = min(server_seconds), max(server_seconds)
+        cores = (server_seconds[last] - server_seconds[first]) / (last - first)
+        sample["server_cpu"] = 1e6 * cores / report.throughput
+    return sample
