@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
-TIES: Final = "Figures with the same letter tie: the ranges of their rounds overlap."
+TIES: Final = "Figures with the same letter tie: in repeated runs, their ranges overlap."
 
 
 def describe(title: str, samples: dict[str, list[Sample]]) -> str:
