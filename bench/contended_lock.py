@@ -37,7 +37,7 @@ def _acquire_repeatedly(job: Job, counter: memoryview, barrier: Any, sender: Any
             counter[0] = count + 1
             lock.release()
             acquired += 1
-            if requested_at >= begin:
+            if requested_at + waited >= begin:  # the longest waits can begin during the warm-up
                 waits.append(waited)
     sender.send((acquired, waits))
 
@@ -58,5 +58,4 @@ def run_turns(job: Job) -> Sample:
             f"{acquired} acquisitions, but the counter is {counter[0]}: two processes held the lock at once"
         )
     waits = [wait for _, each in results for wait in each]
-    percentiles = statistics.quantiles(waits, n=100)
-    return {"rate": len(waits) / job.duration, "p50": percentiles[49], "p99": percentiles[98]}
+    return {"rate": len(waits) / job.duration, "p50": statistics.median(waits), "longest": max(waits)}

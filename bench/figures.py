@@ -27,6 +27,7 @@ FIGURES: Final = {
     "mean": Figure("mean latency", 1e3, " ms"),
     "p50": Figure("median latency", 1e3, " ms"),
     "p99": Figure("p99 latency", 1e3, " ms"),
+    "longest": Figure("longest wait", 1e3, " ms"),
     "service_p99": Figure("p99 since start", 1e3, " ms"),
     "gave_up": Figure("gave up", 100, "%", is_timing=False),
     "attempts": Figure("attempts", is_timing=False),
