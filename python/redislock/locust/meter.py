@@ -94,15 +94,16 @@ class Meter:
         `changes` returns how a successful request changes the balances. It is None if the request only reads.
         `options` are those arguments of the request that name its idempotency key or id, and its floor.
         """
+        # Record the money before the report, because a listener of Locust's event may stop the user.
         with self.gate:
             begin = perf_counter()
             try:
                 result = request()
             except Error as error:
                 unknown = changes is not None and error.outcome_unknown
-                self._report(name, UNKNOWN if unknown else ERROR, perf_counter() - begin, error=error)
                 if changes is not None and unknown:
                     self._add_money(name, changes(), options, None)
+                self._report(name, UNKNOWN if unknown else ERROR, perf_counter() - begin, error=error)
                 if self._raises:
                     raise
                 return None
@@ -110,8 +111,8 @@ class Meter:
                 raise
             except BaseException:  # the greenlet is killed
                 if changes is not None:
-                    self._report(name, STOPPED, 0, error=_stopped)
                     self._add_money(name, changes(), options, None)
+                    self._report(name, STOPPED, 0, error=_stopped)
                 raise
             found: Any = getattr(result, "result", result)  # of a reservation
             if changes is not None and found.status in SUCCESSFUL:

@@ -210,3 +210,30 @@ assert merged.rows() == expected.rows(), (merged.rows(), expected.rows())
 assert counts == {"ok": 500, "conflict": 500, "unknown": 500} and latency.count == 1000
 assert merged.money(iter(["Buyer", "Other"]), "alice").ok == 1500 * (2**63 - 1)
 """)
+
+
+def test_unknown_outcome_is_counted_even_if_a_listener_stops_the_user(run_with_buyer, own_server, user):
+    unknown = run_with_buyer(f"""
+import contextlib
+from locust.exception import StopUser
+
+def stop_user(**_):
+    raise StopUser
+
+def withdraw(amount):
+    with contextlib.suppress(StopUser):
+        buyer.client.withdraw({user!r}, amount, timeout=0.3)
+
+buyer = Buyer(environment)
+assert buyer.client.init({user!r}, 100) and buyer.client.withdraw({user!r}, 1)
+environment.events.request.add_listener(stop_user)
+os.kill({own_server.pid}, signal.SIGSTOP)
+killed, timed_out = gevent.spawn(withdraw, 3), gevent.spawn(withdraw, 20)
+gevent.sleep(0)  # starts the calls
+killed.kill()
+timed_out.join()
+os.kill({own_server.pid}, signal.SIGCONT)
+buyer.on_stop()
+print(recorder.money("Buyer", {user!r}).unknown)
+""")
+    assert unknown == 23
