@@ -15,6 +15,7 @@ from locust.stats import console_logger
 import redislock
 from redislock.locust import web
 from redislock.locust.checked_accounts import DEFAULT_HISTORY, AccountSet
+from redislock.locust.ctrl_c import interrupt_only_main_greenlet
 from redislock.locust.hosts import check_host, default_url
 from redislock.locust.ramp_up import start_no_users_after_stop
 from redislock.locust.report import extend_reports, keep_two_digits, update_report_file
@@ -33,6 +34,7 @@ def listen() -> None:
     _protect_web_uis()
     extend_reports()
     keep_two_digits()
+    interrupt_only_main_greenlet()  # now, so that a locustfile can set another handler
 
 
 def _follow_runners() -> None:

@@ -280,16 +280,6 @@ class Buyer(RedisLockUser):
                 redis.Redis.from_url(host).incr(name)
 """
 
-# Locust's master ignores a KeyboardInterrupt that is raised while it receives a message from a worker.
-INTERRUPT_MAIN_GREENLET = """
-import gevent, signal
-
-@events.init.add_listener
-def on_init(environment, **_):
-    if environment.web_ui:
-        gevent.signal_handler(signal.SIGINT, gevent.kill, gevent.getcurrent(), KeyboardInterrupt)
-"""
-
 
 @pytest.mark.ci
 @pytest.mark.parametrize("source", ["argument", "variable", "form", "argument of the master"])
@@ -298,7 +288,7 @@ def test_password_is_used_but_not_shown(start, start_server, tmp_path, source):
     server = start_server(port=0, config={"requirepass": password})
     url = server.url.replace("redis://", f"redis://:{password}@")
     locustfile, report = tmp_path / "file.py", tmp_path / "report.html"
-    locustfile.write_text(OTHER_CLIENTS + INTERRUPT_MAIN_GREENLET, encoding="utf-8")
+    locustfile.write_text(OTHER_CLIENTS, encoding="utf-8")
     workers = 2 if source == "argument of the master" else 0
     site = start(
         *("--html", report),
