@@ -355,13 +355,13 @@ def test_ctrl_c_ends_a_command_that_waits_for_a_reply(silent):
             "bank --strategy lock --plan plan.toml",
             r"^[\d,]+ of 600,000 operations, [\d,]+ per second$",
             INTERRUPTED,
-            r".*FAIL: ended early by Ctrl-C after [\d,]+ of 600,000 operations.*",
+            r".*FAIL: ended early after [\d,]+ of 600,000 operations.*",
         ),
         (
             "flash-sale --strategy lua --orders 5000000 --stock 5000000 --processes 2",
             r"^[1-9].* per second",
             INTERRUPTED,
-            r".*\ntotal +[1-9][\d,]* +0\s.*ended early by Ctrl-C.*",
+            r".*\ntotal +[1-9][\d,]* +0\s.*ended early after .*",
         ),
     ],
 )

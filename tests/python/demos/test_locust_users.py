@@ -89,7 +89,9 @@ def test_unfinished_plan_fails(run_locust, tmp_path):
         "[[user]]\nname = 'a'\nstart = 0\ndeposits = [{ count = 1000000, amount = 1 }]", encoding="utf-8"
     )
     log = run_locust("--plan", str(plan), until={"requests": 50}, code=1)
-    assert "FAIL: user a has" in log
+    assert re.search(r"FAIL: ended early after [\d,]+ of 1,000,000 operations", log)
+    assert "consistency check: passed" in log
+    assert not re.search("expected|total: ", log), "the balances are not compared with the whole plan"
 
 
 # --- flash sale

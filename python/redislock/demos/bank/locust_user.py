@@ -65,6 +65,7 @@ class Bank(SharedWorkload):
             overlap=self.overlap,
             elapsed=self.elapsed,
             unsafe=self.strategy in UNSAFE,
+            interrupted=self.total.total() - self.retries < self.count,
         )
         return bool(report), report.lines()
 

@@ -77,7 +77,7 @@ class BankReport:
     unsafe: bool = False
     """Whether the strategy can lose updates. A correct result then only means that no race occurred."""
     interrupted: bool = False
-    """Whether Ctrl-C ended it early."""
+    """Whether it was stopped early, for example by Ctrl-C."""
     notes: tuple[str, ...] = ()
     """Remarks on the duration."""
 
@@ -109,8 +109,9 @@ class BankReport:
 
     def lines(self) -> Iterator[str]:
         """Yield the table, the total, the counts, the notes and the conclusion."""
-        yield from self._table()
-        yield self._total()
+        if not self.interrupted:  # both compare the balances with those after the whole plan
+            yield from self._table()
+            yield self._total()
         yield self._counts()
         yield from self.notes
         yield from (f"{kind}, {each['count']:,} times: {each['first']}" for kind, each in self.errors.items())
@@ -120,7 +121,7 @@ class BankReport:
         """Return the reason for the result, in one sentence."""
         wrong = [each for each in self.users if each.difference]
         if self.interrupted:
-            return f"ended early by Ctrl-C after {self.ok:,} of {self.operations:,} operations"
+            return f"ended early after {self.ok:,} of {self.operations:,} operations"
         if wrong:
             details = ", ".join(map(_describe, wrong))
             return f"{details}{'; updates were lost' if self.ok == self.operations else ''}"

@@ -56,7 +56,7 @@ class SaleReport:
     counts: Counts
     """What the servers held afterwards."""
     interrupted: bool = False
-    """Whether Ctrl-C ended it early."""
+    """Whether it was stopped early, for example by Ctrl-C."""
 
     @property
     def ok(self) -> int:
@@ -134,7 +134,7 @@ class SaleReport:
     def conclusion(self) -> str:
         """Return whether stock and orders agree, in one sentence."""
         if self.interrupted:
-            early = f"ended early by Ctrl-C after {self.ok + self.failed:,} of {self.sale.orders:,} orders"
+            early = f"ended early after {self.ok + self.failed:,} of {self.sale.orders:,} orders"
             return early if self.consistent else f"{early}; {self._problem()}"
         if self:
             where = "" if self.counts.in_database is None else " in the database"
@@ -166,7 +166,7 @@ class SaleReport:
 
     def _problem(self) -> str:
         if self.counts.left is None:
-            return f"the stock cannot be read: {self.counts.error}"
+            return f"the stock cannot be read: {self.counts.error or 'it does not exist'}"
         if self.oversold:
             return (
                 f"OVERSOLD: {self.ok:,} orders succeeded for {self.sale.stock:,} units, "
