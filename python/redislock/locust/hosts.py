@@ -33,11 +33,16 @@ _ENCODINGS: Final[tuple[Callable[[str], str], ...]] = (
 
 
 def check_host(host: str | None) -> None:
-    """Raise ConfigurationError if the host is a web service instead of a Redis server."""
+    """Raise ConfigurationError if the host is a web service, or a server that clients cannot share."""
     if host and host.lower().startswith(("http://", "https://")):
         raise redislock.ConfigurationError(
             "RedisLockUser calls Redis directly, so its host must be a URL like redis://localhost:6379. "
             "To put load on a web service, use the file locust/service.py from the repository of redislock"
+        )
+    if host and host.partition("?")[0] == "memory://":
+        raise redislock.ConfigurationError(
+            "with memory://, the users and the consistency check would each have a server of their own; "
+            "use memory://name"
         )
 
 

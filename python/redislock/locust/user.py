@@ -147,6 +147,7 @@ class RedisLockUser(locust.User):
         if not isinstance(accounts, collections.abc.Mapping):
             raise TypeError(f"{name}.accounts must return a mapping, not {accounts!r}")
         with cls.make_client(environment) as client:
+            check_host(client.url)  # it may come from an environment variable
             for user, balance in accounts.items():
                 client.keys(user)
                 if balance is not None and (type(balance) is not int or abs(balance) > MAX_BALANCE):

@@ -58,6 +58,8 @@ def test_invalid_environment_variable_is_reported(name, value):
     [
         ("locustfile.py --host http://localhost:8089", "--host: .*locust/service.py"),
         ("locustfile.py --host redis://:s3same@localhost:port", "--host: "),
+        ("locustfile.py --host memory://", "--host: .*memory://name"),
+        ("flash_sale.py --host memory://?timeout=1", "--host: .*memory://name"),
         ("bank.py --strategy sql", "--strategy .* lua, lock, watch or naive, not 'sql'"),
         ("bank.py --plan /nowhere", "--plan .*/nowhere: No such file"),
         ("flash_sale.py --strategy lock --per-user-limit 1", "--per-user-limit .* strategy lua"),
@@ -107,3 +109,8 @@ def test_locustfile_can_have_its_own_option_strategies(server):
             tasks = [lambda user: user.client.health()]
     """
     assert run_locust("--strategies", "mine", "--host", server.url, file=None, source=source).ok("health")
+
+
+def test_server_in_memory_needs_a_name():
+    assert "memory://name" in run_locust(code=2, REDISLOCK_URL="memory://").message()
+    assert "consistency check: passed" in run_locust(*ONLY_LUA, REDISLOCK_URL="memory://name").log
