@@ -1,7 +1,8 @@
 """Raises the KeyboardInterrupt of Ctrl-C in the main greenlet, where Locust ends the run.
 
-By default, Python raises it in the greenlet that happens to run. That one may be about to count a withdrawal,
-so the consistency check would report lost money. And some of Locust's greenlets ignore the exception.
+By default, Python raises it in the greenlet that happens to run. If that greenlet is about to count a
+withdrawal, the count is lost, and the consistency check reports lost money. Also, some of Locust's greenlets
+ignore the exception.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ def interrupt_only_main_greenlet() -> None:
 
 
 class _Handler:
-    """Lets the current greenlet run until it waits. If it never does, a second Ctrl-C interrupts it.
+    """Lets a greenlet of gevent run until it waits. Other code, like the main program, is interrupted now.
 
-    With `gevent.signal_handler`, nothing could interrupt such a greenlet.
+    If the greenlet never waits, a second Ctrl-C interrupts it. `gevent.signal_handler` cannot do that.
     """
 
     def __init__(self) -> None:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 import gevent
 import locust
 from locust.env import Environment
-from locust.runners import MasterRunner, WorkerRunner
 from locust.stats import console_logger
 
 import redislock
@@ -34,7 +33,7 @@ def listen() -> None:
     _protect_web_uis()
     extend_reports()
     keep_two_digits()
-    interrupt_only_main_greenlet()  # now, so that a locustfile can set another handler
+    interrupt_only_main_greenlet()  # not at `init`, where it could replace a locustfile's handler
 
 
 def _follow_runners() -> None:
@@ -110,7 +109,9 @@ def follow_runs(
     on(events.spawning_complete, reset_after_ramp_up)
     on(events.test_stopping, run.stop)
     on(events.test_stop, run.end)
-    on(events.quit if print_at_exit else events.test_stop, run.print_results)
+    if not print_at_exit:
+        on(events.test_stop, run.print_results)
+    on(events.quit, run.print_results)
     events.quitting.add_listener(_on_quitting)  # type: ignore[no-untyped-call]
     start_no_users_after_stop(environment, run)  # last, because Locust fires `quitting` in reverse order
     if started or missed_start(environment):
@@ -176,14 +177,8 @@ def _make_account_sets(environment: Environment) -> Iterator[AccountSet]:
 
 
 def _on_quitting(environment: Environment, **_: object) -> None:
-    """End the run if necessary: after Ctrl-C or SIGTERM, users may still be running."""
-    run, runner = run_of(environment), environment.runner
-    if runner is None:
-        return
-    if run.running and isinstance(runner, WorkerRunner):
-        runner.stop()  # also sends the last counts, before Locust disconnects from the master
-    elif run.running or isinstance(runner, MasterRunner):
-        runner.quit()  # now, because the exit code needs the workers' last counts
+    run = run_of(environment)
+    run.finish()
     run.choose_exit_code()
     if run.conclusion:  # never in a worker
         update_report_file(environment)

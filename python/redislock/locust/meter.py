@@ -94,7 +94,7 @@ class Meter:
         `changes` returns how a successful request changes the balances. It is None if the request only reads.
         `options` are those arguments of the request that name its idempotency key or id, and its floor.
         """
-        # Record the money before the report, because a listener of Locust's event may stop the user.
+        # Record the money before firing Locust's event `request`, because a listener may stop the user.
         with self.gate:
             begin = perf_counter()
             try:

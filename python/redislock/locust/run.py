@@ -26,6 +26,7 @@ from redislock.locust.checked_accounts import CheckedAccounts
 from redislock.locust.meter import CONTENTION, REFUSED_ERRORS, REQUEST_TYPE, StoppedError
 from redislock.locust.outcomes import ERROR, UNKNOWN, Recorder, Totals
 from redislock.locust.places import MASTER_PLACES, Place
+from redislock.locust.stops import Stops
 from redislock.locust.summary import NOTE, tabulate
 from redislock.locust.workload import DEFAULT_BALANCE
 
@@ -62,6 +63,8 @@ class Run:
         self._workers: set[str] = set()
         self._failed = False  # any run of this process
         self._has_new_results = False
+        self._check_is_due = False
+        self._stops = Stops()
         self.registered = False
         """Whether this object gets Locust's events."""
         self.check: Consistency | None = None
@@ -116,9 +119,11 @@ class Run:
     # ---- called by the event listeners
 
     def register(self) -> None:
-        """Listen to the messages of the other processes."""
+        """Follow the runner's stops, and listen to the messages of the other processes."""
         self.registered = True
         runner = self._environment.runner
+        if runner is not None:
+            self._stops.follow(runner)
         if isinstance(runner, WorkerRunner):
             runner.register_message(_CLOSE, self._on_close)
             runner.register_message(_RESET, self._on_reset)
@@ -142,6 +147,7 @@ class Run:
         self._open_resets.clear()
         self._started_at = self._counted_since = time.monotonic()
         if not isinstance(self._environment.runner, WorkerRunner):
+            self._check_is_due = True
             self.accounts.open(account_sets)
             if self.accounts.error:
                 self._conclude(f"not possible: {self.accounts.error}")
@@ -180,6 +186,21 @@ class Run:
         self._send_counts(last=True)
         if not isinstance(runner, WorkerRunner):
             self._check()
+            self._check_is_due = False
+            self._has_new_results = True
+
+    def finish(self) -> None:
+        """End the run before Locust exits. After a signal, it may still be starting, running or stopping."""
+        runner = self._environment.runner
+        if runner is None:
+            return
+        self._stops.wait()
+        if self.running and isinstance(runner, WorkerRunner):
+            runner.stop()  # also sends the last counts, before Locust disconnects from the master
+        elif self.running or isinstance(runner, MasterRunner):
+            runner.quit()  # now, because the exit code needs the workers' last counts
+        if self._check_is_due and not self.conclusion:
+            self._conclude("not possible: Locust ended before the check")
             self._has_new_results = True
 
     def fail(self, reason: str) -> None:
@@ -281,6 +302,7 @@ class Run:
 
     def _close_worker(self) -> None:
         runner = self._environment.runner
+        self._stops.wait()
         if self.running and runner is not None:
             runner.stop()  # fires test_stop, which ends this run
         if self.running or runner is None:

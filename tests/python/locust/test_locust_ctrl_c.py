@@ -1,4 +1,4 @@
-"""Ctrl-C ends a run of Locust, and the consistency check has counted every request."""
+"""Ctrl-C or SIGTERM ends a run of Locust, and the consistency check has counted every request."""
 
 import pytest
 from shared.locust.locust_runs import ONLY_LUA, needs_locust, run_locust
@@ -30,6 +30,38 @@ def test_check_passes_after_ctrl_c_during_the_counting(server, user, method):
     source = CTRL_C_IN.format(method=method)
     run = run_locust(*ONLY_LUA, "--host", server.url, "--user-id", user, source=source, until=False)
     assert "consistency check: passed\n" in run.log
+
+
+# An additional locustfile. The signal arrives while a method waits, as if for a slow server.
+SIGNAL_DURING = """
+import signal, time
+from locust.runners import Runner
+from redislock.locust.checked_accounts import CheckedAccounts
+
+original = {method}
+
+def send_signal(*arguments):
+    {method} = None  # a second call would overlap with this one
+    signal.raise_signal(signal.{name})
+    time.sleep({seconds})
+    return original(*arguments)
+
+{method} = send_signal
+"""
+
+
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
+@pytest.mark.parametrize("method", ["Runner.stop", "CheckedAccounts.check"])
+def test_lost_money_is_reported_after_a_signal_during_the_stop(server, user, method, name):
+    source = SIGNAL_DURING.format(method=method, name=name, seconds=0.2)
+    arguments = ("WithdrawingUser", "--strategies", "naive", "--host", server.url, "--user-id", user)
+    assert run_locust(*arguments, source=source, code=1).log.count("consistency check: lost ") == 1
+
+
+def test_run_fails_after_ctrl_c_during_the_creation_of_the_accounts(server, user):
+    source = SIGNAL_DURING.format(method="CheckedAccounts.open", name="SIGINT", seconds=600)
+    run = run_locust(*ONLY_LUA, "--host", server.url, "--user-id", user, source=source, until=False, code=1)
+    assert "consistency check: not possible: Locust ended before the check" in run.log
 
 
 def test_withdrawal_is_counted_after_ctrl_c_at_any_line(run_with_buyer, user):
