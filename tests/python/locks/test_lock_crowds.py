@@ -3,15 +3,19 @@
 import asyncio
 
 import pytest
-from shared.locks.lock_scripts import CHANNEL, A, B, make_token
+from shared.locks.lock_scripts import CHANNEL, LEASE, A, B, make_token
 
 import redislock.asyncio
 
 
 def add_holders(scripts, name, kind, count):
+    """Add holders with long leases, so that later callers never extend the expiry of the lock's keys.
+
+    With equal leases, a script would run PEXPIRE only if a millisecond has passed, so its work would vary.
+    """
     tokens = [make_token(f"{name.hex()}-{each}") for each in range(count)]
     for token in tokens:
-        assert scripts.acquire(name, token, kind, limit=count)[0] == b"held"
+        assert scripts.acquire(name, token, kind, limit=count, lease=10 * LEASE)[0] == b"held"
     return tokens
 
 
