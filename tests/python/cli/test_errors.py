@@ -361,7 +361,7 @@ def test_ctrl_c_ends_a_command_that_waits_for_a_reply(silent):
             "flash-sale --strategy lua --orders 5000000 --stock 5000000 --processes 2",
             r"^[1-9].* per second",
             INTERRUPTED,
-            r".*\ntotal +[1-9][\d,]* +0\s.*ended early after .*",
+            r".*\ntotal +[1-9][\d,]* +0\s.*FAIL: ended early after .*",
         ),
     ],
 )

@@ -114,6 +114,7 @@ def test_stock_of_ten_is_sold_exactly(server, raw, user, run_locust, arguments):
 def test_orders_finish_if_the_run_ends_early(server, user, run_locust):
     arguments = ("--stock", "1000000", "--orders", "1000000", "--strategy", "lock")
     log = run_locust(*arguments, until={"requests": 50}, file="flash_sale.py", code=1)
+    assert re.search(r"FAIL: ended early after [\d,]+ of 1,000,000 orders$", log, re.MULTILINE)
     sold = int(re.search(r"([\d,]+) sold$", log, re.MULTILINE)[1].replace(",", ""))
     with redislock.Client(server.url, prefix=user) as client:
         assert client.stock("flash-sale").level() == 1_000_000 - sold

@@ -131,7 +131,7 @@ def test_ctrl_c_ends_one_process(server, user):
         process.wait(60)
     codes, outputs = finish(processes)
     assert codes == [130, 130], outputs
-    assert all("ended early after " in each for each in outputs)
+    assert all("FAIL: ended early after " in each for each in outputs)
     assert min(ordered(outputs[1]).values()) > 0  # the second one knows the results of the first
 
 

@@ -82,7 +82,7 @@ class FlashSale(SharedWorkload):
             counts=counts,
             interrupted=sum(statuses.values()) < self.count,
         )
-        return report.consistent and not report.interrupted, report.lines()
+        return bool(report), report.lines()
 
 
 class SaleUser(RedisLockUser):

@@ -47,7 +47,10 @@ class ProcessReport:
 
 @dataclasses.dataclass(frozen=True)
 class SaleReport:
-    """The results of a flash sale. True if stock and orders agree. Its text is a table and a conclusion."""
+    """The results of a flash sale.
+
+    True if the sale ran to its end, and stock and orders agree. Its text is a table and a conclusion.
+    """
 
     sale: Sale
     processes: tuple[ProcessReport, ...]
@@ -115,8 +118,8 @@ class SaleReport:
         return not self.lost or (self.counts.in_database is None and self.interrupted)
 
     def __bool__(self) -> bool:
-        answered = self.interrupted or self.ok + self.failed > 0  # nothing to check if every process crashed
-        return self.consistent and not self.counts.error and answered
+        answered = self.ok + self.failed > 0  # nothing to check if every process crashed
+        return self.consistent and not self.counts.error and answered and not self.interrupted
 
     def __str__(self) -> str:
         return "\n".join(self.lines())
