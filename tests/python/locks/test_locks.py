@@ -99,19 +99,30 @@ async def test_waiters_are_served_in_order(rt, make_lock, name):
 
 
 @pytest.mark.parametrize("api_and_backend", [("asyncio", "server")], indirect=True)
+@pytest.mark.usefixtures("clean_environment")
 async def test_tasks_that_start_together_are_served_in_order(rt, name):
+    """The first tasks wait for a new subscription, because the client has its own prefix.
+
+    A second later, tasks enter the queue with their first request. No order is promised for tasks that start
+    during this change (guarantees-locks.md).
+    """
     served = []
 
     async def wait(number):
         async with rt.client.lock(name):
             served.append(number)
 
-    async with rt.client.lock(name):
-        tasks = [await rt.spawn(wait, number) for number in range(40)]
-        await rt.wait_for_waiters(name, 40)
-    for each in tasks:
-        await rt.join(each)
-    assert served == list(range(40))
+    async def start_together(numbers):
+        async with rt.client.lock(name):
+            tasks = [await rt.spawn(wait, number) for number in numbers]
+            await rt.wait_for_waiters(name, len(tasks))
+        for each in tasks:
+            await rt.join(each)
+
+    await start_together(range(40))
+    await rt.sleep(1.1)
+    await start_together(range(40, 80))
+    assert served == list(range(80))
 
 
 @with_all_locks
