@@ -155,7 +155,7 @@ def test_delayed_claim_does_not_take_the_next_holders_lock(server, locker, raw, 
 
 def test_release_after_the_lease_reports_the_loss(server, locker, name):
     client, other = locker(server.url), locker(server.url)
-    held = client.acquire(name, lease=0.05)
+    held = client.acquire(name, lease=0.05, wait=30)  # tries again if the reply arrives after the lease
     next_lock = other.acquire(name, wait=30)
     assert held.lost
     assert held.remaining == 0

@@ -1,5 +1,7 @@
 """`once` in several processes, which may be killed, suspended or forked."""
 
+import contextlib
+import os
 import re
 import signal
 
@@ -39,7 +41,8 @@ def test_only_one_of_several_processes_runs(server, user, once_on_server):
         lock = _core.Coordination.once_lock_name(user)
         wait_until(lambda: [each.waiting for each in client.locks(lock)] == [3])
     for each in processes:
-        print(file=each.stdin, flush=True)
+        with contextlib.suppress(BrokenPipeError):  # a process that only waited may have ended
+            os.write(each.stdin.fileno(), b"\n")
     outputs = [finish(each).stdout.split() for each in processes]
     [runner] = [words[1] for words in outputs if words[0] == "ran"]
     assert {words[-1] for words in outputs} == {runner}
