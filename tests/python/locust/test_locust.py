@@ -115,7 +115,12 @@ def test_command_in_the_docstring_reaches_its_users_and_shows_their_rates(server
     arguments = shlex.split(re.search(r"locust -f \S+ ([^`\n]+)", text)[1])
     run = run_locust(*arguments, "-t", "3s", users=None, until=False, REDIS_CONN=server.url, KEY_PREFIX=user)
     assert re.search(r"All users spawned: .*\(64 total users\)", run.log)
-    assert run.ok("withdraw_lua") > 2 * max(run.ok("withdraw_lock"), run.ok("withdraw_watch"))
+    # No strategy slows another down: outside its turn, each user only finishes the call that it has begun.
+    ended = {each["name"]: each["num_reqs_per_sec"] for each in run.entries}
+    for turn, name in enumerate(STRATEGIES):
+        assert run.ok(name) > 0
+        assert all(count <= 64 for second, count in ended[name].items() if int(second) % 3 != turn), ended
+    assert max(ended["withdraw_lua"].values()) > 64, "too few calls to show the turns"
     for name, row in run.table().items():
         seconds = 1 if name in STRATEGIES else 3
         assert 0.9 * seconds < row["ok"] / row["rate"] < 1.5 * seconds
