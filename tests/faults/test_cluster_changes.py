@@ -27,6 +27,7 @@ from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
 from redislock._servers.cluster import TemporaryCluster
+from redislock._servers.group import read_info
 from redislock._servers.redis import send_command
 
 pytestmark = pytest.mark.timing
@@ -70,6 +71,21 @@ def locks_in_use(cluster):
         each.check()
 
 
+def hold_writes_and_replicate(master, replica):
+    """Let the master hold new writes for a second, and wait until the replica has all earlier ones.
+
+    Redis may reply before it sends a change to the replica. If it fails in between, the change is lost,
+    whatever a client without `acks` does.
+    """
+
+    def offset_of(node):
+        return int(read_info(node, "INFO replication")["master_repl_offset"])
+
+    assert send_command(master.socket, "CLIENT PAUSE 1000 WRITE") == "OK"
+    written = offset_of(master)
+    wait_until(lambda: offset_of(replica) >= written)
+
+
 @pytest.mark.parametrize(("fault", "limit"), [("killed", 4.6), ("hangs", NODE_TIMEOUT + 2)])
 def test_failed_master(cluster, client, fault, limit):
     affected = names_of(client, 0, 4)
@@ -84,6 +100,7 @@ def test_failed_master(cluster, client, fault, limit):
         Observer([replica], f"{{{affected[0]}}}", healthy) as observer,
     ):
         begin = time.monotonic()
+        hold_writes_and_replicate(master, replica)
         try:
             master.kill() if fault == "killed" else pause(master)
             promoted = observer.await_promotion(15)
@@ -265,6 +282,7 @@ def test_many_clients(cluster, client, user):
         await asyncio.sleep(1.5)
         samples = [topology_requests(others)]
         with Observer([replica], TAG) as observer:
+            await asyncio.to_thread(hold_writes_and_replicate, master, replica)
             master.kill()
             while not observer.promoted_at or time.monotonic() < observer.promoted_at + 1.5:
                 await asyncio.sleep(0.1)
