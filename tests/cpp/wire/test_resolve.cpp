@@ -60,14 +60,15 @@ TEST(resolve, lookup_can_be_dropped) {
 }
 
 #ifdef __GLIBC__
-// Requests a stack size that no machine has, so that no thread can be created.
+// Requests a stack that is larger than the address space, so that no thread can be created. With a smaller size, qemu
+// would try to provide it, and use all memory.
 class thread_creation_disabled {
 public:
     thread_creation_disabled() {
         pthread_getattr_default_np(&before_);
         pthread_attr_t huge;
         pthread_attr_init(&huge);
-        pthread_attr_setstacksize(&huge, std::size_t{1} << 46U);
+        pthread_attr_setstacksize(&huge, std::size_t{1} << 62U);
         pthread_setattr_default_np(&huge);
         pthread_attr_destroy(&huge);
     }
