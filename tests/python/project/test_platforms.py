@@ -2,11 +2,13 @@
 
 import re
 import runpy
+import shutil
 import sysconfig
 import tomllib
 from pathlib import Path
 
 import pytest
+from shared.processes import programs
 
 TOP = Path(__file__).parents[3]
 ONLY_ON_LINUX = re.compile(r"/proc/|os\.waitid|ru_maxrss|os\.sched_|os\.pidfd_|select\.epoll|RUSAGE_THREAD")
@@ -31,6 +33,19 @@ def test_github_tests_each_python_version_that_the_package_names():
         pytest.skip("an sdist has no workflows")
     (matrix,) = re.findall(r"python: \[.*\]", workflow.read_text(encoding="utf-8"))
     assert re.findall(r'"(3\.\d+)"', matrix) == named
+
+
+@pytest.mark.skipif(not (shutil.which("git") and (TOP / ".git").exists()), reason="needs git and a clone")
+def test_git_for_windows_changes_no_file(tmp_path):
+    def check_out(autocrlf):
+        folder = tmp_path / autocrlf
+        git = ["git", "-c", f"safe.directory={TOP}", "-c", f"core.autocrlf={autocrlf}"]
+        programs.run([*git, "checkout-index", "--all", f"--prefix={folder}/"], cwd=TOP)
+        return {each.relative_to(folder): each.read_bytes() for each in folder.rglob("*") if each.is_file()}
+
+    on_linux, on_windows = check_out("false"), check_out("true")
+    assert Path("tools/install-servers") in on_linux
+    assert [each for each in on_linux if on_windows[each] != on_linux[each]] == []
 
 
 def test_files_that_need_linux_check_the_platform():
