@@ -7,12 +7,13 @@ import pytest
 from shared.processes.programs import run
 
 SCRIPT = Path(__file__).parents[3] / "tools" / "install-servers"
+APT_INSTALL = "apt-get install -q -y --no-install-recommends"
 
 
 @pytest.mark.parametrize(
     ("programs", "expected"),
     [
-        (["apt-get", "sudo"], "+ sudo env DEBIAN_FRONTEND=noninteractive apt-get install -q -y redis-server"),
+        (["apt-get", "sudo"], f"+ sudo env DEBIAN_FRONTEND=noninteractive {APT_INSTALL} redis-server"),
         (["apt-get", "brew"], "+ brew install redis"),  # without sudo, apt-get cannot be used
         (["conda"], "+ conda install -y -c conda-forge redis-server"),
         (["micromamba"], "+ micromamba install -y -c conda-forge redis-server"),
@@ -39,7 +40,7 @@ def test_only_a_new_service_is_stopped(tmp_path, name, service, existed):
     programs = {
         "id": "echo 0",
         "env": 'shift; "$@"',
-        "apt-get": '[ "$1" = update ] || : >"$4.service"',
+        "apt-get": '[ "$1" = update ] || : >"$5.service"',
         "systemctl": 'if [ "$1" = cat ]; then [ -e "$2" ]; else echo "$*" >&2; fi',
     }
     for program, text in programs.items():
@@ -49,7 +50,7 @@ def test_only_a_new_service_is_stopped(tmp_path, name, service, existed):
         (tmp_path / f"{service}.service").touch()
     script = SCRIPT.read_text().replace("/usr/lib/postgresql", "missing")
     done = run(["/bin/sh", "-c", script, "sh", name], cwd=tmp_path, PATH=tmp_path)
-    assert f"install -q -y {service}" in done.stdout
+    assert f"{APT_INSTALL} {service}" in done.stdout
     assert done.stderr == ("" if existed else f"disable --now {service}.service\n")
     assert ("stopped and disabled" in done.stdout) != existed
 

@@ -13,6 +13,7 @@ import urllib.parse
 from pathlib import Path
 from textwrap import dedent
 
+import psutil
 import pytest
 from shared.processes.programs import python, run
 from shared.timing.waiting import wait_until
@@ -130,7 +131,7 @@ def test_config_reaches_the_server():
 def test_server_with_a_password_starts_and_hides_it_from_the_process_list():
     with TemporaryServer(config={"requirepass": "s3same"}) as server:
         assert send_command(server, "PING").startswith("-NOAUTH")
-        assert "s3same" not in run(["ps", "-o", "args=", "-p", server.pid]).stdout
+        assert "s3same" not in " ".join(psutil.Process(server.pid).cmdline())
 
 
 def test_restart_after_a_crash_keeps_address_and_data():
