@@ -161,7 +161,7 @@ class TemporaryPostgres(BaseServer):
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
-            env=server_environment("PG"),
+            env=_environment(),
             cwd=self._folder,
             timeout=self._start_timeout,
             check=False,
@@ -183,7 +183,7 @@ class TemporaryPostgres(BaseServer):
         command = [*prefix, program, "-D", str(self.data)]
         for name, value in self._settings():
             command += ["-c", f"{name}={value}"]
-        log_offset = self._spawn(command, server_environment("PG"))
+        log_offset = self._spawn(command, _environment())
         self._await_ready(lambda _: self._is_ready(), program, log_offset, pause=0.005, max_pause=0.05)
 
     def _is_ready(self) -> bool:
@@ -226,6 +226,14 @@ def isolated_url(server: TemporaryPostgres) -> str:
     kept = ("user", "dbname", "host", "port", "service")
     overrides = (f"{name}={value}" for name, value in libpq_overrides().items() if name not in kept)
     return "&".join([server.url, *overrides])
+
+
+def _environment() -> dict[str, str]:
+    """Return the environment for PostgreSQL's programs.
+
+    Without a valid locale, macOS starts a thread to find one, and PostgreSQL then refuses to run.
+    """
+    return {**server_environment("PG"), "LC_ALL": "C"}
 
 
 def _system_user() -> tuple[int, int]:

@@ -4,6 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
+import psutil
 import pytest
 
 from redislock._servers import postgres as postgres_server
@@ -72,3 +73,12 @@ def test_postgres_that_only_root_can_read(tmp_path):
     tmp_path.chmod(0o700)
     with pytest.raises(ServerError, match=rf"the user \w+ cannot read {tmp_path}/postgres"):
         TemporaryPostgres(program=postgres_server.PostgresProgram(tmp_path)).start()
+
+
+def test_postgres_gets_a_locale_and_stores_utf8(monkeypatch):
+    psycopg = pytest.importorskip("psycopg")
+    for name in ("LANG", "LC_ALL"):
+        monkeypatch.delenv(name, raising=False)
+    with TemporaryPostgres() as server, psycopg.connect(server.url) as connection:
+        assert psutil.Process(server.pid).environ()["LC_ALL"] == "C"
+        assert connection.execute("SHOW server_encoding").fetchone() == ("UTF8",)
