@@ -176,6 +176,12 @@ bool poller::dispatch() {
 
 namespace {
 
+#if defined(__APPLE__)
+constexpr std::uint32_t timer_flags = NOTE_MACH_CONTINUOUS_TIME;  // also counts sleep, like `monotonic_now`
+#else
+constexpr std::uint32_t timer_flags = 0;
+#endif
+
 // Uses a pipe instead of EVFILT_USER, because the waker may outlive the kqueue.
 class pipe_waker final : public waker {
 public:
@@ -186,9 +192,9 @@ public:
             fcntl(end, F_SETFD, FD_CLOEXEC);
         }
     }
-    ~pipe_waker() override {
-        close(ends_[0]);
-        close(ends_[1]);
+    ~pipe_waker() override { close_ends(); }
+    void close_ends() const noexcept {
+        for (int end : ends_) close(end);
     }
     void wake() noexcept override { [[maybe_unused]] const auto written = write(ends_[1], "", 1); }
     void drain() const noexcept {
@@ -240,7 +246,7 @@ poller::~poller() { close(native_->queue); }
 // A forked child does not inherit the kqueue, whose number may already belong to another descriptor.
 void poller::abandon_after_fork() noexcept {
     close_entries();
-    close(native_->wake->fd());
+    native_->wake->close_ends();
 }
 
 int poller::fileno() const noexcept { return native_->queue; }
@@ -253,7 +259,7 @@ void poller::arm(nanos at) noexcept {
         const nanos remaining = at - monotonic_now();
         const std::intptr_t milliseconds =
             remaining > 0 ? static_cast<std::intptr_t>((remaining + millisecond - 1) / millisecond) : 0;
-        EV_SET(&event, 1, EVFILT_TIMER, EV_ADD | EV_ONESHOT, 0, milliseconds, to_udata(timer_token));
+        EV_SET(&event, 1, EVFILT_TIMER, EV_ADD | EV_ONESHOT, timer_flags, milliseconds, to_udata(timer_token));
     }
     kevent(native_->queue, &event, 1, nullptr, 0, nullptr);
 }

@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -54,6 +55,20 @@ public:
 bool is_readable(int fd) {
     pollfd descriptor{fd, POLLIN, 0};
     return poll(&descriptor, 1, 0) == 1;
+}
+
+int count_open_files() {
+    int count = 0;
+    for (int fd = 0; fd < 1024; ++fd) count += fcntl(fd, F_GETFD) >= 0 ? 1 : 0;
+    return count;
+}
+
+// macOS allows only 256 by default.
+void allow_open_files(rlim_t count) {
+    rlimit limit{};
+    ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    limit.rlim_cur = std::max(limit.rlim_cur, count);
+    ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &limit), 0);
 }
 
 TEST(poller, events_distinguish_readable_and_writable) {
@@ -203,6 +218,7 @@ TEST(poller, exact_wait_collects_events) {
 }
 
 TEST(poller, number_of_events_is_not_limited) {
+    allow_open_files(512);
     poller poller;
     event_counter events;
     std::vector<std::unique_ptr<test_pipe>> pipes;
@@ -261,6 +277,21 @@ TEST(poller, poller_can_wait_for_other_pollers) {
     outer.wait(0);
     outer.dispatch();
     EXPECT_EQ(first_events.reads, 2);
+}
+
+TEST(poller, forked_child_closes_all_descriptors) {
+    const int without_poller = count_open_files();
+    poller inherited;
+    const pid_t child = fork();
+    ASSERT_GE(child, 0);
+    if (child == 0) {
+        inherited.abandon_after_fork();
+        _exit(count_open_files() - without_poller);
+    }
+    int status = -1;
+    ASSERT_EQ(waitpid(child, &status, 0), child);
+    ASSERT_TRUE(WIFEXITED(status));
+    EXPECT_EQ(WEXITSTATUS(status), 0) << "descriptors that stayed open";
 }
 
 // The inner poller closes its descriptor itself. A second close could hit a new descriptor with the same
