@@ -8,6 +8,7 @@ import inspect
 import itertools
 import os
 import re
+import resource
 import signal
 
 import pytest
@@ -40,6 +41,18 @@ _USERS_VARIABLES = re.compile(
 
 @pytest.hookimpl(tryfirst=True)  # before pytest-xdist starts its workers
 def pytest_sessionstart():
+    _remove_users_variables()
+    _allow_open_files(4096)  # macOS allows only 256 by default, but some tests have a hundred clients
+
+
+def _allow_open_files(wanted):
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        possible = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (possible, hard))
+
+
+def _remove_users_variables():
     """Remove the user's variables for terminals, proxies, Locust, PostgreSQL and redislock's clients."""
     for name in list(os.environ):
         if _USERS_VARIABLES.fullmatch(name) or name in (*programs.VARIABLES, *programs.SHORT_NAMES):

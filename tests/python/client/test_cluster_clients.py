@@ -108,6 +108,7 @@ def test_url_and_repr_hide_passwords(url, shown):
     assert "hunter2" not in str(vars(client))
 
 
+@pytest.mark.skipif(not redislock.build_info()["tls"], reason="this build of redislock lacks TLS")
 def test_reason_why_no_server_is_found(cluster):
     url = cluster.url.replace("redis", "rediss")
     with (
