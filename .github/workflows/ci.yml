@@ -5,16 +5,19 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 4 * * 1" # each Monday, because the job `tests` installs the newest packages
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   everything:
+    if: github.event_name != 'schedule' # its versions are fixed
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
