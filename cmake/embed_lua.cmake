@@ -44,4 +44,5 @@ endforeach()
 string(APPEND header "
 }  // namespace redislock::${LAYER}::scripts
 ")
-file(WRITE "${HEADER}" "${header}")
+# An unchanged header keeps its time, so that nothing is compiled again.
+file(CONFIGURE OUTPUT "${HEADER}" @ONLY CONTENT "@header@")

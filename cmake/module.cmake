@@ -24,11 +24,17 @@ pybind11_add_module(redislock_core MODULE NO_EXTRAS ${bindings})
 target_link_libraries(redislock_core PRIVATE
   redislock_load redislock_coordination redislock_locks redislock_memory redislock_probe redislock_recovery
   redislock_settings)
-# Isolated builds of pip install pybind11 in a new folder each time. With this link, the headers have the same
-# path in all builds; otherwise ccache would find no earlier result.
-file(MAKE_DIRECTORY "${PROJECT_BINARY_DIR}/include")
-file(CREATE_LINK "${pybind11_INCLUDE_DIR}/pybind11" "${PROJECT_BINARY_DIR}/include/pybind11" SYMBOLIC)
-target_include_directories(redislock_core SYSTEM BEFORE PRIVATE "${PROJECT_BINARY_DIR}/include")
+# Isolated builds of pip install pybind11 in a new folder each time. A copy of its headers keeps its path and its time
+# until their content changes, so the bindings are not compiled again.
+set(pybind11_copy "${CMAKE_CURRENT_BINARY_DIR}/include")
+redislock_escape_glob(in_pybind11 "${pybind11_INCLUDE_DIR}")
+file(GLOB_RECURSE headers RELATIVE "${pybind11_INCLUDE_DIR}" "${in_pybind11}/pybind11/*.h")
+foreach(header IN LISTS headers)
+  configure_file("${pybind11_INCLUDE_DIR}/${header}" "${pybind11_copy}/${header}" COPYONLY)
+endforeach()
+set_target_properties(pybind11::pybind11_headers PROPERTIES INTERFACE_INCLUDE_DIRECTORIES "${pybind11_copy}")
+# Makes the bindings compile again after an upgrade of Python, whose new headers can be older than the object files.
+target_compile_definitions(redislock_core PRIVATE REDISLOCK_PYTHON="${Python_VERSION}")
 # Compared to -O2, -O1 compiles these files 20 % faster, and a call on memory:// takes 1 % more instructions.
 target_compile_options(redislock_core PRIVATE $<$<CONFIG:Release>:-O1>)
 if(REDISLOCK_SANITIZE)
@@ -42,6 +48,18 @@ set_target_properties(redislock_core PROPERTIES OUTPUT_NAME _core
 if(NOT APPLE)
   # Hide the symbols of static libraries, because other modules may load other versions into the same process.
   target_link_options(redislock_core PRIVATE -Wl,--exclude-libs,ALL)
+endif()
+# libc++ can bring its own library for unwinding the stack, while greenlet and glibc use that of GCC. If the two get mixed,
+# Python crashes when a greenlet is killed. So link GCC's library first, if the system has it.
+include(CheckCXXSymbolExists)
+include(CheckLinkerFlag)
+check_cxx_symbol_exists(_LIBCPP_VERSION version REDISLOCK_HAS_LIBCXX)
+if(REDISLOCK_HAS_LIBCXX AND NOT APPLE)
+  set(gcc_unwinder -Wl,--push-state,--no-as-needed,-lgcc_s,--pop-state)
+  check_linker_flag(CXX ${gcc_unwinder} REDISLOCK_HAS_GCC_UNWINDER)
+  if(REDISLOCK_HAS_GCC_UNWINDER)
+    target_link_options(redislock_core PRIVATE ${gcc_unwinder})
+  endif()
 endif()
 install(TARGETS redislock_core LIBRARY DESTINATION redislock COMPONENT redislock)
 

@@ -32,7 +32,7 @@ def symbols(file, option):
 
 
 def defined_by(library):
-    found = symbols(BUILDS / f"bundled/redislock/libredislock_{library}.a", "--defined-only")
+    found = symbols(BUILDS / f"bundled/redislock/src/libredislock_{library}.a", "--defined-only")
     assert len(found) > 100
     return {each for each in found if not each.startswith("DW.ref.")}  # the compiler's, for exceptions
 
