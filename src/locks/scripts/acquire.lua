@@ -25,7 +25,7 @@ if kind == 'm' and #KEYS == 7 then  -- fast path for one mutex, without the defi
       redis.call('SET', KEYS[5], fence)
       redis.call('SET', KEYS[1], token)
     else
-      redis.call('SET', KEYS[5], fence, 'PX', string.format('%.0f', math.max(lease, fence_lifetime)))
+      redis.call('SET', KEYS[5], fence, 'PX', string.format('%.0f', lease + fence_after_lease))
       redis.call('SET', KEYS[1], token, 'PX', ARGV[2])
     end
     return 'held ' .. fence

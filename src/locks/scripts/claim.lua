@@ -18,7 +18,7 @@ if kind == 'm' and #KEYS == 7 and final_token == '' then  -- fast path, without 
       redis.call('PERSIST', KEYS[5])
     else
       redis.call('PEXPIRE', KEYS[1], lease)
-      if lease > fence_lifetime then redis.call('PEXPIRE', KEYS[5], lease) end
+      redis.call('PEXPIRE', KEYS[5], lease + fence_after_lease)
     end
     if redis.call('ZREM', KEYS[2], token) == 1 then
       local detects = string.match(redis.call('HGET', KEYS[3], token) or '', '^m %d+ %d+ %d (%d) ')

@@ -77,11 +77,12 @@ end
 
 -- The last fencing token plus one, or the server's time if that is larger. So the tokens keep growing after the
 -- key was lost, and after a failover, unless the clocks of the servers differ by more than the failover took.
-local function next_fence(lock, lease)
+local function next_fence(lock, kind, lease)
   local last = tonumber(redis.call('GET', lock.fence) or 0) or 0
   local fence = integer(math.max(last + 1, now_us))
+  local lifetime = kind == 'm' and lease + fence_after_lease or math.max(lease, fence_lifetime)
   if lease == 0 then redis.call('SET', lock.fence, fence)
-  else redis.call('SET', lock.fence, fence, 'PX', integer(math.max(lease, fence_lifetime))) end
+  else redis.call('SET', lock.fence, fence, 'PX', integer(lifetime)) end
   return fence
 end
 
@@ -105,7 +106,7 @@ local function set_lease(lock, kind, token, lease)
       redis.call('PERSIST', lock.fence)
     else
       redis.call('PEXPIRE', lock.name, lease)
-      if lease > fence_lifetime then redis.call('PEXPIRE', lock.fence, lease) end
+      redis.call('PEXPIRE', lock.fence, lease + fence_after_lease)
     end
   else
     redis.call('ZREM', lock.name, '')  -- removes nothing; after a write like this, a full server allows ZADD
@@ -116,7 +117,7 @@ end
 
 -- Acquires a free lock and returns its fencing token.
 local function take(lock, kind, token, lease)
-  local fence = next_fence(lock, lease)
+  local fence = next_fence(lock, kind, lease)
   if kind == 'm' then
     if lease == 0 then redis.call('SET', lock.name, token)
     else redis.call('SET', lock.name, token, 'PX', integer(lease)) end
@@ -143,6 +144,7 @@ end
 local function remove_holder(lock, kind, token)
   if kind == 'm' then
     redis.call('DEL', lock.name)
+    redis.call('PEXPIRE', lock.fence, fence_after_lease)
   else
     redis.call('ZREM', lock.name, token)
     redis.call('HDEL', lock.holders, token)
@@ -151,8 +153,8 @@ local function remove_holder(lock, kind, token)
       -- No holder without a lease is left, so the keys may expire again.
       for _, key in ipairs({lock.name, lock.holders}) do redis.call('PEXPIRE', key, integer(last_end - now)) end
     end
+    if redis.call('PTTL', lock.fence) == -1 then redis.call('PEXPIRE', lock.fence, fence_lifetime) end
   end
-  if redis.call('PTTL', lock.fence) == -1 then redis.call('PEXPIRE', lock.fence, fence_lifetime) end
 end
 
 -- ---- waiters

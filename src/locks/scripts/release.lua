@@ -3,7 +3,7 @@
 -- KEYS  the seven keys of each lock (queue.lua)
 -- ARGV  1 token, 2 kind, 3 for a mutex whose token other callers may use, too: its fencing token, else '',
 --       4 prefix of the waits (owner.lua), 5 for a semaphore or read-write lock: how long (ms) its last fencing token is
---       stored once it has no holder, or 0 for `fence_after_release`
+--       stored once it has no holder, or 0 for `fence_after_lease`
 -- reply 1 if this token held all of them, else 0
 --
 -- The first write is one that Redis allows even if it is out of memory. Then it allows those after it, too.
@@ -18,7 +18,7 @@ if kind == 'm' and #KEYS == 7 then
   local first = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
   if not first then
     if not held then return 0 end
-    redis.call('PEXPIRE', KEYS[5], fence_after_release)
+    redis.call('PEXPIRE', KEYS[5], fence_after_lease)
     return redis.call('DEL', KEYS[1])
   end
   if held and not redis.call('ZSCORE', KEYS[2], token) then
@@ -31,7 +31,7 @@ if kind == 'm' and #KEYS == 7 then
       local last = tonumber(redis.call('GET', KEYS[5]) or 0) or 0
       local fence = string.format('%.0f', math.max(last + 1, time[1] * 1000000 + time[2]))
       redis.call('DEL', KEYS[1])
-      redis.call('SET', KEYS[5], fence, 'PX', fence_lifetime)
+      redis.call('SET', KEYS[5], fence, 'PX', handed_lease + fence_after_lease)
       redis.call('SET', KEYS[1], first, 'PX', handed_lease)
       redis.call('HSET', KEYS[3], first, 'm ' .. limit .. ' ' .. id .. ' 1 ' .. detects .. ' ' .. channel .. ' ')
       redis.pcall('PUBLISH', channel, id .. ' handed')
@@ -43,7 +43,7 @@ local waits_prefix = ARGV[4]
 -- include scripts/owner
 -- include scripts/queue
 
-local keep_fence = ARGV[5] == '0' and fence_after_release or math.min(ARGV[5], fence_lifetime)
+local keep_fence = ARGV[5] == '0' and fence_after_lease or math.min(ARGV[5], fence_lifetime)
 local released = 1
 for first = 1, #KEYS, keys_per_lock do
   local lock = keys_at(first)

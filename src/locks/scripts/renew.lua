@@ -11,10 +11,9 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 -- A mutex is a string that contains the holder's token, and expires with the lease.
 local function renew_mutex(name, fence_key, token, lease)
   if redis.pcall('GET', name) ~= token then return 0 end
-  if redis.call('PTTL', name) < tonumber(lease) then redis.call('PEXPIRE', name, lease) end
-  -- Listings find the mutex by its last fencing token, which must not expire while the mutex is held for days.
-  local lifetime = math.max(lease, fence_lifetime)
-  if redis.call('PTTL', fence_key) < lifetime / 2 then redis.call('PEXPIRE', fence_key, lifetime) end
+  local left = redis.call('PTTL', name)
+  if left < tonumber(lease) then redis.call('PEXPIRE', name, lease) end
+  redis.call('PEXPIRE', fence_key, math.max(left, lease) + fence_after_lease)
   return 1
 end
 

@@ -4,7 +4,7 @@ test_lock_scripts.py explains the terms.
 """
 
 import pytest
-from shared.locks.lock_scripts import LEASE, SLOWER, A, B, C, side_key
+from shared.locks.lock_scripts import CHANNEL, LEASE, SLOWER, A, B, C, side_key
 
 # ---- Expired leases and fencing tokens
 
@@ -106,6 +106,61 @@ def test_fence_expires_a_minute_after_the_last_release(scripts, bytes_client, na
     assert expires_soon()
     scripts.acquire(names[0], A, kind, limit=2, lease=lease)
     assert not expires_soon()
+
+
+def time_after_the_lease(client, name):
+    """Return by how many seconds the fencing token of a mutex outlives its lease; None if neither expires."""
+    lease, fence = client.pipeline().pttl(name).pttl(side_key(name, b"fence")).execute()
+    return None if lease == fence == -1 else (fence - lease) / 1000
+
+
+A_MINUTE = pytest.approx(60, abs=5)
+HOUR = 3_600_000
+
+
+@pytest.mark.parametrize("count", [1, 2], ids=["mutex", "multi_lock"])
+@pytest.mark.parametrize("lease", [LEASE, 100 * HOUR, 0])
+def test_fence_of_a_mutex_expires_a_minute_after_its_lease(scripts, bytes_client, names, count, lease):
+    def check(expected):
+        assert [time_after_the_lease(bytes_client, each) for each in locks] == [expected] * count
+
+    locks, with_lease = sorted(names[:count]), A_MINUTE if lease else None
+    for _ in ("acquired", "repeated"):
+        scripts.acquire(locks, A, lease=lease)
+        check(with_lease)
+    scripts.acquire(locks, B, waiter=1)
+    scripts.release(locks, A)
+    assert scripts.holders(locks[0]) == {B}  # handed over
+    check(A_MINUTE)
+    assert scripts.run("claim", locks, B, lease, "m", CHANNEL, "", "").startswith(b"held")
+    check(with_lease)
+
+
+def test_fence_of_a_mutex_follows_a_claim_that_replaces_the_token(scripts, bytes_client, names):
+    scripts.acquire(names[0], A)
+    assert scripts.run("claim", names[:1], A, HOUR, "m", CHANNEL, b"chosen", "").startswith(b"held")
+    assert time_after_the_lease(bytes_client, names[0]) == A_MINUTE
+
+
+@pytest.mark.parametrize("lease", [1000, HOUR], ids=["shorter", "longer"])
+def test_fence_of_a_mutex_follows_a_renewal(scripts, bytes_client, names, lease):
+    scripts.acquire(names[0], A)
+    assert scripts.renew((names[0], "m", A), lease=lease) == [1]
+    assert time_after_the_lease(bytes_client, names[0]) == A_MINUTE
+
+
+@pytest.mark.parametrize("adding", [0, 1])
+@pytest.mark.parametrize("lease", [LEASE, 100 * HOUR, 0])
+def test_fence_of_a_mutex_follows_an_extension(scripts, bytes_client, names, lease, adding):
+    scripts.acquire(names[0], A, lease=lease)
+    assert scripts.extend(names[0], A, lease=HOUR, adding=adding) == 1
+    assert time_after_the_lease(bytes_client, names[0]) == A_MINUTE
+
+
+@pytest.mark.parametrize("kind", "prw")
+def test_fence_of_other_kinds_outlives_their_lease_by_far(scripts, bytes_client, names, kind):
+    scripts.acquire(names[0], A, kind)
+    assert bytes_client.pttl(side_key(names[0], b"fence")) > 23 * HOUR
 
 
 @pytest.mark.parametrize(("ttl", "kept"), [(None, 86_400), (3600, 3600)])

@@ -17,7 +17,7 @@ from redislock import _core
 
 _numbers = itertools.count(1)
 
-DAY = 86_400_000  # milliseconds; the key of the fencing token lives at least this long, until a release
+MINUTE = 60_000  # milliseconds; the key of the fencing token outlives the lease by this time
 
 
 @pytest.fixture
@@ -69,10 +69,10 @@ def test_held_lock_has_a_key_and_leaves_its_fencing_token(client, execute, optio
     assert execute("GET", "{x}:redislock:fence") == str(lock.fence).encode()
     assert execute("GET", "x") == lock.local.token
     token = ("string", pytest.approx(lease, abs=2000) if lease else -1)
-    fence = ("string", pytest.approx(max(lease, DAY), abs=2000) if lease else -1)
+    fence = ("string", pytest.approx(lease + MINUTE, abs=2000) if lease else -1)
     assert stored_keys(execute) == {b"x": token, b"{x}:redislock:fence": fence}
     lock.release()
-    expiry = pytest.approx(60_000, abs=2000)
+    expiry = pytest.approx(MINUTE, abs=2000)
     assert stored_keys(execute) == {b"{x}:redislock:fence": ("string", expiry)}
 
 

@@ -207,10 +207,12 @@ class LockScripts:
         )
         return reply
 
-    def extend(self, name: bytes, token: bytes, kind: str = "m") -> int:
-        """Replace the remaining lease."""
+    def extend(
+        self, name: bytes, token: bytes, kind: str = "m", *, lease: int = LEASE, adding: int = 0
+    ) -> int:
+        """Replace the remaining lease, or add to it."""
         second_key = side_key(name, b"fence" if kind == "m" else b"holders")
-        reply: int = self._scripts["extend"](keys=[name, second_key], args=[token, kind, LEASE, 0])
+        reply: int = self._scripts["extend"](keys=[name, second_key], args=[token, kind, lease, adding])
         return reply
 
     # ---- Inspecting locks and changing stored times
