@@ -25,7 +25,12 @@ if TYPE_CHECKING:
 
 # Attributes of redis-py's lock to which an assignment would have no effect.
 _FIXED = ("name", "redis", "thread_local")
-_SCRIPTS = ("lua_extend", "lua_reacquire", "lua_release")
+# The attributes with redis-py's scripts and with their sources, each with the method that runs the script.
+_SCRIPTS = {
+    attribute: f"do_{action}"
+    for action in ("extend", "reacquire", "release")
+    for attribute in (f"lua_{action}", f"LUA_{action.upper()}_SCRIPT")
+}
 
 
 class Local:
@@ -252,10 +257,9 @@ class BaseDropIn(NotPicklable):
 
 def _refuse_script(attribute: str, script: object) -> None:
     if script is not None:
-        method = attribute.replace("lua_", "do_")
         raise AttributeError(
             f"{attribute} cannot be replaced, because redislock runs its own scripts: "
-            f"override {method} in a subclass, or use redis-py's lock"
+            f"override {_SCRIPTS[attribute]} in a subclass, or use redis-py's lock"
         )
 
 

@@ -148,7 +148,17 @@ async def test_do_acquire_and_do_extend_can_be_overridden_for_asyncio(server, na
 
 @pytest.mark.parametrize("lock_class", [redislock.Lock, redislock.asyncio.Lock])
 @pytest.mark.parametrize(
-    "attribute", ["name", "redis", "thread_local", "local", "lua_extend", "lua_reacquire", "lua_release"]
+    "attribute",
+    [
+        "name",
+        "redis",
+        "thread_local",
+        "local",
+        "lua_extend",
+        "lua_reacquire",
+        "lua_release",
+        "LUA_EXTEND_SCRIPT",
+    ],
 )
 def test_assignment_that_would_have_no_effect_raises(lock_class, attribute, name):
     lock = lock_class("memory://", name)
@@ -162,6 +172,16 @@ def test_script_of_a_subclass_is_refused(raw, name):
 
     with pytest.raises(AttributeError, match="override do_extend"):
         WithScript(raw, name)
+
+
+@pytest.mark.parametrize("lock_class", [redislock.Lock, redislock.asyncio.Lock])
+@pytest.mark.parametrize("action", ["extend", "reacquire", "release"])
+def test_source_of_a_script_in_a_subclass_is_refused(lock_class, action, name):
+    attribute = f"LUA_{action.upper()}_SCRIPT"
+    assert hasattr(redis.lock.Lock, attribute)
+    with_script = type("WithScript", (lock_class,), {attribute: "return 1"})
+    with pytest.raises(AttributeError, match=f"{attribute} .* override do_{action} "):
+        with_script("memory://", name)
 
 
 def test_assignment_to_raise_on_release_error_takes_effect(raw, name):
