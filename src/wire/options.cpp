@@ -19,8 +19,8 @@ result<nanos> parse_seconds(std::string_view name, std::string_view text) {
     in >> std::noskipws >> value;
     if (in.fail() || in.peek() != std::istringstream::traits_type::eof() || !std::isfinite(value) ||
         value <= 0 || value > 1e6) {
-        return configuration_error(std::string(name) +
-                                   " must be a number of seconds greater than 0, e.g. 2.5");
+        return configuration_error(
+            std::string(name) + " must be a number of seconds greater than 0 and at most 1000000, e.g. 2.5");
     }
     return static_cast<nanos>(value * static_cast<double>(second));
 }

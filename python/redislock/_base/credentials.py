@@ -9,13 +9,12 @@ from __future__ import annotations
 import functools
 import inspect
 import os
-import threading
 import weakref
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from redislock import _core
-from redislock._base.durations import to_seconds
+from redislock._base.arguments import check_seconds
 from redislock._base.errors import ConfigurationError
 from redislock._base.log import logger
 from redislock._base.waiters import find_unpatched
@@ -77,9 +76,7 @@ _lock: Any = find_unpatched("allocate_lock")()
 
 def thread_for(given: Any, interval: Any) -> CredentialsThread | None:
     """Return the thread for these two options; None without `credentials`."""
-    seconds = to_seconds("credentials_interval", interval)
-    if seconds is not None and not 0 < seconds <= threading.TIMEOUT_MAX:
-        raise ValueError("credentials_interval must be a number of seconds greater than 0")
+    seconds = None if interval is None else check_seconds("credentials_interval", interval)
     if given is None:
         if seconds is not None:
             raise ConfigurationError("credentials_interval needs the option credentials")

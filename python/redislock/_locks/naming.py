@@ -17,7 +17,7 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxy
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redislock import _core
-from redislock._base.durations import to_seconds
+from redislock._base.arguments import check_seconds
 from redislock._base.log import logger
 from redislock._base.text import enum_value
 
@@ -290,10 +290,7 @@ def check_retries(retries: object) -> None:
 def check_attempts(retries: int, retry_delay: Seconds) -> float:
     """Check the arguments `retries` and `retry_delay`, and return the delay in seconds."""
     check_retries(retries)
-    seconds = to_seconds("retry_delay", retry_delay)
-    if not 0 <= seconds < float("inf"):
-        raise ValueError("retry_delay must be a number of seconds")
-    return seconds
+    return check_seconds("retry_delay", retry_delay, may_be_zero=True)
 
 
 def random_delay(retry_delay: float) -> float:

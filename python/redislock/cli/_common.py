@@ -59,7 +59,9 @@ def seconds(*, positive: bool = False) -> Callable[[object], float]:
         if re.fullmatch(r"[0-9]{1,6}|[0-9]{0,6}\.[0-9]{1,9}", text) and float(text) >= positive * 1e-9:
             return float(text)
         least = "greater than 0" if positive else "of at least 0"
-        raise typer.BadParameter(f"must be a number of seconds {least}, e.g. 2.5, not {text!r}")
+        raise typer.BadParameter(
+            f"must be a number of seconds {least} and less than 1,000,000, e.g. 2.5, not {text!r}"
+        )
 
     return parse
 

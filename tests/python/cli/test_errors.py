@@ -193,6 +193,7 @@ USAGE_ERRORS = [
     ("bank --plan /nowhere", "/nowhere: No such file"),
     ("bank --plan /", "Is a directory"),
     ("bank --timeout 0", "--timeout", "greater than 0"),
+    ("bank --timeout 2592000", "--timeout", "less than 1,000,000"),
     ("bank --url http://x", "the scheme must be"),
     ("bank --url redis+sentinels://h", "redis+cluster"),
     # flash-sale

@@ -60,3 +60,24 @@ def test_wait_of_an_order_overrides_lock_wait_of_the_client(user):
         with client.lock(client.keys(stock)["lock"]):
             result = stock.order(1, "o", strategy="lock", wait=0)
         assert result.status == "lock_busy"
+
+
+def create_client(**options):
+    return redislock.Client("memory://", **options)
+
+
+@pytest.mark.parametrize(
+    ("call", "limit"),
+    [
+        (lambda: create_client(timeout=30 * 86_400), "at most 1000000"),
+        (lambda: create_client(connect_timeout=30 * 86_400), "at most 1000000"),
+        (lambda: redislock.Client("memory://?acks_timeout=2592000"), "at most 1000000"),
+        (lambda: create_client(timeout=0), "greater than 0"),
+        (lambda: create_client(credentials=dict, credentials_interval=1e20), "100 million"),
+        (lambda: create_client().lock("x", lease=1e9).acquire(), "100 million"),
+        (lambda: create_client().try_lock("x", retry_delay=-1), "from 0"),
+    ],
+)
+def test_error_names_the_limit_that_was_exceeded(call, limit):
+    with pytest.raises(ValueError, match=limit):
+        call()
