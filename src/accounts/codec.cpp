@@ -70,8 +70,8 @@ constexpr std::array<refusal, 10> refusals{{
      "budget is a dict, but not that of the request; pass one budget, and what to charge or refund as "
      "amount; cancel always ends the whole request"},
     {"several_stocks", errc::invalid_argument,
-     "this order has several stocks, so amount must be a dict, e.g. {caps: 1}; omit it to refund everything, "
-     "which is the only refund if the order has also added to an account"},
+     "this order has several stocks, so amount must be a dict, e.g. {caps: 1}; omit it to confirm or refund "
+     "everything, which is the only refund if the order has also added to an account"},
     {"floor_for_order", errc::invalid_argument, no_floor_for_orders},
     {"different_sizes", errc::invalid_argument,
      "this request has added to an account, so amount must not be a dict, and may be a number only if all "

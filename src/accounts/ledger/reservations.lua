@@ -78,6 +78,17 @@ local function has_other_amounts(request)
   return named and named ~= requested and named ~= string.gsub(requested, '%-', '')
 end
 
+-- The option `same` means that the caller has given one number for all budgets. In a call like `confirm(caps, id, 1)`, the
+-- caller probably means only one stock, so the script refuses.
+local function has_one_amount_for_several_stocks(request)
+  if not request.options.same then return false end
+  local stocks = 0
+  for _, account in ipairs(request.accounts) do
+    if account.kind == 'stock' then stocks = stocks + 1 end
+  end
+  return stocks > 1
+end
+
 -- If the `reserve` of an order has undone itself, the record keeps its token, and the id can be used again. `cancel` and
 -- `confirm` end this, because their caller may now return the buyer's card payment.
 local function forbid_reuse(request)

@@ -28,6 +28,7 @@ local function check_record(request)
   if refusal then return refusal end
   if has_other_amounts(request) then return {status = 'other_amounts'} end
   if request.options.floor and request.has_stock then return {status = 'floor_for_order'} end
+  if has_one_amount_for_several_stocks(request) then return {status = 'several_stocks'} end
   refusal = set_charges(request)
   if refusal then return refusal end
   local is_repeated = is_charged(record.state) and record.charges == request.charges

@@ -49,14 +49,6 @@ local function set_refunds(request, state)
   if state == 'refunded' then return {status = 'insufficient', state = state, refused_by = 1} end
 end
 
-local function count_stocks(request)
-  local count = 0
-  for _, account in ipairs(request.accounts) do
-    if account.kind == 'stock' then count = count + 1 end
-  end
-  return count
-end
-
 local function check_record(request)
   local refusal = require_record(request)
   if refusal then return refusal end
@@ -68,7 +60,7 @@ local function check_record(request)
     if account.paid < 0 then request.is_reversal, account.floor = true, tonumber(request.options.floor or 0) end
   end
   if has_other_amounts(request) then return {status = 'other_amounts'} end
-  if request.options.same and count_stocks(request) > 1 then return {status = 'several_stocks'} end
+  if has_one_amount_for_several_stocks(request) then return {status = 'several_stocks'} end
   local is_dict = request.budgets[1].amount and not request.options.same
   if is_dict and request.is_reversal then return {status = 'different_sizes'} end
   return answer_repetition(request) or set_refunds(request, state)

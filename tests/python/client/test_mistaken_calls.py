@@ -81,6 +81,21 @@ def test_refund_of_one_item_does_not_restock_the_others(shop, mugs, caps, method
     assert shop.refund(caps, "order").balances == {caps: 10, mugs: 10}
 
 
+@pytest.mark.parametrize("number", [0, 1, 2])
+def test_confirmation_of_one_item_does_not_restock_the_others(shop, mugs, caps, number):
+    assert shop.reserve({caps: 2, mugs: 2}, "order", hold=600)
+    for budget in (caps, {caps: 2, mugs: 2}):
+        with pytest.raises(ValueError, match=r"several stocks.*amount must be a dict"):
+            shop.confirm(budget, "order", number)
+    assert (caps.level(), mugs.level(), shop.outcome(caps, "order").state) == (8, 8, "reserved")
+    assert shop.confirm(caps, "order", {caps: 1}).balances == {caps: 9, mugs: 8}
+
+
+def test_number_confirms_an_order_with_one_stock_and_its_limit(shop, mugs):
+    assert mugs.reserve(2, "order", user="ann", limit=2)
+    assert shop.confirm(mugs, "order", 1).balance == 9
+
+
 def test_limit_of_a_buyer_is_no_second_stock(shop, mugs):
     assert mugs.order(2, "order", user="ann", limit=2)
     assert shop.refund(mugs, "order", 1, idempotency_key="return").balance == 9

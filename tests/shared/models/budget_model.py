@@ -222,6 +222,8 @@ class BudgetModel(BalanceModel):
             raise ValueError("the dict is not that of reserve")
         if floor is not None and request.is_order:
             raise ValueError("floor is not for orders")
+        if isinstance(amount, int) and list(map(kind_of, request.amounts)).count("stock") > 1:
+            raise ValueError("several stocks need a dict")
         if isinstance(amount, int) and len(set(request.amounts.values())) > 1:
             raise ValueError("the reserved amounts differ")
         if request.is_order and any(prices[each] > asked for each, asked in request.amounts.items()):
