@@ -8,6 +8,9 @@ import pytest
 import redis
 from shared.timing.clocks import needs_shims
 
+import redislock
+from redislock._client import generated_client
+
 pytestmark = needs_shims
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -29,6 +32,29 @@ def test_quota_is_available_again_when_the_servers_next_period_begins(
     assert [bool(quota.acquire()) for quota in quotas] == [True, True]
     assert [quota.peek().reset_at.strftime("%m-%d") for quota in quotas] == ["04-02", "05-01"]
     assert [bool(quota.acquire()) for quota in quotas] == [False, False]
+
+
+@pytest.mark.parametrize("method", ["move", "reserve"])
+def test_request_for_another_period_gets_only_the_rest_of_the_timeout(
+    set_clock, server_with_clock, connect, user, monkeypatch, method
+):
+    client = connect(server_with_clock.url)
+    quota = client.quota(user, 10, per="day")
+    set_clock(10 * 86_400)
+    update_quotas = generated_client.update_quotas
+
+    def update_slowly(*arguments):
+        time.sleep(0.2)
+        update_quotas(*arguments)
+
+    monkeypatch.setattr(generated_client, "update_quotas", update_slowly)
+    calls = {
+        "move": lambda: client.move({quota: -1}, idempotency_key="id", timeout=0.2),
+        "reserve": lambda: client.reserve(quota, 1, "id", timeout=0.2),
+    }
+    with pytest.raises((redislock.TimeoutError, redislock.OutcomeUnknownError)):
+        calls[method]()
+    assert quota.peek().used == 0
 
 
 def test_peek_does_not_create_the_key_of_a_period_that_is_over(set_clock, server_with_clock, connect, user):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime, timedelta
 from typing import Final, TypeAlias, overload
 
+from redislock._base.errors import TimeoutError  # noqa: A004
 from redislock._base.limits import is_integer
 
 Seconds: TypeAlias = float | timedelta
@@ -37,6 +39,19 @@ def to_seconds(name: str, value: object) -> float | None:
     if not is_integer(value):
         raise TypeError(f"{name} must be a number of seconds or a timedelta, not {type(value).__name__}")
     return float(value)
+
+
+def deadline_of(timeout: Seconds | None, default: float) -> float:
+    """Return the time of `time.monotonic` at which a call that begins now must end."""
+    return time.monotonic() + (default if timeout is None else to_seconds("timeout", timeout))
+
+
+def seconds_until(deadline: float) -> float:
+    """Return the time that is left until a deadline of `time.monotonic`."""
+    left = deadline - time.monotonic()
+    if left <= 0:
+        raise TimeoutError("the timeout expired before the change was sent; nothing was changed")
+    return left
 
 
 def to_milliseconds(expires_at: datetime | None, name: str = "expires_at") -> int:

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import inspect
-import time
 from typing import Any, NamedTuple
-
-from redislock._base.errors import TimeoutError  # noqa: A004
 
 
 class Account(NamedTuple):
@@ -47,14 +44,6 @@ def check_rule(rule: Any, strategy: str, *, awaits: bool) -> None:
             raise TypeError("rule must not be a coroutine function; use redislock.asyncio.Client")
         if strategy == "watch":
             raise TypeError('rule is a coroutine function, which needs strategy="lock"')
-
-
-def seconds_until(deadline: float) -> float:
-    """Return the time that is left until a deadline of `time.monotonic`."""
-    left = deadline - time.monotonic()
-    if left <= 0:
-        raise TimeoutError("the timeout expired before the change was sent; nothing was changed")
-    return left
 
 
 def check_supports_acks(strategy: str, acks: object) -> None:

@@ -17,7 +17,13 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, overload
 
 from redislock import _core
 from redislock._base.confirmations import Confirmation
-from redislock._base.durations import DEFAULT_HOLD, from_milliseconds, to_milliseconds, to_seconds
+from redislock._base.durations import (
+    DEFAULT_HOLD,
+    deadline_of,
+    from_milliseconds,
+    seconds_until,
+    to_milliseconds,
+)
 from redislock._base.errors import ARGUMENT_ERRORS, ClosedError, Error, OutcomeUnknownError, ServerError
 from redislock._base.options import list_options
 from redislock._base.result import Result, transfer_changes
@@ -29,7 +35,6 @@ from redislock._client.account_types import (
     OpenReservations,
     check_rule,
     check_supports_acks,
-    seconds_until,
 )
 from redislock._client.base import BaseClient
 from redislock._client.budgets import check_payers, names_of_request, read_result, update_quotas
@@ -562,10 +567,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             "memo": memo,
         }
         core.check_change(user, idempotency_key, timeout, overrides)
-        total = self._options.timeout if timeout is None else to_seconds("timeout", timeout)
         retries = core.max_retries if max_retries is None else operator.index(max_retries)
         started = time.monotonic()
-        deadline, attempts = started + total, 0
+        deadline, attempts = deadline_of(timeout, self._options.timeout), 0
 
         def finish(result: Result) -> Result:
             return result._replace(attempts=max(1, attempts), elapsed=time.monotonic() - started)
@@ -761,10 +765,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Reservation:
         token = os.urandom(8).hex()
         core = self._accounts
-        make = functools.partial(
-            core.reserve, budget, amount, reservation_id, hold, token, timeout, overrides
-        )
-        operation = make()  # checks the arguments
+
+        def make(timeout: Seconds | None) -> tuple[_core.Operation, list[Any]]:
+            return core.reserve(budget, amount, reservation_id, hold, token, timeout, overrides)
+
+        first = make(timeout)  # checks the arguments
         check_payers(list(budget) if isinstance(budget, dict) else [budget])
 
         def undo(timeout: float | None = None) -> _core.Operation:
@@ -773,23 +778,24 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         def finish(result: Result) -> Reservation:
             return Reservation(self, budget, reservation_id, result, undo=undo, acks=acks)
 
-        call = functools.partial(self._run_request, make, acks, operation)
+        call = functools.partial(self._run_request, first, make, acks, timeout)
         return run_reserve(self, call, undo, finish)
 
     def _run_request(
         self,
-        make: Callable[[], tuple[_core.Operation, list[Any]]],
-        acks: Acks | None = None,
-        first: tuple[_core.Operation, list[Any]] | None = None,
+        first: tuple[_core.Operation, list[Any]],
+        make: Callable[[float], tuple[_core.Operation, list[Any]]],
+        acks: Acks | None,
+        timeout: Seconds | None,
     ) -> Result:
-        """Run a request. If a quota has another period now, repeat it with this period."""
+        """Run a request. If a quota has another period now, `make` it again with the time that is left."""
+        deadline = deadline_of(timeout, self._options.timeout)
         for attempt in range(_ATTEMPTS):
-            operation, budgets = first or make()
+            operation, budgets = make(seconds_until(deadline)) if attempt else first
             reply = self._run(operation.continuing() if attempt else operation, acks)
             if not reply.has_other_period:
                 return read_result(reply, budgets)
             update_quotas(budgets, reply.server_ms)
-            first = None
         raise ServerError("the server's clock keeps changing to another period; nothing was changed")
 
     def move(
@@ -838,8 +844,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
         check_payers(list(changes))
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
-        make = functools.partial(self._accounts.move, changes, idempotency_key, timeout, overrides)
-        return self._run_request(make, acks)
+
+        def make(timeout: Seconds | None) -> tuple[_core.Operation, list[Any]]:
+            return self._accounts.move(changes, idempotency_key, timeout, overrides)
+
+        return self._run_request(make(timeout), make, acks, timeout)
 
     def transfer(
         self,
@@ -911,9 +920,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             budget: one of the request's budgets, or the dict that was given to `reserve`.
             reservation_id: the id that was given to `reserve`.
             amount: what to charge; it can be 0, or more than was reserved. Default: the reserved amount. If
-                the budgets have different units, a dict: ``{tokens: 900}``. Budgets that it does not name are
-                charged what was reserved, except that the amount of a stock also applies to the buyer's
-                limit.
+                the budgets have different units, or an order has several stocks, a dict: ``{tokens: 900}``.
+                Budgets that it does not name are charged what was reserved, except that the amount of a stock
+                also applies to the buyer's limit.
             floor: down to which balance accounts outside tuples pay what is not reserved, e.g. -1_000 to
                 record a debt for work that is done. Not for orders. A repetition may have another one.
                 Default: the `floor` of `reserve`.
@@ -970,7 +979,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             names=names_of_request(budget, reservation_id),
             description=f"{reservation_id!r} (budget {payer!r}, amount {charge})",
             make_operation=make_operation,
-            deadline=time.monotonic() + (to_seconds("timeout", timeout) or self._options.timeout),
+            deadline=deadline_of(timeout, self._options.timeout),
         )
         self._confirmations.add(confirmation)
         if is_closed:

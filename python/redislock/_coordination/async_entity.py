@@ -10,6 +10,7 @@ from __future__ import annotations
 import inspect  # asyncio only
 from typing import TYPE_CHECKING, Any
 
+from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import ConcurrencyError
 from redislock._coordination.entity_base import (
     ANYTHING,
@@ -112,7 +113,8 @@ class Entity(BaseEntity[T]):
                 it should have no side effects. If it raises, nothing is changed.
                 It may be a coroutine function.
             retries: how many times `fn` may be called again, each after a short random delay.
-            timeout: total time of each request, in seconds.
+            timeout: total time of the call, in seconds, including that of `fn`. If it ends before the value
+                is sent, nothing changes, and the call raises `TimeoutError`.
 
         Returns:
             The new value and its etag.
@@ -123,13 +125,14 @@ class Entity(BaseEntity[T]):
             ConcurrencyError: other clients changed the entity during every attempt.
         """
         check_update(fn, retries)
+        deadline = deadline_of(timeout, self._default_timeout)
         value, etag = await self.get(timeout=timeout)
         for retry in range(1, retries + 2):
             returned: Any = fn(value)
             if inspect.isawaitable(returned):  # asyncio only
                 returned = await returned
             new: T = check_new_value(returned)
-            put = self._put_operation(new, etag, timeout).continuing()
+            put = self._put_operation(new, etag, seconds_until(deadline)).continuing()
             try:
                 return Versioned(new, self._check_write(await self._run(put)))
             except ConcurrencyError as conflict:

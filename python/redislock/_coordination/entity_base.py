@@ -77,6 +77,7 @@ class BaseEntity(OnlyCopyable, Generic[T]):
         self._core = client._coordination
         self._core.check(key, ttl=ttl)
         self._run = client._run
+        self._default_timeout = client._options.timeout
         self._key = key
         self._codec = codec
         self._ttl = to_seconds("ttl", ttl)

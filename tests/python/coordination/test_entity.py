@@ -206,6 +206,30 @@ def test_update_gives_up_after_its_retries(client, user):
     assert entity.get() == (4, etag)
 
 
+@pytest.mark.parametrize("in_call", [True, False], ids=["of the call", "of the client"])
+def test_timeout_of_an_update_includes_its_function(connect, user, in_call):
+    entity = connect(timeout=60 if in_call else 0.1).make("entity", user)
+
+    def slow(_):
+        time.sleep(0.11)
+        return "never written"
+
+    with pytest.raises(redislock.TimeoutError):
+        entity.update(slow, timeout=0.1 if in_call else None)
+    assert entity.get(timeout=60) == (None, None)
+
+
+def test_update_under_contention_ends_with_its_timeout(blocking_client, user):
+    entity = blocking_client.entity(user)
+
+    def conflict(_):
+        entity.put("of another client")
+        return "never written"
+
+    with pytest.raises((redislock.TimeoutError, redislock.OutcomeUnknownError)):
+        entity.update(conflict, retries=100, timeout=0.1)  # the pauses alone would take 1.5 s
+
+
 def test_invalid_updates(entity):
     entity.create([1])
     with pytest.raises(TypeError, match="fn must return"):
