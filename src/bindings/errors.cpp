@@ -44,7 +44,9 @@ py::object make_exception(const error& error) {
     const bool is_builtin = error.code == errc::cross_slot || error.code == errc::invalid_argument;
     const auto module = py::module_::import(is_builtin ? "builtins" : "redislock._base.errors");
     const py::object type = module.attr(exception_name(error.code));
-    return type(to_message(error.message));
+    py::object exception = type(to_message(error.message));
+    if (error.is_refused) exception.attr("_is_refused") = true;
+    return exception;
 }
 
 void raise(const error& error) {

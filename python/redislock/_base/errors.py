@@ -61,6 +61,7 @@ class TimeoutError(Error, builtins.TimeoutError):  # noqa: A001  # caught as red
     """The timeout expired before a change was sent. Nothing was applied."""
 
     _redis_name = "TimeoutError"
+    _is_refused = False  # whether the server refused connections when the time ended
 
 
 class OutcomeUnknownError(Error):
@@ -176,7 +177,7 @@ class LockError(Error, ValueError):
     _redis_name = "LockError"
 
     def __new__(cls, *args: object, **_: object) -> Self:
-        error: Self = super().__new__(_combine_with_redis_py(cls), *args)
+        error: Self = super().__new__(_combine_with_redis_py(cls, cls._redis_name), *args)
         error.lock_name = None
         return error
 
@@ -219,35 +220,38 @@ class DeadlockError(LockError):
 # Attributes that redis-py's classes add. They are not pickled: the program that unpickles may lack redis-py.
 _REDIS_PY_ATTRIBUTES = ("error_type", "status_code")
 
-_combined: dict[type[Error], type[Error]] = {}  # our class -> subclass of it and of redis-py's class
-_plain: dict[type[Error], type[Error]] = {}  # the reverse
+_combined: dict[tuple[type[Error], str], type[Error]] = {}  # our class and redis-py's -> their subclass
+_plain: dict[type[Error], type[Error]] = {}  # such a subclass -> our class
 
 
 def _own_attributes(error: Error) -> dict[str, Any]:
     return {name: value for name, value in vars(error).items() if name not in _REDIS_PY_ATTRIBUTES}
 
 
-def _combine_with_redis_py(cls: type[Error]) -> type[Any]:
-    """Return a subclass of `cls` and redis-py's corresponding class, or `cls` if redis-py is not loaded."""
-    if cls._redis_name is None:
+def _combine_with_redis_py(cls: type[Error], redis_name: str | None) -> type[Any]:
+    """Return a subclass of `cls` and redis-py's class with this name, or `cls` if redis-py is not loaded."""
+    if redis_name is None:
         return cls
-    known = _combined.get(cls)
+    known = _combined.get((cls, redis_name))
     if known is not None:
         return known
     exceptions = sys.modules.get("redis.exceptions")
-    redis_class = getattr(exceptions, cls._redis_name, None)  # also None while it is being imported
+    redis_class = getattr(exceptions, redis_name, None)  # also None while it is being imported
     if redis_class is None or issubclass(cls, redis_class):
         return cls
     names = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__doc__": cls.__doc__}
     combined: type[Error] = type(cls.__name__, (cls, redis_class), names)
-    _plain[combined] = cls
-    return _combined.setdefault(cls, combined)
+    _plain[combined] = _plain.get(cls, cls)
+    return _combined.setdefault((cls, redis_name), combined)
 
 
 def as_of_redis_py(error: Error) -> Error:
     """Return the error as an instance of both its own class and redis-py's corresponding class."""
-    combined = _combine_with_redis_py(type(error))
-    if combined is type(error):
+    cls = type(error)
+    combined = _combine_with_redis_py(cls, cls._redis_name)
+    if getattr(error, "_is_refused", False):  # see TimeoutError
+        combined = _combine_with_redis_py(combined, "ConnectionError")
+    if combined is cls:
         return error
     converted: Error = combined(*error.args)
     return converted.with_traceback(error.__traceback__)

@@ -32,6 +32,9 @@ class Lock(BaseDropIn):
 
     Changing `name`, `redis`, `thread_local`, `local` or a script such as `lua_extend` raises AttributeError.
 
+    If the server is down, a call waits for it until the client's timeout ends. With a client of redis-py, the
+    `TimeoutError` is then also a ``redis.ConnectionError``, unless the server was only silent.
+
     Args:
         redis: a redis-py client, whose connection settings are used, a `redislock.Client`, or a URL.
         name: the key at which the lock is stored. The `prefix` of a redislock client is ignored.
