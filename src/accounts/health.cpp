@@ -4,7 +4,7 @@
 #include <array>
 
 #include "accounts/operations.hpp"
-#include "engine/operations/masters.hpp"
+#include "engine/cluster/masters.hpp"
 
 namespace redislock::accounts {
 namespace {

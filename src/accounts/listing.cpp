@@ -1,10 +1,12 @@
 #include "accounts/listing.hpp"
 
+#include <algorithm>
+#include <functional>
 #include <string_view>
 #include <utility>
 
 #include "accounts/operations.hpp"
-#include "engine/operations/masters.hpp"
+#include "engine/cluster/masters.hpp"
 #include "types/amount.hpp"
 #include "wire/server_error.hpp"
 
@@ -25,19 +27,41 @@ std::optional<source> find_limit(const key_scheme& scheme, const account_keys& s
     return limit && limit->keys.balance == key ? std::optional(std::move(*limit)) : std::nullopt;
 }
 
+// The masters in an order that is the same in each event loop, and a text that changes if they change.
+struct scan_order {
+    std::vector<engine::backend*> masters;
+    std::string fingerprint;
+};
+
+engine::task<result<scan_order>> find_order(engine::context& ctx, bool is_first_step) {
+    auto finding = is_first_step ? engine::find_masters(ctx) : engine::known_masters(ctx);
+    auto masters = co_await std::move(finding);
+    if (!masters) co_return std::move(masters.error());
+    std::sort(masters->begin(), masters->end(), [](const engine::backend* one, const engine::backend* two) {
+        return one->name() < two->name();
+    });
+    std::string names;
+    for (const engine::backend* each : *masters) names.append(each->name()).append(" ");
+    co_return scan_order{std::move(*masters), std::to_string(std::hash<std::string>{}(names))};
+}
+
 }  // namespace
 
 engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string pattern,
                                          const std::string& cursor) {
-    auto masters = co_await engine::find_masters(ctx);
-    if (!masters) co_return std::move(masters.error());
-    std::string_view rest =
-        cursor.empty() ? "0 0" : std::string_view(cursor);  // number of the master, cursor
+    auto order = co_await find_order(ctx, cursor.empty());
+    std::string_view rest = cursor;  // fingerprint, number of the master, cursor of SCAN
+    // With other masters, the cursor would skip keys. So the scan begins again.
+    const bool begins_again = order && !cursor.empty() && take_until(' ', rest) != order->fingerprint;
+    if (begins_again) order = co_await find_order(ctx, true);
+    if (!order) co_return std::move(order.error());
+    if (cursor.empty() || begins_again) rest = "0 0";
+    const auto& masters = order->masters;
     const auto number = static_cast<std::size_t>(parse_canonical(take_until(' ', rest)).value_or(0));
     key_page page;
-    if (number >= masters->size()) co_return page;
+    if (number >= masters.size()) co_return page;
     auto replies = co_await ctx.send(
-        *(*masters)[number],
+        *masters[number],
         ctx.make_request(engine::resend::read, "SCAN", rest, "MATCH", pattern, "COUNT", keys_per_scan));
     if (!replies) co_return std::move(replies.error());
     const auto& reply = (*replies)[0];
@@ -46,8 +70,9 @@ engine::task<result<key_page>> scan_keys(engine::context& ctx, std::string patte
         co_return error{errc::protocol, "the reply to SCAN contains no cursor"};
     for (const auto& key : reply.items[1].items) page.names.push_back(key.text);
     const auto& next = reply.items[0].text;
-    if (next != "0") page.cursor = std::to_string(number) + " " + next;
-    else if (number + 1 < masters->size()) page.cursor = std::to_string(number + 1) + " 0";
+    if (next != "0") page.cursor = order->fingerprint + " " + std::to_string(number) + " " + next;
+    else if (number + 1 < masters.size())
+        page.cursor = order->fingerprint + " " + std::to_string(number + 1) + " 0";
     co_return page;
 }
 

@@ -1,5 +1,6 @@
 // Finds keys with SCAN, in small steps that do not block the server. `cursor` is empty for the first step. On
-// a cluster, the steps go through all masters, one after the other.
+// a cluster, the steps go through all masters, one after the other. If the masters change, the steps begin
+// again.
 #pragma once
 
 #include <string>

@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "engine/operations/masters.hpp"
+#include "engine/cluster/masters.hpp"
 #include "locks/calls.hpp"
 #include "locks/identity.hpp"
 #include "locks/scripts.hpp"

@@ -26,7 +26,15 @@ void discovery::start() {
     const nanos now = loop_.now();
     const nanos pause = std::min(longest_pause, shortest_pause << std::min(unchanged_, 10U));
     const nanos earliest = last_start_ + pause / 2 + static_cast<nanos>(loop_.random().below(pause));
-    loop_.timers().arm(*this, std::max(now, earliest));
+    loop_.timers().arm(*this, next_readings_.empty() ? std::max(now, earliest) : now);
+}
+
+std::shared_ptr<const topology_reading> discovery::read_topology() {
+    auto reading = std::make_shared<topology_reading>();
+    reading->ended = async_queue::make(loop_);
+    next_readings_.push_back(reading);
+    if (open_.empty() && sources_.empty()) loop_.timers().arm(*this, loop_.now());
+    return reading;
 }
 
 void discovery::on_timer() {
@@ -43,8 +51,10 @@ void discovery::on_timer() {
 }
 
 void discovery::begin_round() {
+    readings_ = std::exchange(next_readings_, {});
     const bool knows_topology = unchanged_ > 0 && loop_.now() - last_start_ < max_time_for_roles;
-    server_backend* successor = knows_topology ? listener_.possible_successor() : nullptr;
+    server_backend* successor =
+        knows_topology && readings_.empty() ? listener_.possible_successor() : nullptr;
     if (successor != nullptr) {
         wire::commands role;
         role.add("ROLE");
@@ -53,7 +63,7 @@ void discovery::begin_round() {
         loop_.timers().arm(*this, loop_.now() + role_pause);
         return;
     }
-    last_start_ = loop_.now();
+    if (readings_.empty()) last_start_ = loop_.now();
     timed_out_ = false;
     asks_again_ = false;
     sources_ = listener_.start_round();
@@ -130,9 +140,12 @@ void discovery::on_slots(server_backend& source, const wire::reply& reply) {
         on_failure(ranges.error());
     } else if (ranges->empty()) {
         on_failure({errc::connection_failed, source.name() + " is a cluster node without slots"});
+    } else if (const auto answer = listener_.on_topology(source, *ranges);
+               answer == topology_answer::outdated && !readings_.empty()) {
+        on_failure({errc::connection_failed, "the answer of " + source.name() + " is outdated"});
     } else {
         sources_.clear();
-        finish_round(listener_.on_topology(source, *ranges));
+        finish_round(answer == topology_answer::changed);
     }
 }
 
@@ -166,15 +179,26 @@ void discovery::on_failure(const error& reason) {
         loop_.timers().arm(*this, loop_.now());
         return;
     }
-    ++unchanged_;
+    if (readings_.empty()) ++unchanged_;
+    finish_readings(reason);
     const bool may_answer = timed_out_ && reason.code == errc::connection_failed;
     listener_.on_no_answer({may_answer ? errc::timed_out : reason.code, reason.message});
 }
 
 void discovery::finish_round(bool has_changed) {
     last_error_.clear();
-    unchanged_ = has_changed ? 0 : unchanged_ + 1;
+    if (has_changed) unchanged_ = 0;
+    else if (readings_.empty()) ++unchanged_;
+    finish_readings(std::nullopt);
     if (asks_again_ || !listener_.is_complete() || listener_.possible_successor() != nullptr) start();
+}
+
+void discovery::finish_readings(const std::optional<error>& failure) {
+    for (const auto& each : std::exchange(readings_, {})) {
+        each->failure = failure;
+        each->ended->post("");
+    }
+    if (!next_readings_.empty()) loop_.timers().arm(*this, loop_.now());
 }
 
 }  // namespace redislock::engine

@@ -8,18 +8,34 @@
 // answer.
 #pragma once
 
+#include <cstdint>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
 #include <vector>
 
 #include "engine/connections/server_backend.hpp"
+#include "engine/loop/async_queue.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/loop/pending_request.hpp"
 #include "wire/sentinel.hpp"
 #include "wire/topology.hpp"
 
 namespace redislock::engine {
+
+/// How the answer of a node compares with what the client knew.
+enum class topology_answer : std::uint8_t {
+    changed,
+    unchanged,
+    outdated,  ///< it contradicts newer knowledge, and was ignored
+};
+
+/// The result of `discovery::read_topology`.
+struct topology_reading {
+    std::shared_ptr<async_queue> ended;  ///< gets one message
+    std::optional<error> failure;        ///< the last error, if no node has given a usable answer
+};
 
 class discovery_listener {
 public:
@@ -29,8 +45,9 @@ public:
     virtual server_backend* possible_successor() = 0;
     /// This replica has become the master.
     virtual void on_promoted(server_backend& successor) = 0;
-    /// The node `source` has answered. Returns whether the topology has changed.
-    virtual bool on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) = 0;
+    /// The node `source` has answered.
+    virtual topology_answer on_topology(server_backend& source,
+                                        const std::vector<wire::slot_range>& ranges) = 0;
     /// The Sentinel `source` has named other ones. Returns those that were not known before.
     virtual std::vector<server_backend*> on_sentinels(server_backend& source,
                                                       const std::vector<wire::server_address>& others) = 0;
@@ -54,6 +71,9 @@ public:
     /// Asks soon, unless that is planned or in progress. If Sentinels are being asked, asks them once more
     /// afterwards.
     void start();
+    /// Asks the nodes of a cluster at once. If they are being asked, asks them again afterwards, because that
+    /// answer may be older than this call. It does not make the pauses of `start` longer.
+    std::shared_ptr<const topology_reading> read_topology();
     /// Why the last server did not answer; empty if it did.
     const std::string& last_error() const noexcept { return last_error_; }
 
@@ -75,6 +95,7 @@ private:
     void on_service(server_backend& source, std::span<const wire::reply> replies);
     void on_failure(const error& reason);
     void finish_round(bool has_changed);
+    void finish_readings(const std::optional<error>& failure);
 
     engine::loop& loop_;
     discovery_listener& listener_;
@@ -89,6 +110,8 @@ private:
     bool timed_out_ = false;                         // a server in this round did not answer in time
     std::optional<wire::monitored_service> newest_;  // of the Sentinels' answers in this round
     server_backend* newest_source_ = nullptr;
+    std::vector<std::shared_ptr<topology_reading>> readings_;       // they end with this round
+    std::vector<std::shared_ptr<topology_reading>> next_readings_;  // they need a new round
 };
 
 }  // namespace redislock::engine

@@ -367,8 +367,9 @@ bool routed_backend::claims_slots_of_others(server_backend& source,
     });
 }
 
-bool routed_backend::on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) {
-    if (claims_slots_of_others(source, ranges)) return false;
+topology_answer routed_backend::on_topology(server_backend& source,
+                                            const std::vector<wire::slot_range>& ranges) {
+    if (claims_slots_of_others(source, ranges)) return topology_answer::outdated;
     std::vector<node*> slots(slot_count, nullptr);
     const auto old_replicas = [this] {
         std::vector<std::vector<node*>> found;
@@ -388,7 +389,10 @@ bool routed_backend::on_topology(server_backend& source, const std::vector<wire:
     });
     const bool has_old_master = std::any_of(
         nodes_.begin(), nodes_.end(), [&](node& each) { return each.is_master && !contains(slots, &each); });
-    if (outdated || (slots == slots_ && !has_old_master)) return false;
+    if (outdated) return topology_answer::outdated;
+    if (slots == slots_ && !has_old_master) {
+        return topology_answer::unchanged;
+    }
     const auto old_slots = std::exchange(slots_, std::move(slots));
     for (std::size_t i = 0; i < nodes_.size(); ++i) {
         node& each = nodes_[i];
@@ -407,7 +411,7 @@ bool routed_backend::on_topology(server_backend& source, const std::vector<wire:
         else each.server.close_silent_connections();
     }
     send_queued_again();
-    return true;
+    return topology_answer::changed;
 }
 
 void routed_backend::set_replicas(node& master, const std::vector<wire::server_address>& replicas,

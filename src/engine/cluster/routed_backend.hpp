@@ -48,6 +48,9 @@ public:
     nanos acks_timeout() const noexcept override { return common_.settings.acks_timeout; }
     std::string name() const override { return common_.settings.redacted(); }
 
+    /// Only for a cluster, see `discovery::read_topology`.
+    std::shared_ptr<const topology_reading> read_topology() { return discovery_.read_topology(); }
+
     // For callers that ask the Sentinels or the nodes themselves.
     std::vector<server_backend*> sentinels() const {
         std::vector<server_backend*> found;
@@ -87,7 +90,7 @@ private:
     server_backend* possible_successor() override;
     void on_promoted(server_backend& successor) override;
     bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
-    bool on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) override;
+    topology_answer on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) override;
     std::vector<server_backend*> on_sentinels(server_backend& source,
                                               const std::vector<wire::server_address>& others) override {
         return sentinels_.add_missing(source, others);

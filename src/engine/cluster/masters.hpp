@@ -1,0 +1,24 @@
+// For operations that concern all keys, such as listing all locks.
+//
+// A client usually learns that slots have moved when a node redirects a request. Requests without a key are
+// never redirected, so these operations must read the topology themselves.
+#pragma once
+
+#include <vector>
+
+#include "engine/loop/task.hpp"
+#include "engine/operations/context.hpp"
+
+namespace redislock::engine {
+
+/// The servers that hold the keys: one, or the masters of a cluster. Fails if it cannot read the topology of
+/// the cluster before the operation times out.
+task<result<std::vector<backend*>>> find_masters(context& ctx);
+
+/// The same without reading the topology again. For the later steps of a call that has used `find_masters`.
+task<result<std::vector<backend*>>> known_masters(context& ctx);
+
+/// Reads the topology in the background, if `servers` is a cluster.
+void refresh_topology(backend& servers);
+
+}  // namespace redislock::engine
