@@ -87,6 +87,23 @@ void add_warnings(health_report& report, const info_fields& info, const std::str
     }
 }
 
+// `nodes` is the reply to CLUSTER NODES. The node's own line ends with "[SLOT->-ID]" for each slot that is
+// migrating, and with "[SLOT-<-ID]" for each that it imports.
+// https://redis.io/docs/latest/commands/cluster-nodes/
+void add_migration_warnings(health_report& report, const wire::reply& nodes) {
+    if (nodes.is_failure()) return;  // the command is optional
+    for (std::string_view words = nodes.text; !words.empty();) {
+        auto word = take_until(' ', words);
+        if (!word.starts_with('[')) continue;
+        const auto slot = parse_canonical(take_until('-', word).substr(1));
+        if (!slot) continue;
+        report.warnings.push_back("slot " + std::to_string(*slot) + " is " +
+                                  (word.starts_with('>') ? "MIGRATING" : "IMPORTING") +
+                                  ": calls for its keys can time out; if no resharding is running, run "
+                                  "redis-cli --cluster fix");
+    }
+}
+
 void add_details(health_report& report, const info_fields& info, const std::string& save) {
     static constexpr std::array<const char*, 7> names{
         "maxmemory", "maxmemory_policy", "aof_enabled", "role", "connected_clients", "os", "redis_mode"};
@@ -111,11 +128,14 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
     for (const auto* setting :
          {"save", "cluster-require-full-coverage", "min-replicas-to-write", "aof-load-truncated"})
         request->batch.commands.add("CONFIG", "GET", setting);
+    const bool checks_slots = ctx.server().has_slots() && !may_be_replica;
+    if (checks_slots) request->batch.commands.add("CLUSTER", "NODES");
     auto replies = co_await ctx.send(server, std::move(request));
     if (!replies) {
         report.warnings.push_back("INFO got no reply: " + replies.error().message);
         co_return report;
     }
+    if (checks_slots) add_migration_warnings(report, (*replies)[5]);
     if ((*replies)[0].is_failure()) {
         report.warnings.push_back("INFO is not allowed, so the settings are unknown: " + (*replies)[0].text);
         co_return report;

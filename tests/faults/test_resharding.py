@@ -141,3 +141,26 @@ def test_listing_waits_for_a_paused_node(cluster, client):
     finally:
         resume(cluster.nodes[0])
     assert listing.result(30) == [NAME]
+
+
+def test_health_names_a_half_moved_slot(cluster, client):
+    usual = client.health().warnings
+    migration = Migration(cluster, SLOT)
+    migration.begin()
+    try:
+        added = [each for each in client.health().warnings if each not in usual]
+        for warning, node, state in zip(
+            added, (migration.source, migration.target), ("MIGRATING", "IMPORTING"), strict=True
+        ):
+            for part in (f":{node.port}", f"slot {SLOT} ", state, "redis-cli --cluster fix"):
+                assert part in warning
+        forbid(cluster, "cluster")
+        for each in cluster.nodes:
+            send_command(each.socket, "ACL SETUSER default +cluster|slots")
+        report = client.health()
+        assert (report.reachable, report.error, report.warnings) == (True, "", usual)
+    finally:
+        for each in cluster.nodes:
+            send_command(each.socket, "ACL SETUSER default +@all")
+            send_command(each.socket, f"CLUSTER SETSLOT {SLOT} STABLE")
+    assert client.health().warnings == usual
