@@ -5,6 +5,7 @@
 #include <span>
 #include <utility>
 
+#include "engine/cluster/masters.hpp"
 #include "locks/calls.hpp"
 #include "locks/identity.hpp"
 #include "locks/timing.hpp"
@@ -14,6 +15,7 @@ namespace redislock::locks {
 namespace {
 
 constexpr nanos refresh_interval = alive_within / 3;  // two refreshes can fail without consequences
+constexpr nanos longest_silence = 2 * second;         // see `check_silence`
 
 }  // namespace
 
@@ -91,8 +93,22 @@ void waiter_registry::arm_timer() {
     reactor_.loop().timers().arm(*this, reactor_.loop().now() + refresh_interval);
 }
 
-// The payload is "NUMBER MESSAGE". The number identifies the waiter.
+// If callers wait and no message arrives, the subscription may be on a node that has left its cluster. Only
+// the topology shows this.
+void waiter_registry::check_silence() {
+    const nanos now = reactor_.loop().now();
+    if (now - silent_since_ < longest_silence) return;
+    silent_since_ = now;
+    engine::refresh_topology(reactor_.server());
+}
+
 void waiter_registry::on_message(std::string_view payload) {
+    silent_since_ = reactor_.loop().now();
+    deliver(payload);
+}
+
+// The payload is "NUMBER MESSAGE". The number identifies the waiter.
+void waiter_registry::deliver(std::string_view payload) {
     std::uint64_t number = 0;
     const char* end = payload.data() + payload.size();
     const auto [at, failed] = std::from_chars(payload.data(), end, number);
@@ -101,6 +117,7 @@ void waiter_registry::on_message(std::string_view payload) {
 
 // Messages that were published earlier are lost, so all waiters repeat their requests.
 void waiter_registry::on_subscribed() {
+    silent_since_ = reactor_.loop().now();
     const std::scoped_lock guard(mutex_);
     ask_again();
     listening_since_ = reactor_.loop().now();
@@ -127,6 +144,7 @@ void waiter_registry::on_timer() {
     }
     arm_timer();
     if (refreshes_pending_ > 0) return;  // the server is slow: do not add to its load
+    check_silence();
     const std::string process = access == key_access::only_declared ? "" : process_;  // see refresh.lua
     for (std::size_t from = 0; from < locks.size(); from += locks_per_refresh_) {
         const auto part = std::span(locks).subspan(from, std::min(locks_per_refresh_, locks.size() - from));
@@ -149,8 +167,7 @@ void waiter_registry::on_refreshed(refresh_request& request) {
             const std::scoped_lock guard(mutex_);
             ask_again(&request.locks()[i].key);
         }
-        for (const auto& each : std::span(items).subspan(1))
-            on_message(each.text);  // they may have been lost
+        for (const auto& each : std::span(items).subspan(1)) deliver(each.text);  // they may have been lost
     }
 }
 

@@ -69,6 +69,8 @@ private:
     /// Sends a refresh.
     void on_timer() override;
     void arm_timer();
+    void check_silence();
+    void deliver(std::string_view payload);
     void notify(std::uint64_t number, std::string message);
     /// Sends "again" to all waiters, or to those for one lock. The caller holds the mutex.
     void ask_again(const std::string* lock = nullptr);
@@ -80,6 +82,7 @@ private:
     std::atomic<bool> listening_ = false;
     std::atomic<nanos> listening_since_ = 0;
     std::unique_ptr<engine::subscription> subscription_;
+    nanos silent_since_ = 0;  // the last message, or the last time that `check_silence` acted
     std::size_t refreshes_pending_ = 0;
     std::size_t locks_per_refresh_ = 200;  // 1 after a cluster refused a call for locks in several slots
 

@@ -41,6 +41,10 @@ def client(cluster):
         yield client
 
 
+def id_of(node):
+    return send_command(node.socket, "CLUSTER MYID")
+
+
 def give_away_slots(cluster, source, target):
     """Move all slots of a master that has no keys. It stays in the cluster."""
     ranges = send_command(source.socket, "CLUSTER SLOTS")
@@ -164,3 +168,29 @@ def test_health_names_a_half_moved_slot(cluster, client):
             send_command(each.socket, "ACL SETUSER default +@all")
             send_command(each.socket, f"CLUSTER SETSLOT {SLOT} STABLE")
     assert client.health().warnings == usual
+
+
+def test_subscription_leaves_a_removed_node():
+    """The lock is on another node, so no redirection tells the client that the topology has changed."""
+    with TemporaryCluster(config=SETTINGS) as cluster, contextlib.ExitStack() as stack:
+        holder = stack.enter_context(redislock.Client(cluster.url, timeout=20))
+
+        def subscribed_nodes():
+            return [each for each in cluster.nodes if send_command(each.socket, "PUBSUB CHANNELS")]
+
+        # With redis://, the client subscribes on the node of the URL.
+        first, second, removed = cluster.nodes
+        client = stack.enter_context(redislock.Client(removed.url, timeout=20))
+        held = holder.lock(NAME, lease=600).acquire()
+        waiter = in_background(lambda: client.lock(NAME, wait=60).acquire().release())
+        try:
+            assert wait_until(subscribed_nodes) == [removed]
+            give_away_slots(cluster, removed, second)
+            # This is what `redis-cli --cluster del-node` sends.
+            for each in (first, second):
+                send_command(each.socket, f"CLUSTER FORGET {id_of(removed)}")
+            send_command(removed.socket, "CLUSTER RESET SOFT")
+            wait_until(lambda: subscribed_nodes() in ([first], [second]))
+        finally:
+            held.release()
+            waiter.result(30)

@@ -391,6 +391,7 @@ topology_answer routed_backend::on_topology(server_backend& source,
         nodes_.begin(), nodes_.end(), [&](node& each) { return each.is_master && !contains(slots, &each); });
     if (outdated) return topology_answer::outdated;
     if (slots == slots_ && !has_old_master) {
+        notify_removed_nodes();  // a replica may have left
         return topology_answer::unchanged;
     }
     const auto old_slots = std::exchange(slots_, std::move(slots));
@@ -410,8 +411,16 @@ topology_answer routed_backend::on_topology(server_backend& source,
         if (demoted) ignore_replies_of(each, *successor);
         else each.server.close_silent_connections();
     }
+    notify_removed_nodes();
     send_queued_again();
     return topology_answer::changed;
+}
+
+void routed_backend::notify_removed_nodes() {
+    const auto current = replicas();
+    for (node& each : nodes_) {
+        if (!each.is_master && !contains<backend*>(current, &each.server)) each.server.on_left_topology();
+    }
 }
 
 void routed_backend::set_replicas(node& master, const std::vector<wire::server_address>& replicas,

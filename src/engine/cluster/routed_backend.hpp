@@ -119,6 +119,7 @@ private:
     void record_failover(node& old_master, node& successor);
     void apply_failovers();
     void send_queued_again();
+    void notify_removed_nodes();
     bool failed_recently(const node& server) const noexcept;
     void set_replicas(node& master, const std::vector<wire::server_address>& replicas,
                       const endpoint& source);

@@ -61,6 +61,8 @@ public:
     virtual bool on_push(connection& /*connection*/, const wire::reply& reply) {
         return reply.type == wire::reply::kind::push;
     }
+    /// The server is neither a master with slots nor a replica of one. The owner may close the connection.
+    virtual void on_left_topology(connection& /*connection*/) {}
 
 protected:
     ~connection_owner() = default;
@@ -119,6 +121,8 @@ public:
     /// The connection closes soon, and until then `trusted` is false.
     void distrust();
     bool trusted() const noexcept { return trusted_; }
+    /// Tells the owner, see `connection_owner::on_left_topology`.
+    void on_left_topology() { owner_->on_left_topology(*this); }
 
 private:
     enum class state : std::uint8_t { fresh, resolving, connecting, handshaking, ready, dead };

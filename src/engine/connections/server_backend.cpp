@@ -75,4 +75,9 @@ void server_backend::close_silent_connections() {
     }
 }
 
+void server_backend::on_left_topology() {
+    const auto open = endpoint_.open;  // a copy, because a connection that closes removes itself
+    for (connection* each : open) each->on_left_topology();
+}
+
 }  // namespace redislock::engine

@@ -120,6 +120,14 @@ void server_subscription::on_lost(connection& /*connection*/, const error& reaso
     pause(reason);
 }
 
+// A node that was removed from its cluster still answers PING, but gets no messages from the others.
+void server_subscription::on_left_topology(connection& connection) {
+    // This is no outage, so neither the connection nor `pause` logs a warning.
+    connection.retire(0);
+    failing_ = true;
+    connection.close({errc::connection_failed, "the node has left the cluster"});
+}
+
 void server_subscription::pause(const error& reason) {
     phase_ = phase::pausing;
     loop_.timers().arm(*this, loop_.now() + loop_.reconnect_backoff(failures_++));

@@ -40,6 +40,7 @@ private:
     void on_replies(connection& /*connection*/, request_ptr /*request*/) override {}  // it sends no requests
     bool on_push(connection& connection, const wire::reply& reply) override;
     void on_lost(connection& connection, const error& reason, std::deque<request_ptr> unanswered) override;
+    void on_left_topology(connection& connection) override;
     void on_timer() override;
     void flush() override;
 
