@@ -371,8 +371,9 @@ bool routed_backend::claims_slots_of_others(server_backend& source,
     });
 }
 
-bool routed_backend::on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) {
-    if (claims_slots_of_others(source, ranges)) return false;
+topology_answer routed_backend::on_topology(server_backend& source,
+                                            const std::vector<wire::slot_range>& ranges) {
+    if (claims_slots_of_others(source, ranges)) return topology_answer::outdated;
     std::vector<node*> slots(slot_count, nullptr);
     const auto old_replicas = [this] {
         std::vector<std::vector<node*>> found;
@@ -392,7 +393,11 @@ bool routed_backend::on_topology(server_backend& source, const std::vector<wire:
     });
     const bool has_old_master = std::any_of(
         nodes_.begin(), nodes_.end(), [&](node& each) { return each.is_master && !contains(slots, &each); });
-    if (outdated || (slots == slots_ && !has_old_master)) return false;
+    if (outdated) return topology_answer::outdated;
+    if (slots == slots_ && !has_old_master) {
+        notify_removed_nodes();  // a replica may have left
+        return topology_answer::unchanged;
+    }
     const auto old_slots = std::exchange(slots_, std::move(slots));
     for (std::size_t i = 0; i < nodes_.size(); ++i) {
         node& each = nodes_[i];
@@ -410,8 +415,16 @@ bool routed_backend::on_topology(server_backend& source, const std::vector<wire:
         if (demoted) ignore_replies_of(each, *successor);
         else each.server.close_silent_connections();
     }
+    notify_removed_nodes();
     send_queued_again();
-    return true;
+    return topology_answer::changed;
+}
+
+void routed_backend::notify_removed_nodes() {
+    const auto current = replicas();
+    for (node& each : nodes_) {
+        if (!each.is_master && !contains<backend*>(current, &each.server)) each.server.on_left_topology();
+    }
 }
 
 void routed_backend::set_replicas(node& master, const std::vector<wire::server_address>& replicas,
