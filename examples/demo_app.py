@@ -34,6 +34,7 @@ from fastapi_app import (
     request_id,
     to_response,
     withdraw_lock,
+    withdraw_lua,
 )
 
 from redislock.demos.bank.plan import BUILT_IN
@@ -62,9 +63,9 @@ async def withdraw_naive(client: AppClient, user: User, amount: Amount) -> JSONR
     return to_response(await client.withdraw_naive(user, amount))
 
 
-# Other names of /withdraw_lock, which existing load scripts use.
-for path in ("/withdraw_lock_lua", "/withdraw_medallion_distributed_lock"):
-    app.post(path)(withdraw_lock)
+# Other names, which existing load scripts use. Despite its name, the first route takes no lock.
+app.post("/withdraw_lock_lua")(withdraw_lua)
+app.post("/withdraw_medallion_distributed_lock")(withdraw_lock)
 
 
 @app.get("/balance/{user}")

@@ -248,6 +248,25 @@ def test_deposit_and_withdraw(web, bank, path):
 
 
 @only_demo_app
+def test_each_route_uses_its_strategy(web, bank, user):
+    bank.init(user, 100)
+    used = {}
+    for path in web.get("/openapi.json").json()["paths"]:
+        if path.startswith("/withdraw"):
+            assert web.post(path, json={"user": user, "amount": 1}).status_code == 200
+            used[path] = bank.history(user, limit=1)[0].strategy
+    assert used == {
+        "/withdraw": "lua",
+        "/withdraw_lua": "lua",
+        "/withdraw_lock_lua": "lua",
+        "/withdraw_lock": "lock",
+        "/withdraw_medallion_distributed_lock": "lock",
+        "/withdraw_watch": "watch",
+        "/withdraw_naive": "naive",
+    }
+
+
+@only_demo_app
 def test_stock_and_orders(web, bank):
     assert web.get("/stock?sku=lamp").status_code == 404
     assert web.post("/order?sku=lamp").status_code == 404
