@@ -104,7 +104,12 @@ class Run:
 
     @property
     def warning(self) -> str:
-        """Which balance was the first that was too low for a withdrawal, and when. Empty if none was."""
+        """Why the results may mislead. Empty if there is no reason."""
+        means = {name: latency.mean for name, _, latency in self.totals.rows() if latency.count}
+        return ". Also, ".join(filter(None, (self._balance_warning(), self.totals.turns.warning(means))))
+
+    def _balance_warning(self) -> str:
+        """Return which balance was the first that was too low for a withdrawal, and when, if any was."""
         empty = sorted((seconds, user) for user, seconds in self.totals.empty.items())
         if not empty:
             return ""

@@ -1,5 +1,6 @@
 """The strategies take turns, and the table and the charts compare them fairly."""
 
+import re
 from statistics import median
 
 import pytest
@@ -38,6 +39,7 @@ def test_table_and_chart_divide_by_the_time_of_the_turns(start, tmp_path, worker
     site.post("/stop")
     data = site.get("/withdrawals/data")
     rates = {row[0]: row[data["table"][0].index("rate")] for row in data["table"]}
+    assert not data["warning"]
     assert all(len(each["ok"]) == 1 for each in data["samples"][1:])
     for name in ("withdraw_lua", "withdraw_watch"):
         points = [each["ok"][name] for each in data["samples"] if name in each["ok"]]
@@ -68,3 +70,42 @@ print(json.dumps(run_of(environment).table))
 """)
     shown = {row[0]: (row[header.index("gave up")], row[header.index("unknown")]) for row in rows}
     assert shown == {"init": ("0.0%", "0"), "withdraw_lua": ("50.0%", "1"), "withdraw_watch": ("100.0%", "0")}
+
+
+# The server answers each call after 0.15 s.
+SLOW = """
+import os, signal
+import gevent
+from locust import events, task
+from redislock.locust import RedisLockUser, add_arguments
+
+events.init_command_line_parser.add_listener(add_arguments)
+
+class Buyer(RedisLockUser):
+    accounts = classmethod(lambda cls, environment: dict(ann=10**6))
+
+    @task
+    def buy(self):
+        self.take_turns({strategies})
+        os.kill({pid}, signal.SIGSTOP)
+        gevent.spawn_later(0.15, os.kill, {pid}, signal.SIGCONT)
+        self.client.withdraw_lua("ann", 1)
+"""
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("strategies", "workers"), [(["lua", "lock"], 0), (["lua", "lock"], 1), (["lua"], 0)]
+)
+def test_table_and_tab_warn_if_calls_are_too_slow_for_turns(start, own_server, tmp_path, strategies, workers):
+    (tmp_path / "file.py").write_text(
+        SLOW.format(strategies=strategies, pid=own_server.pid), encoding="utf-8"
+    )
+    site = start(workers=workers, host=own_server.url, locustfile=tmp_path / "file.py")
+    site.post("/swarm", user_count=1, spawn_rate=1)
+    wait_until(lambda: site.ok("withdraw_lua"))
+    warning = site.get("/withdrawals/data")["warning"]
+    code, log = site.stop()
+    assert code == 0, log
+    for text in (warning, log):
+        assert bool(re.search("latency of withdraw_lua .*--strategies", text)) == (len(strategies) > 1)
