@@ -7,7 +7,6 @@ import functools
 import inspect
 import os
 import threading
-from contextvars import ContextVar
 from typing import TYPE_CHECKING, Concatenate, ParamSpec, TypeVar
 
 from redislock._base.options import url_in_environment
@@ -22,8 +21,8 @@ R = TypeVar("R")
 _lock = threading.RLock()  # reentrant: a finalizer may call `default_client` while it is held
 _client: Client | None = None
 
-user_client: ContextVar[object] = ContextVar("user_client", default=None)
-"""In the greenlet of a Locust user: the client whose methods the module-level functions call."""
+choose_client: Callable[[], object] | None = None
+"""Set by `redislock.locust`. Returns the client of the module-level functions, or None for the default."""
 
 
 def default_client() -> Client:
@@ -70,7 +69,7 @@ os.register_at_fork(after_in_child=_after_fork_in_child)
 def _on_default(method: Callable[Concatenate[Client, P], R]) -> Callable[P, R]:
     @functools.wraps(method)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
-        if (client := user_client.get()) is not None:
+        if choose_client is not None and (client := choose_client()) is not None:
             result: R = getattr(client, method.__name__)(*args, **kwargs)
             return result
         return method(default_client(), *args, **kwargs)

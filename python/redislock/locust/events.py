@@ -15,11 +15,13 @@ import redislock
 from redislock.locust import web
 from redislock.locust.checked_accounts import DEFAULT_HISTORY, AccountSet
 from redislock.locust.ctrl_c import interrupt_only_main_greenlet
+from redislock.locust.functions import redirect_functions, use_classes
+from redislock.locust.greenlets import use_client
 from redislock.locust.hosts import check_host, default_url
 from redislock.locust.ramp_up import start_no_users_after_stop
 from redislock.locust.report import extend_reports, keep_two_digits, update_report_file
 from redislock.locust.run import missed_start, run_of
-from redislock.locust.user import RedisLockUser
+from redislock.locust.user import redislock_classes
 from redislock.locust.workload import Workload
 
 if TYPE_CHECKING:
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 def listen() -> None:
     """Add the listeners of this package. Called once, when the package is imported."""
     locust.events.init.add_listener(_on_init)  # type: ignore[no-untyped-call]
+    redirect_functions()
     _follow_runners()
     _protect_web_uis()
     extend_reports()
@@ -41,7 +44,10 @@ def _follow_runners() -> None:
     create = Environment._create_runner  # noqa: SLF001  # Locust has no event for this
 
     def create_runner(environment: Environment, *args: Any, **kwargs: Any) -> Any:
+        use_classes(environment)  # now, because `init` may have older listeners
         runner = create(environment, *args, **kwargs)
+        runner.start = _outside_users(environment, runner.start)
+        runner.stop = _outside_users(environment, runner.stop)
         environment.events.test_start.add_listener(partial(_on_init, started=True))  # type: ignore[no-untyped-call]
         if missed_start(environment):
             _on_init(environment)
@@ -50,13 +56,24 @@ def _follow_runners() -> None:
     Environment._create_runner = create_runner  # type: ignore[method-assign,assignment]  # noqa: SLF001
 
 
+def _outside_users(environment: Environment, method: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a method of a runner. Its listeners belong to no user, even if a user calls it."""
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        use_classes(environment)  # a program may have several environments
+        with use_client(None):
+            return method(*args, **kwargs)
+
+    return call
+
+
 def _protect_web_uis() -> None:
     """Also refuse requests from other sites if a program does not fire the event `init`."""
     create = Environment.create_web_ui
 
     def create_web_ui(environment: Environment, *args: Any, **kwargs: Any) -> Any:
         ui = create(environment, *args, **kwargs)
-        if any(_redislock_classes(environment)):
+        if any(redislock_classes(environment)):
             web.protect(environment)
         return ui
 
@@ -64,12 +81,13 @@ def _protect_web_uis() -> None:
 
 
 def _on_init(environment: Environment, *, started: bool = False, **_: object) -> None:
-    if run_of(environment).registered or not any(_redislock_classes(environment)):
+    use_classes(environment)
+    if run_of(environment).registered or not any(redislock_classes(environment)):
         return
     follow_runs(environment, _make_account_sets, find_error, started=started)
     if started:
         return
-    for user_class in _redislock_classes(environment):
+    for user_class in redislock_classes(environment):
         user_class.host = user_class.host or default_url()  # so that Locust shows it
 
 
@@ -142,23 +160,17 @@ def find_error(environment: Environment, form: Mapping[str, str] | None = None) 
         return f"--host: {error}"
     try:
         Workload.of(environment, form)
-        for user_class in _redislock_classes(environment):
+        for user_class in redislock_classes(environment):
             user_class.check_settings(environment)
     except (TypeError, ValueError) as error:  # ConfigurationError is a ValueError
         return str(error)
     return None
 
 
-def _redislock_classes(environment: Environment) -> Iterator[type[RedisLockUser]]:
-    for user_class in environment.user_classes:
-        if issubclass(user_class, RedisLockUser):
-            yield user_class
-
-
 def _print_places(environment: Environment) -> None:
     """Print the server and the key prefix, so that the accounts are found after the run."""
     places: dict[tuple[str, str], None] = {}
-    for user_class in _redislock_classes(environment):
+    for user_class in redislock_classes(environment):
         with user_class.make_client(environment) as client:
             places[client.url, user_class.key_prefix(environment)] = None
     for url, prefix in places:
@@ -167,7 +179,7 @@ def _print_places(environment: Environment) -> None:
 
 def _make_account_sets(environment: Environment) -> Iterator[AccountSet]:
     _print_places(environment)
-    for user_class in _redislock_classes(environment):
+    for user_class in redislock_classes(environment):
         accounts = {str(user): balance for user, balance in user_class.accounts(environment).items()}
         make_client = partial(user_class.make_client, environment)
         limit = user_class.client_options.get("history_limit")

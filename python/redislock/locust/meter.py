@@ -98,7 +98,7 @@ class Meter:
         with self.gate:
             begin = perf_counter()
             try:
-                result = request()
+                result = self.gate.send(request)
             except Error as error:
                 unknown = changes is not None and error.outcome_unknown
                 if changes is not None and unknown:

@@ -29,11 +29,16 @@ class Place(NamedTuple):
         """Ask the server of a client. All clients of web services have the same place."""
         if not isinstance(client, Client):
             return cls("", "", "")
-        key = client.keys("USER")["balance"]
+        place = cls.in_settings(client)
         try:
-            return cls(client.url, identify_database(client, key), key)
+            return place._replace(database=identify_database(client, place.key))
         except Error as error:
-            return cls(client.url, "", key, str(error))
+            return place._replace(error=str(error))
+
+    @classmethod
+    def in_settings(cls, client: Client) -> Place:
+        """Return what the settings of a client tell. Sends nothing."""
+        return cls(client.url, "", client.keys("USER")["balance"])
 
     def same_as(self, other: Place) -> bool | None:
         """Return whether both places contain the same accounts, or None if the servers do not tell."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections.abc
+import contextlib
 import time
 import weakref
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -14,7 +15,7 @@ from locust.user.task import LOCUST_STATE_RUNNING
 import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix
-from redislock._client.default import user_client
+from redislock.locust.greenlets import use_client
 from redislock.locust.hosts import check_host
 from redislock.locust.measured import MeasuredClient
 from redislock.locust.meter import CONTENTION, Meter
@@ -25,7 +26,7 @@ from redislock.locust.turns import whose_turn
 from redislock.locust.workload import client_options
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from locust.env import Environment
 
@@ -35,11 +36,15 @@ if TYPE_CHECKING:
 class RedisLockUser(locust.User):
     """A user whose `self.client` is connected to the server `host`.
 
-    If `host` is not set, the server is the default of `redislock.Client`. If a subclass has its own
-    `on_stop`, it must call ``super().on_stop()``, which closes the client after the last user of the process.
+    If `host` is not set, the server is the default of `redislock.Client`.
 
-    In the user's greenlet, functions like `redislock.withdraw` use the server and options of `self.client`.
-    They are measured and checked, too, but they raise their errors.
+    In the user's greenlet, and in greenlets that it starts, functions like `redislock.withdraw` use the
+    server and options of `self.client`. They are measured and checked, too, but they raise their errors.
+    When the user stops, running calls finish. After `on_stop`, calls raise `redislock.ClosedError`.
+
+    Outside a user, these functions use the server and prefix of the user classes, and are not measured. If
+    the classes differ in these, they raise `redislock.ConfigurationError`. Other options are those of the
+    first class by name.
 
     The command ``locust`` ends with exit code 1 if money was lost. Conflicts (`conflict`, `lock_busy`,
     `lock_lost`) and requests that were interrupted by the end of the run do not change the exit code 0.
@@ -58,6 +63,7 @@ class RedisLockUser(locust.User):
     """Statuses that count as failed requests. All others count as successful."""
 
     client: MeasuredClient
+    _has_started = False
 
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
@@ -88,14 +94,19 @@ class RedisLockUser(locust.User):
 
     def run(self) -> None:  # type: ignore[misc]  # `on_start` would not do: subclasses replace it
         """Run the tasks, and measure the functions of the module `redislock` that they call."""
-        token = user_client.set(MeasuredClient(self._shared.client, self._meter.raising()))
-        try:
-            super().run()  # type: ignore[no-untyped-call]
-        finally:
-            user_client.reset(token)
+        self._has_started = True
+        with contextlib.ExitStack() as at_end:  # in reverse order, even if Locust kills the user again
+            at_end.callback(self._release_client)
+            at_end.callback(self._meter.gate.end)
+            with use_client(MeasuredClient(self._shared.client, self._meter.raising())):
+                super().run()  # type: ignore[no-untyped-call]
 
     def on_stop(self) -> None:
-        """Release the client."""
+        """Release the client of a user that was never started. Other users do so after their last call."""
+        if not self._has_started:
+            self._release_client()
+
+    def _release_client(self) -> None:
         self._shared.leave(self)
 
     def stop(self, force: bool = False) -> Any:
@@ -168,12 +179,19 @@ class RedisLockUser(locust.User):
         return {}
 
 
+def redislock_classes(environment: Environment) -> Iterator[type[RedisLockUser]]:
+    """Return those user classes of an environment that derive from `RedisLockUser`."""
+    for user_class in environment.user_classes:
+        if issubclass(user_class, RedisLockUser):
+            yield user_class
+
+
 class _Shared:
     """A client, and the users that share it."""
 
     def __init__(self, client: redislock.Client) -> None:
         self.client = client
-        # Weak references, because Locust does not call on_stop for a user whose on_start failed.
+        # Weak references, because Locust may kill a user before it runs.
         self.users: weakref.WeakSet[RedisLockUser] = weakref.WeakSet()
 
     def leave(self, user: RedisLockUser) -> None:

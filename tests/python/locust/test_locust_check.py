@@ -39,13 +39,13 @@ def test_module_functions_use_the_client_of_the_user(server, user):
     assert "consistency check: passed" in run.log
 
 
-def test_module_functions_raise_and_count_only_in_the_greenlet_of_the_user(run_with_buyer):
+def test_module_functions_raise_and_count_only_in_a_user(run_with_buyer):
     run_with_buyer("""
 from locust.exception import StopUser
 
 raised = []
 def call_all(user):
-    assert gevent.spawn(redislock.health).get() and not events
+    assert outside.get() and not events
     for name in redislock.__all__:
         if name.startswith(("withdraw", "deposit", "init", "balance", "history")) and "increx" not in name:
             try:
@@ -56,6 +56,7 @@ def call_all(user):
 
 Buyer.host, Buyer.tasks = "redis://127.0.0.1:1", [call_all]
 environment.catch_exceptions = False
+outside = gevent.spawn(redislock.health)  # runs while the user waits for it
 Buyer(environment).run()
 assert redislock.health()
 assert len(raised) == 9 and raised == [event["exception"] for event in events]

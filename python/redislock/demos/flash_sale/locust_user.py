@@ -101,9 +101,8 @@ class SaleUser(RedisLockUser):
             self._sellers[self._shared] = seller
         self.client = MeasuredClient(self._sellers[self._shared], self._meter)
 
-    def on_stop(self) -> None:
-        """Release the clients."""
-        super().on_stop()
+    def _release_client(self) -> None:
+        super()._release_client()
         if not self._shared.users and self._shared in self._sellers:
             self._sellers.pop(self._shared).close()
 
