@@ -9,6 +9,8 @@
 
 `Client` is for threads and gevent, `redislock.asyncio.Client` for asyncio. Functions such as `init` call the
 methods of `default_client()`, which takes its settings from environment variables.
+
+PYTEST_DONT_REWRITE: with this word, pytest does not warn if a program has imported redislock before it.
 """
 
 from __future__ import annotations

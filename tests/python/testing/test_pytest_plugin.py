@@ -63,6 +63,15 @@ def test_plugin_can_be_disabled(tmp_path):
 
 
 @pytest.mark.ci
+def test_program_that_has_imported_redislock_can_start_pytest(tmp_path):
+    (tmp_path / "test_it.py").write_text("def test_it(): pass")
+    # With -p, pytest wants to rewrite the package even in an editable install, as it does with a wheel.
+    code = "import pytest, redislock; raise SystemExit(pytest.main(['-W', 'error', '-p', 'redislock']))"
+    output = programs.run_python(code, cwd=tmp_path, PYTEST_ADDOPTS=None, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+    assert "1 passed" in output
+
+
+@pytest.mark.ci
 def test_fixtures_are_documented(run_suite):
     output = run_suite("", "--fixtures").stdout.str()
     for name in pytest_redislock.__all__:
