@@ -7,6 +7,7 @@ import secrets
 import time
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from redislock._base.clock import monotonic
 from redislock._servers.process import ServerError
 from redislock._servers.redis import PortInUseError, check_port, find_server, send_command
 
@@ -76,9 +77,9 @@ class ServerGroup:
         self.stop()
 
     def _await_healthy(self) -> None:
-        deadline = time.monotonic() + self._start_timeout
+        deadline = monotonic() + self._start_timeout
         while problem := self._find_problem():
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise ServerError(
                     f"the {self._kind} was not ready within {self._start_timeout:g} s: {problem}"
                 )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 import os
 import signal
 import subprocess
@@ -17,6 +18,7 @@ import time
 import weakref
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from redislock._base.clock import monotonic
 from redislock._base.process_end import at_end_of_child
 from redislock._servers.folder import PrivateFolder
 
@@ -90,12 +92,19 @@ def release(resources: Resources, *, keep: bool = False, grace: float = 5.0) -> 
     if process is not None:
         for number in resources.stop_signals:
             process.send_signal(number)
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(None if number == signal.SIGKILL else grace)
+            if _ends_within(process, math.inf if number == signal.SIGKILL else grace):
                 break
     if not keep and resources.folder is not None:
         folder, resources.folder = resources.folder, None
         folder.remove()
+
+
+def _ends_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
+    """Wait for the end of a process. Under freezegun, the timeout of `Popen.wait` never expires."""
+    deadline = monotonic() + seconds
+    while process.poll() is None and monotonic() < deadline:
+        time.sleep(0.002)
+    return process.returncode is not None
 
 
 def server_environment(*excluded: str) -> dict[str, str]:
@@ -273,11 +282,11 @@ class BaseServer:
         max_pause: float,
     ) -> None:
         """Call `is_ready` with the remaining seconds until it returns True. The pauses in between grow."""
-        deadline = time.monotonic() + self._start_timeout
-        while not is_ready(deadline - time.monotonic()):
+        deadline = monotonic() + self._start_timeout
+        while not is_ready(deadline - monotonic()):
             if not self.running:
                 raise self._start_error(log_offset)
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise ServerError(f"{program} did not answer within {self._start_timeout:g} s")
             time.sleep(pause)
             pause = min(2 * pause, max_pause)

@@ -19,6 +19,7 @@ import socket
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock._base.clock import monotonic
 from redislock._servers.redis import HOST
 from redislock._servers.resp import Address, Command, Message, Stream, connect
 
@@ -101,8 +102,11 @@ class Proxy:
 
     def wait(self, condition: Callable[[], object], timeout: float) -> bool:
         """Wait at most `timeout` seconds until the condition is true, and return whether it is."""
+        deadline = monotonic() + timeout  # freezegun can stop the clock of `Condition.wait_for`
         with self.changed:
-            return bool(self.changed.wait_for(condition, timeout))
+            while not (is_true := bool(condition())) and (left := deadline - monotonic()) > 0:
+                self.changed.wait(left)
+            return is_true
 
     def notify(self) -> None:
         """Let `wait` check its condition again, e.g. because a caller has ended."""

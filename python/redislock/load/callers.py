@@ -9,11 +9,11 @@ import asyncio
 import contextlib
 import dataclasses
 import threading
-import time
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from redislock import Error, _core
+from redislock._base.clock import monotonic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -171,7 +171,7 @@ class Callers:
         with self.lock:
             self._in_flight += 1
             self.overlap = max(self.overlap, self._in_flight)
-        call.started = time.monotonic()
+        call.started = monotonic()
         try:
             yield
             call.status = self.status_of(call.result)
@@ -182,7 +182,7 @@ class Callers:
             if self.is_fatal(error):
                 self.stop(error)
         finally:
-            call.ended = time.monotonic()
+            call.ended = monotonic()
             with self.lock:
                 self._in_flight -= 1
                 self._count(call)

@@ -1,4 +1,4 @@
-"""What `check_strategy` and `check_bank` share: they inspect and call the user's functions."""
+"""What `check_strategy`, `check_bank` and `race` share: they inspect and call the user's functions."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ import inspect
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redislock import CorruptBalanceError, WrongTypeError
+from redislock._base.clock import monotonic
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
     from redislock.testing._types import Bank
 
-__all__ = ["delete_account", "is_async", "name_of", "read_balance", "run_in_new_loop"]
+__all__ = ["delete_account", "is_async", "name_of", "new_loop", "read_balance", "run_in_new_loop"]
 
 _T = TypeVar("_T")
 
@@ -47,6 +48,14 @@ def delete_account(bank: Bank, account: str) -> None:
         delete(account)
 
 
+def new_loop() -> asyncio.AbstractEventLoop:
+    """Return a new event loop in which sleeps and timeouts end, even under freezegun."""
+    loop = asyncio.new_event_loop()
+    if isinstance(loop, asyncio.BaseEventLoop):  # uvloop has its own clock
+        loop.time = monotonic  # type: ignore[method-assign]
+    return loop
+
+
 def run_in_new_loop(coroutine: Coroutine[Any, Any, _T], alternative: str) -> _T:
     """Run a coroutine in a new event loop. `alternative` is the function to use if a loop is running."""
     try:
@@ -57,5 +66,5 @@ def run_in_new_loop(coroutine: Coroutine[Any, Any, _T], alternative: str) -> _T:
         coroutine.close()
         raise RuntimeError(f"an event loop is running here; use: await {alternative}(...)")
     # Without `loop_factory`, the runner would unset the caller's event loop.
-    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+    with asyncio.Runner(loop_factory=new_loop) as runner:
         return runner.run(coroutine)

@@ -10,11 +10,11 @@ import asyncio
 import functools
 import inspect
 import secrets
-import time
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock import Result
 from redislock._base.arguments import check_integer, check_seconds
+from redislock._base.clock import monotonic
 from redislock._base.limits import MAX_BALANCE
 from redislock.load.callers import Call, Callers
 from redislock.load.consistency import AccountRecord, check_account, combine
@@ -136,7 +136,7 @@ class _Check(Callers):
     def needs_account(self) -> bool:
         """Return whether another account has to follow. There is only one if all calls raise exceptions."""
         if not self._records:
-            self._started = time.monotonic()
+            self._started = monotonic()
             return True
         return bool(self.statuses) and self._has_time()
 
@@ -197,7 +197,7 @@ class _Check(Callers):
             users=self.count,
             amount=self._amount,
             accounts=len(self._records),
-            elapsed=time.monotonic() - self._started,
+            elapsed=monotonic() - self._started,
             ok=self.statuses["ok"],
             refused=self.statuses["refused"],
             raised=sum(each["count"] for each in self.errors.values()),
@@ -219,4 +219,4 @@ class _Check(Callers):
         return report
 
     def _has_time(self) -> bool:
-        return time.monotonic() < self._started + self._duration
+        return monotonic() < self._started + self._duration

@@ -91,7 +91,7 @@ def test_callers_compete_for_the_last_money_of_each_account(own_bank, monkeypatc
 
     # A second passes with each account. A clock that counts calls could end the check at the first account:
     # until the last withdrawal has returned, the other callers are refused any number of times.
-    monkeypatch.setattr("redislock.testing._check.time.monotonic", lambda: len(own_bank.balances))
+    monkeypatch.setattr("redislock.testing._check.monotonic", lambda: len(own_bank.balances))
     report = testing.check_strategy(pay, bank=own_bank, users=4, duration=3)
     assert report.accounts == 3
     assert report.refused >= 2 * report.users

@@ -1,7 +1,6 @@
 """A fixture and pytest plugin that makes the `duration` of `check_strategy` independent of the machine."""
 
 import itertools
-from types import SimpleNamespace
 
 import pytest
 
@@ -10,5 +9,4 @@ import pytest
 def counted_clock(monkeypatch):
     """Let a millisecond pass each time the check reads its clock, which it does after each call."""
     readings = itertools.count()
-    clock = SimpleNamespace(monotonic=lambda: next(readings) / 1000)
-    monkeypatch.setattr("redislock.testing._check.time", clock)
+    monkeypatch.setattr("redislock.testing._check.monotonic", lambda: next(readings) / 1000)

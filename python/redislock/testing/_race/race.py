@@ -15,6 +15,7 @@ from redislock._base.arguments import check_integer, check_seconds
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST, TemporaryServer
 from redislock._servers.resp import connect
+from redislock.testing._callables import new_loop
 from redislock.testing._race.caller import call, drop_confirmations_after_crash, follow_thread_pools
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
@@ -175,7 +176,7 @@ def _bind(loop: asyncio.AbstractEventLoop, value: Any) -> Any:
 
 def _start_loop(resources: contextlib.ExitStack) -> asyncio.AbstractEventLoop:
     """Run an event loop in a daemon thread, which a coroutine that hangs cannot keep alive."""
-    loop, closed = asyncio.new_event_loop(), asyncio.Event()
+    loop, closed = new_loop(), asyncio.Event()
 
     def run() -> None:
         with asyncio.Runner(loop_factory=lambda: loop) as runner:

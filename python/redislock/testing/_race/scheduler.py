@@ -10,9 +10,9 @@ import collections
 import contextlib
 import dataclasses
 import re
-import time
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock._base.clock import monotonic
 from redislock._servers.resp import Message, to_text
 from redislock.testing._race.caller import Caller
 from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
@@ -61,7 +61,7 @@ class Scheduler:
         self, proxy: Proxy, database: Database, sql: Statements, baseline: Baseline, timeout: float
     ) -> None:
         self._proxy, self._database, self._sql, self._baseline = proxy, database, sql, baseline
-        self._deadline = time.monotonic() + timeout
+        self._deadline = monotonic() + timeout
         self._callers: list[Caller] = []  # those that have not ended
         self._owners: dict[Request | SqlRequest, Caller] = {}
         self._current: Caller | None = None
@@ -107,7 +107,7 @@ class Scheduler:
             self._end(callers)
 
     def _is_overdue(self) -> bool:
-        return time.monotonic() > self._deadline and any(each.started for each in self._callers)
+        return monotonic() > self._deadline and any(each.started for each in self._callers)
 
     def _waits_for_ever(self) -> bool:
         """Return whether only waiters are left, in blocking commands. A serial run starts no others."""
@@ -124,7 +124,7 @@ class Scheduler:
             self._database.swap()  # `check` must not see what they do from now on
             self._sql.refuses = True
             self._stop_holding(self._proxy.disconnect, self._sql.disconnect)  # a blocking command could hang
-            self._wait(lambda: all(each.outcome for each in unfinished), self._deadline - time.monotonic())
+            self._wait(lambda: all(each.outcome for each in unfinished), self._deadline - monotonic())
             crashed = [each for each in unfinished if each.name not in self._run.hanging]
             self._run.unstopped = [each.name for each in crashed if not each.outcome]
             self._database.swap()
@@ -211,7 +211,7 @@ class Scheduler:
         """Wait until a caller sends or ends. If it could be waiting for another one, wait only briefly."""
         overlaps = any(each.started for each in self._callers if each is not caller)
         can_wait = overlaps or (self._run.fault and self._locks)
-        seconds = self._baseline.silence if can_wait else self._deadline - time.monotonic()
+        seconds = self._baseline.silence if can_wait else self._deadline - monotonic()
         has_moved = self._wait(lambda: caller.outcome or self._request_of(caller), seconds)
         self._has_waited |= not has_moved or self._polls(caller)
 
@@ -351,7 +351,7 @@ class Scheduler:
             self._sql.roll_back(session)
 
     def _refuse_requests(self, caller: Caller, seconds: float) -> None:
-        end = time.monotonic() + seconds
+        end = monotonic() + seconds
         while request := self._request_of(caller):
             if not (self._is_ready(caller) or self._waits_for_row(caller)):
                 break
@@ -363,7 +363,7 @@ class Scheduler:
                 self._ignore_lock_tokens(request)
                 self._proxy.answer(request, [_CRASHED] * len(request.commands))
             self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
-            if time.monotonic() >= end:
+            if monotonic() >= end:
                 break
 
     def _ignore_lock_tokens(self, refused: Request) -> None:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import collections
 import dataclasses
 import itertools
-import time
 import warnings
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 import redislock
+from redislock._base.clock import monotonic
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Move
 from redislock.testing._race.report import describe, describe_ends
 from redislock.testing._race.scheduler import Baseline, signature
@@ -149,13 +149,13 @@ class Search:
             for order in _orders(self.names, size):
                 if order.startswith(tuple(self._hanging)):
                     continue
-                start = time.monotonic()
+                start = monotonic()
                 run = self._run(order, (), Baseline(waiters=self.names if self.check else ""))
                 if run.hanging:
                     self._hanging[order] = run
                     continue
                 self._repetitions.setdefault(order, []).append(run)
-                slowest = max(slowest, (time.monotonic() - start) * (size == 1))
+                slowest = max(slowest, (monotonic() - start) * (size == 1))
         self._serial = SerialRuns(self._repetitions)
         return slowest
 

@@ -10,6 +10,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock._base.clock import monotonic
 from redislock.testing._race.model import SQL
 from redislock.testing._race.postgres_wire import Backend, Message
 from redislock.testing._race.tables import Tables
@@ -93,9 +94,9 @@ class Statements:
     def begin_run(self) -> None:
         """Call this after `setup`. Raises AssertionError if the callers could not see its rows."""
         self._first_transaction = 0
-        deadline = time.monotonic() + _CLOSING_TIMEOUT
+        deadline = monotonic() + _CLOSING_TIMEOUT
         while self._used() and self._ask("SELECT count(backend_xid) FROM pg_stat_activity"):
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 advice = "commit it, or with pytest-django, use django_db(transaction=True)"
                 raise AssertionError(f"a transaction has written before the callers start: {advice}")
             time.sleep(_POLL)
@@ -120,7 +121,7 @@ class Statements:
     def settle(self, deadline: float) -> None:
         """Wait until each running request has ended, or waits for a lock."""
         blocked = 0
-        while blocked < _CONFIRMATIONS and time.monotonic() < deadline and (running := self._running()):
+        while blocked < _CONFIRMATIONS and monotonic() < deadline and (running := self._running()):
             if not self._proxy.wait(lambda: self._running() != running, _POLL):
                 are_blocked = all(self._ask(_IS_BLOCKED, {"pid": each.client.pid}) for each in running)
                 blocked = blocked + 1 if are_blocked else 0
