@@ -153,11 +153,12 @@ def race(request: pytest.FixtureRequest, race_postgres: RacePostgres) -> Iterato
 
     During the test, functions such as `redislock.withdraw` and new clients without a URL use its proxy. Other
     clients need `race.url` or `race.postgres_url`. It deletes all data, so it has its own servers, even with
-    ``--redislock-url``.
+    ``--redislock-url``. Each test gets a new Redis server at the same `race.url`, so your application can
+    keep its client.
     """
-    from redislock.testing import Race
+    from redislock.testing._race.race import FixtureRace
     from redislock.testing._redirect import redirect_test
 
-    with Race(race_postgres) as instance:
+    with FixtureRace(race_postgres) as instance:
         redirect_test(request, instance.url)
         yield instance

@@ -24,7 +24,7 @@ from redislock._servers.redis import HOST
 from redislock._servers.resp import Address, Command, Message, Stream, connect
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from typing import Self
 
 __all__ = ["Proxy", "Request"]
@@ -99,6 +99,16 @@ class Proxy:
         self._acceptor.join()
         self._listener.close()
         _shut_down(*self._sockets)
+
+    @contextlib.contextmanager
+    def use_server(self, address: Address) -> Iterator[Self]:
+        """Forward to another server in a `with` block. Its end closes all connections, but not the port."""
+        previous, self._address = self._address, address
+        try:
+            yield self
+        finally:
+            self._address = previous
+            _shut_down(*self._sockets)
 
     def wait(self, condition: Callable[[], object], timeout: float) -> bool:
         """Wait at most `timeout` seconds until the condition is true, and return whether it is."""

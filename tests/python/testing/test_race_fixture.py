@@ -62,6 +62,34 @@ def test_it_listens_only_on_loopback(race, r):
         socket.create_connection(("127.0.0.2", race.port), timeout=1)
 
 
+@pytest.mark.ci
+def test_application_keeps_its_clients_between_tests_but_not_its_keys(run_suite):
+    suite = """
+        import functools, os, pytest, redis, redislock
+
+        @functools.cache
+        def connect():
+            return redis.Redis.from_url(os.environ["REDIS_URL"]), redislock.Client()
+
+        @pytest.mark.parametrize("number", range(3))
+        def test_it(race, number):
+            r, client = connect()
+            assert r.keys() == []
+            client.init("alice", 5)
+            race(lambda: r.incr("n"), lambda: r.incr("n"), faults=(), timeout=60)
+            assert r.keys()
+    """
+    run_suite(suite).assert_outcomes(passed=3)
+
+
+def test_object_that_is_created_directly_has_its_own_port_and_keys(race, r):
+    r.set("key", 1)
+    with Race() as other, redis.Redis.from_url(other.url) as other_client:
+        assert other.port != race.port
+        assert other_client.keys() == []
+    assert r.keys() == [b"key"]
+
+
 def test_missing_server_is_explained(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(Exception, match="install"):

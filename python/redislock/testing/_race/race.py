@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import gc
+import os
 import secrets
 import sys
 import threading
@@ -53,7 +54,7 @@ class Race:
         with contextlib.ExitStack() as resources:
             self._postgres = postgres or resources.enter_context(RacePostgres())
             address = str(resources.enter_context(TemporaryServer()).socket)
-            self._proxy = resources.enter_context(Proxy(address, timeout=_SERVER_TIMEOUT))
+            self._proxy = resources.enter_context(self._open_proxy(address))
             connection = connect(address, _SERVER_TIMEOUT)
             resources.enter_context(connection.socket)
             self._database = Database(connection)
@@ -63,6 +64,9 @@ class Race:
         """The port of the proxy on 127.0.0.1."""
         self.url: str = f"redis://{HOST}:{self.port}"
         """The address of the proxy. Outside of a search, it forwards all commands at once."""
+
+    def _open_proxy(self, address: str) -> contextlib.AbstractContextManager[Proxy]:
+        return Proxy(address, timeout=_SERVER_TIMEOUT)
 
     @functools.cached_property
     def postgres_url(self) -> str:
@@ -150,6 +154,22 @@ class Race:
         Raises TimeoutError if a coroutine needs more than 30 seconds, e.g. because a caller blocks the loop.
         """
         return call(self._loop, function, timeout=_SERVER_TIMEOUT)
+
+
+class FixtureRace(Race):
+    """The `Race` of the pytest fixture. Each has a new server, but all of a process have the same port."""
+
+    def _open_proxy(self, address: str) -> contextlib.AbstractContextManager[Proxy]:
+        return _proxy_of_process(os.getpid()).use_server(address)
+
+
+@functools.cache
+def _proxy_of_process(_pid: int) -> Proxy:
+    """Listen until the process ends, or another one could take the port. Between tests, there is no server.
+
+    A forked child needs its own proxy, because it lacks the threads of its parent.
+    """
+    return Proxy("", timeout=_SERVER_TIMEOUT)
 
 
 @contextlib.contextmanager
