@@ -100,6 +100,63 @@ def test_orm_objects_that_were_loaded_before_the_search_warn(race, engine):
         search(race, withdraw)
 
 
+def test_warnings_name_keys_and_fields_that_only_the_first_runs_have(race, r):
+    numbers = itertools.count()
+
+    def save(_):
+        if next(numbers) == 0:
+            r.pipeline().hset("coupon", "uses", 77).set("image", b"\xff").execute()
+        r.get("other")
+
+    with pytest.warns(RuntimeWarning) as caught:
+        search(race, save)
+    numbers_warning, binary_warning = (str(each.message) for each in caught)
+    assert "numbers in coupon (uses) differ" in numbers_warning
+    assert "binary values of image differ" in binary_warning
+
+
+# --- A caller stops sending requests ---
+
+
+@pytest.mark.parametrize("check", [None, lambda *_: True])
+def test_caller_that_remembers_an_earlier_run_warns(race, r, check):
+    used = set()
+
+    def redeem(coupon):
+        if coupon not in used:
+            used.add(coupon)
+            r.set("coupon", "used")
+
+    with pytest.warns(RuntimeWarning, match="requests of A and B.*load objects inside the callers"):
+        search(race, redeem, setup=lambda: r.set("coupon", "new"), check=check)
+
+
+def test_caller_that_sends_nothing_only_after_another_one_does_not_warn(race, r):
+    cache = {}
+    search(
+        race, lambda _: cache or cache.update(price=r.get("price")), setup=cache.clear, check=lambda *_: True
+    )
+
+
+@pytest.mark.ci
+def test_coupons_that_were_loaded_before_the_search_warn(race, engine):
+    with engine.begin() as db:
+        db.exec_driver_sql("CREATE TABLE coupons AS SELECT 7 AS id, false AS used")
+    used = {30: False, 50: False}
+
+    def redeem(copy):
+        if not used[copy]:
+            used[copy] = True
+            with engine.begin() as db:
+                db.exec_driver_sql("UPDATE coupons SET used = true")
+
+    with pytest.warns(RuntimeWarning) as caught:
+        search(race, redeem)
+    text = " ".join(str(each.message) for each in caught)
+    assert "requests of A and B" in text
+    assert "*" not in text
+
+
 # --- No run mixes the callers ---
 
 
@@ -138,6 +195,71 @@ def test_rollback_of_a_dependency_does_not_count_as_mixing(race, engine):
     http = pytest.importorskip("fastapi.testclient").TestClient(app)
     with http, pytest.warns(RuntimeWarning, match=NOT_MIXED):
         search(race, lambda amount: http.post(f"/{amount}").status_code)
+
+
+@pytest.mark.ci
+@may_leave_order
+@pytest.mark.parametrize("server", ["r", "engine"])
+def test_dependency_that_reads_other_data_does_not_count_as_mixing(race, server, request):
+    fastapi, client = pytest.importorskip("fastapi"), request.getfixturevalue(server)
+    app = fastapi.FastAPI()
+    if server == "engine":
+        with client.begin() as db:
+            db.exec_driver_sql("CREATE TABLE users AS SELECT 'ann' AS name, 2 AS accounts")
+
+    def load_user():
+        if server == "r":
+            return client.get("user"), client.pipeline().get("user").get("roles").execute()
+        with client.begin() as db:
+            return db.exec_driver_sql("SELECT name, accounts FROM users WHERE name != 'accounts'").all()
+
+    @app.post("/{amount}", dependencies=[fastapi.Depends(load_user)])
+    async def withdraw(amount: int):
+        (subtract if server == "r" else subtract_in_sql)(client, amount)
+
+    http = pytest.importorskip("fastapi.testclient").TestClient(app)
+    with http, pytest.warns(RuntimeWarning, match=NOT_MIXED):
+        search(race, lambda amount: http.post(f"/{amount}").status_code)
+
+
+@pytest.mark.ci
+@may_leave_order
+def test_key_that_a_script_writes_without_declaring_it_is_not_other_data(race, r):
+    mutex = threading.Lock()
+
+    def withdraw(amount):
+        r.get("user")
+        with mutex:
+            r.eval("redis.call('SET', 'balance', ARGV[1])", 0, int(r.get("balance") or 0) - amount)
+
+    with pytest.warns(RuntimeWarning, match=NOT_MIXED):
+        search(race, withdraw)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "lock",
+    [
+        "SELECT true FROM users FOR UPDATE",
+        "SELECT true FROM users FOR NO KEY UPDATE SKIP LOCKED",
+        "SELECT true FROM pg_advisory_xact_lock(1)",
+        "SELECT pg_try_advisory_xact_lock(1)",
+    ],
+)
+def test_lock_on_data_that_nobody_writes_counts_as_mixing(race, engine, lock):
+    with engine.begin() as db:
+        db.exec_driver_sql("CREATE TABLE users AS SELECT 'ann' AS name")
+
+    def withdraw(amount):
+        with engine.begin() as db:
+            if db.exec_driver_sql(lock).scalar():
+                subtract_in_sql(engine, amount)
+
+    search(race, withdraw, check=lambda *_: True)
+
+
+def test_read_of_other_data_before_an_atomic_write_does_not_warn(race, r):
+    search(race, lambda amount: (r.get("user"), r.decrby("balance", amount)))
 
 
 @pytest.mark.ci

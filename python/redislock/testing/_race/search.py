@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 import redislock
 from redislock._base.clock import monotonic
+from redislock.testing._race.mixing import never_mixes
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Move
 from redislock.testing._race.report import describe, describe_ends
 from redislock.testing._race.scheduler import Baseline, signature
@@ -37,6 +38,10 @@ _NUMBERS_NOT_COMPARED: Final = (
 _NOT_MIXED: Final = (
     "no run has mixed the requests of the callers, so a lost update can pass. Likely causes: a blocked event "
     "loop, a shared connection, or a mutex"
+)
+_NOT_REPEATED: Final = (
+    "the requests of {} occur in one serial run, but not in an equal one, so a lost update can pass. Reset "
+    "objects and caches in setup, or load objects inside the callers"
 )
 _NEW_RESULTS: Final = (
     'no serial order gives these results: {}. A refusal such as "busy" is harmless; any other result may be '
@@ -95,7 +100,8 @@ class Search:
         except AssertionError as failure:
             _warn(self._warnings(), failure)
             raise
-        _warn([_NOT_MIXED] * (depth > 0 and _never_mixes(runs)) + self._warnings())
+        is_unmixed = depth > 0 and never_mixes(runs, self._serial.changed_keys())
+        _warn([_NOT_MIXED] * is_unmixed + self._warnings())
         return self.runs
 
     def _try_variants(self, first: Plan, depth: int) -> list[Run]:
@@ -113,6 +119,8 @@ class Search:
 
     def _warnings(self) -> list[str]:
         texts = ["a run could not follow its order, because the callers' commands vary"] * self._left_plan
+        if callers := self._serial.sometimes_silent():
+            texts.append(_NOT_REPEATED.format(" and ".join(sorted(callers))))
         if not self.check and (names := self._serial.masked_numbers()):
             texts.append(_NUMBERS_NOT_COMPARED.format(", ".join(sorted(names))))
         if not self.check and (keys := self._serial.masked_binary_keys()):
@@ -274,29 +282,6 @@ def _warn(texts: Iterable[str], failure: Exception | None = None) -> None:
                 first.add_note(f"\nRuntimeWarning: {error}")
     if first is not None and failure is None:
         raise first
-
-
-def _never_mixes(runs: Iterable[Run]) -> bool:
-    """Return whether two callers send several requests, but no request ever comes between those of another.
-
-    A request that waits for a lock on the server is a step, too. ROLLBACK does not count: a framework can
-    close a session in another thread, although its event loop is blocked.
-    """
-    with_several: set[str] = set()
-    could_mix = False  # stays false if a caller sends a second request only after the others have ended
-    for run in runs:
-        senders = [step.move.caller for step in run.steps if step.commands and not _is_rollback(step)]
-        turns = [name for name, _ in itertools.groupby(senders)]
-        if len(turns) > len(set(turns)):
-            return False
-        if not run.fault:  # a fault adds retries
-            with_several.update(name for name in turns if senders.count(name) > 1)
-            could_mix |= any(senders.count(name) > 1 for name in turns[:-1])
-    return could_mix and len(with_several) > 1
-
-
-def _is_rollback(step: Step) -> bool:
-    return all(text.upper().rstrip(b"; ") == b"ROLLBACK" for *_, text in step.commands)
 
 
 def _summarize(outcome: Outcome) -> str:

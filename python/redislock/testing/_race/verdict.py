@@ -67,10 +67,28 @@ class SerialRuns:
         overwritten = filter(self._is_overwritten, sorted(self.masked_binary_keys()))
         return next((f"{key}, which a caller reads and overwrites," for key in overwritten), "")
 
+    def sometimes_silent(self) -> set[str]:
+        """Return the callers that send requests in one run, but none in another run of the same order."""
+        found: set[str] = set()
+        for runs in self.by_order.values():
+            senders = [{step.move.caller for step in run.steps if step.commands} for run in runs]
+            found.update(*(each ^ senders[0] for each in senders))
+        return found
+
+    def changed_keys(self) -> set[str]:
+        """Return the keys and tables whose data differ from those of a run without callers."""
+        before = {text: entry.key for text, entry in self.masked_data(self.by_order[""][-1])}
+        keys: set[str] = set()
+        for run in self.all:
+            after = {text: entry.key for text, entry in self.masked_data(run)}
+            keys.update(key for text, key in (before | after).items() if (text in before) != (text in after))
+        return keys
+
     def masked_binary_keys(self) -> set[str]:
         """Return the keys and tables with a binary value that differs between equal runs."""
         entries = (entry for run in self.all for entry in run.data)
-        return {self._mask(each.key) for each in entries if set(BINARY.findall(each.value)) - self._stable}
+        keys = (each.key for each in entries if set(BINARY.findall(each.value)) - self._stable)
+        return set({self._mask(key): self._show(key) for key in keys}.values())
 
     def masked_numbers(self) -> set[str]:
         """Return the keys, fields and columns whose numbers differ between equal runs, except ids and times.
@@ -78,6 +96,7 @@ class SerialRuns:
         A random token can consist of digits by chance. So all masked words at a position must be numbers.
         """
         masked: dict[tuple[str, int], set[str]] = collections.defaultdict(set)
+        shown: dict[str, str] = {}  # one name for all that are equal after masking
         for run in self.all:
             for entry in run.data:
                 key = _hide_ids(entry.key, run.ids)
@@ -85,15 +104,18 @@ class SerialRuns:
                     _NAMED_WORD.findall(_hide_ids(entry.value, run.ids))
                 ):
                     if word not in self._stable:
-                        masked[self._mask(f"{key} ({field})" if field else key), position].add(word)
+                        name = self._mask(f"{key} ({field})" if field else key)
+                        masked[name, position].add(word)
+                        shown[name] = self._show(key) + f" ({self._show(field)})" * bool(field)
         return {
-            name
+            shown[name]
             for (name, _), words in masked.items()
             if all(map(_NUMBER.fullmatch, words)) and min(map(float, words)) < _EARLIEST_TIME
         }
 
-    def _is_overwritten(self, key: str) -> bool:
+    def _is_overwritten(self, name: str) -> bool:
         """Return whether a caller has read a binary value from a key or table, and then written to it."""
+        key = self._mask(name)
         table = key.rpartition(".")[2].strip('"')  # without its schema
         for run in self.all:
             steps = [each for each in run.steps if _names_in(each, self._mask) & {key, table}]
@@ -177,6 +199,10 @@ class SerialRuns:
     def _comparable(self, text: str, labels: Mapping[str, str]) -> str:
         named = [f"\0{labels[each]}" for each in ID.findall(text) if each in labels]
         return self._mask(_hide_ids(text, labels)) + "".join(named)
+
+    def _show(self, name: str) -> str:
+        """Return a key, table or field for a message. It is masked only if some word remains."""
+        return masked if _WORD.search(masked := self._mask(name)) else name
 
     def _mask(self, text: str) -> str:
         return _WORD.sub(lambda word: word[0] if word[0] in self._stable else "*", text)
