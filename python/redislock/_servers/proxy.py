@@ -19,11 +19,12 @@ import socket
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
+from redislock._base.clock import monotonic
 from redislock._servers.redis import HOST
 from redislock._servers.resp import Address, Command, Message, Stream, connect
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from typing import Self
 
 __all__ = ["Proxy", "Request"]
@@ -99,10 +100,23 @@ class Proxy:
         self._listener.close()
         _shut_down(*self._sockets)
 
+    @contextlib.contextmanager
+    def use_server(self, address: Address) -> Iterator[Self]:
+        """Forward to another server in a `with` block. Its end closes all connections, but not the port."""
+        previous, self._address = self._address, address
+        try:
+            yield self
+        finally:
+            self._address = previous
+            _shut_down(*self._sockets)
+
     def wait(self, condition: Callable[[], object], timeout: float) -> bool:
         """Wait at most `timeout` seconds until the condition is true, and return whether it is."""
+        deadline = monotonic() + timeout  # freezegun can stop the clock of `Condition.wait_for`
         with self.changed:
-            return bool(self.changed.wait_for(condition, timeout))
+            while not (is_true := bool(condition())) and (left := deadline - monotonic()) > 0:
+                self.changed.wait(left)
+            return is_true
 
     def notify(self) -> None:
         """Let `wait` check its condition again, e.g. because a caller has ended."""

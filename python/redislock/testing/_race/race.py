@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import gc
+import os
 import secrets
 import sys
 import threading
@@ -15,6 +16,7 @@ from redislock._base.arguments import check_integer, check_seconds
 from redislock._servers.proxy import Proxy
 from redislock._servers.redis import HOST, TemporaryServer
 from redislock._servers.resp import connect
+from redislock.testing._callables import new_loop
 from redislock.testing._race.caller import call, drop_confirmations_after_crash, follow_thread_pools
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
@@ -52,7 +54,7 @@ class Race:
         with contextlib.ExitStack() as resources:
             self._postgres = postgres or resources.enter_context(RacePostgres())
             address = str(resources.enter_context(TemporaryServer()).socket)
-            self._proxy = resources.enter_context(Proxy(address, timeout=_SERVER_TIMEOUT))
+            self._proxy = resources.enter_context(self._open_proxy(address))
             connection = connect(address, _SERVER_TIMEOUT)
             resources.enter_context(connection.socket)
             self._database = Database(connection)
@@ -62,6 +64,9 @@ class Race:
         """The port of the proxy on 127.0.0.1."""
         self.url: str = f"redis://{HOST}:{self.port}"
         """The address of the proxy. Outside of a search, it forwards all commands at once."""
+
+    def _open_proxy(self, address: str) -> contextlib.AbstractContextManager[Proxy]:
+        return Proxy(address, timeout=_SERVER_TIMEOUT)
 
     @functools.cached_property
     def postgres_url(self) -> str:
@@ -151,6 +156,22 @@ class Race:
         return call(self._loop, function, timeout=_SERVER_TIMEOUT)
 
 
+class FixtureRace(Race):
+    """The `Race` of the pytest fixture. Each has a new server, but all of a process have the same port."""
+
+    def _open_proxy(self, address: str) -> contextlib.AbstractContextManager[Proxy]:
+        return _proxy_of_process(os.getpid()).use_server(address)
+
+
+@functools.cache
+def _proxy_of_process(_pid: int) -> Proxy:
+    """Listen until the process ends, or another one could take the port. Between tests, there is no server.
+
+    A forked child needs its own proxy, because it lacks the threads of its parent.
+    """
+    return Proxy("", timeout=_SERVER_TIMEOUT)
+
+
 @contextlib.contextmanager
 def _without_collections() -> Iterator[None]:
     """Keep the garbage collector from running by itself.
@@ -175,7 +196,7 @@ def _bind(loop: asyncio.AbstractEventLoop, value: Any) -> Any:
 
 def _start_loop(resources: contextlib.ExitStack) -> asyncio.AbstractEventLoop:
     """Run an event loop in a daemon thread, which a coroutine that hangs cannot keep alive."""
-    loop, closed = asyncio.new_event_loop(), asyncio.Event()
+    loop, closed = new_loop(), asyncio.Event()
 
     def run() -> None:
         with asyncio.Runner(loop_factory=lambda: loop) as runner:
