@@ -15,7 +15,7 @@ namespace redislock::locks {
 namespace {
 
 constexpr nanos refresh_interval = alive_within / 3;  // two refreshes can fail without consequences
-constexpr nanos longest_silence = 2 * second;         // see `check_silence`
+constexpr nanos topology_interval = 2 * second;       // see `check_silence`
 
 }  // namespace
 
@@ -97,7 +97,7 @@ void waiter_registry::arm_timer() {
 // the topology shows this.
 void waiter_registry::check_silence() {
     const nanos now = reactor_.loop().now();
-    if (now - silent_since_ < longest_silence) return;
+    if (now - silent_since_ < topology_interval) return;
     silent_since_ = now;
     engine::refresh_topology(reactor_.server());
 }
