@@ -3,6 +3,7 @@
 The step `contributing` of .ci/run builds in a folder with special characters.
 """
 
+import os
 import shutil
 import sys
 from pathlib import Path
@@ -28,13 +29,25 @@ def test_folder_that_cmake_does_not_support_is_refused(tmp_path, name):
     assert "another folder" in error_of_cmake("-S", TOP, "-B", tmp_path / name)
 
 
-def test_scripts_are_found_in_a_folder_with_special_characters(tmp_path):
-    folder, header = tmp_path / "Ann's projects [old]", tmp_path / "scripts.hpp"
-    (folder / "scripts").mkdir(parents=True)
-    (folder / "scripts" / "one.lua").write_text("return 1\n")
+def embed(folder, script):
+    """Embed one script, and return the path of the header."""
+    header = folder / "scripts.hpp"
+    (folder / "scripts").mkdir(parents=True, exist_ok=True)
+    (folder / "scripts" / "one.lua").write_text(script)
     options = ["-DLAYER=locks", f"-DFOLDER={folder}", f"-DHEADER={header}"]
-    programs.run(["cmake", *options, "-P", TOP / "cmake" / "embed_lua.cmake"])
-    assert "return 1" in header.read_text()
+    assert programs.run(["cmake", *options, "-P", TOP / "cmake" / "embed_lua.cmake"]).stderr == ""
+    assert script in header.read_text()
+    return header
+
+
+def test_scripts_are_found_in_a_folder_with_special_characters(tmp_path):
+    embed(tmp_path / "Ann's projects [old]", "return '@LAYER@ ${LAYER}; \\0'\n")
+
+
+def test_only_a_changed_script_is_compiled_again(tmp_path):
+    os.utime(embed(tmp_path, "return 1\n"), (1, 1))
+    assert embed(tmp_path, "return 1\n").stat().st_mtime == 1
+    assert embed(tmp_path, "return 2\n").stat().st_mtime > 1
 
 
 @pytest.mark.ci
