@@ -1,7 +1,5 @@
 """What a lock that was made from a client of redis-py raises while its server is down or silent."""
 
-import asyncio
-
 import pytest
 import redis
 import redis.asyncio
@@ -60,11 +58,13 @@ def test_queued_waiter_gets_connection_error(server, given, blocking_timeout):
     check_refused(waiter.result())
 
 
-async def test_end_of_a_block_raises_connection_error_in_asyncio(own_server):
+async def test_release_raises_connection_error_in_asyncio(own_server):
     async with redis.asyncio.Redis.from_url(own_server.url, socket_timeout=TIMEOUT) as given:
+        lock = redislock.asyncio.Lock(given, "report", timeout=60)
+        assert await lock.acquire()
+        own_server.kill()
         with pytest.raises(redis.ConnectionError) as caught:
-            async with redislock.asyncio.Lock(given, "report", timeout=60):
-                await asyncio.to_thread(own_server.kill)
+            await lock.release()
     check_refused(caught.value)
 
 
