@@ -1,4 +1,4 @@
-"""`race` and `check_strategy` under freezegun. They run in another process, because they could hang."""
+"""`race` and the checks under freezegun. They run in another process, because they could hang."""
 
 import time
 from textwrap import dedent
@@ -50,6 +50,24 @@ def test_check_strategy_ends_and_measures_real_time(run_frozen):
                 assert 0.05 <= report.elapsed < 30, report
                 assert report.latency.mean >= 0.001, report
         assert time.time() == 1577836800
+    """)
+
+
+def test_check_bank_ends_at_its_timeout_and_measures_real_time(run_frozen):
+    run_frozen("""
+        from redislock.demos.bank import BankFailedError, check_bank
+
+        def withdraw(user, amount):
+            time.sleep(0.01)
+            return client.withdraw_lua(user, amount)
+
+        with redislock.Client("memory://") as client:
+            try:
+                report = check_bank(withdraw, client.deposit, bank=client, concurrency=2, timeout=0.1)
+            except BankFailedError as error:
+                report = error.report
+        assert report.ok < report.operations, report
+        assert 0 <= report.elapsed < 30, report
     """)
 
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import time
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from redislock import ConfigurationError, CorruptBalanceError, Error, Result, WrongTypeError
+from redislock._base.clock import monotonic
 from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_RETRIES
 from redislock._base.strategies import UNSAFE
@@ -73,20 +73,20 @@ class PlanRun(Callers):
         self._functions = functions
         self._account_of = account_of
         self._remaining = deque(plan.operations())
-        self._started = time.monotonic()
+        self._started = monotonic()
         self._deadline = self._started + timeout
         self._stop_at_error = stop_at_error
 
     def calls(self, _caller: int) -> Iterator[Call]:
         """Yield the operations that no other caller has taken. Repeat an operation after a conflict."""
-        while time.monotonic() <= self._deadline:
+        while monotonic() <= self._deadline:
             try:
                 operation = self._remaining.popleft()
             except IndexError:
                 return
             call = self._to_call(operation)
             yield call
-            self.elapsed = time.monotonic() - self._started
+            self.elapsed = monotonic() - self._started
             if call.status == "retried":
                 self._remaining.append(operation)
             elif self._stop_at_error and isinstance(call.error, Error):
