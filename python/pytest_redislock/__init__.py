@@ -154,7 +154,7 @@ def race(request: pytest.FixtureRequest, race_postgres: RacePostgres) -> Iterato
     During the test, functions such as `redislock.withdraw` and new clients without a URL use its proxy. Other
     clients need `race.url` or `race.postgres_url`. It deletes all data, so it has its own servers, even with
     ``--redislock-url``. Each test gets a new Redis server at the same `race.url`, so your application can
-    keep its client.
+    keep a blocking client with a connection pool.
     """
     from redislock.testing._race.race import FixtureRace
     from redislock.testing._redirect import redirect_test
