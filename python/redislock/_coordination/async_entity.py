@@ -125,8 +125,9 @@ class Entity(BaseEntity[T]):
             ConcurrencyError: other clients changed the entity during every attempt.
         """
         check_update(fn, retries)
+        get = self._get_operation(timeout)  # checks `timeout`
         deadline = deadline_of(timeout, self._default_timeout)
-        value, etag = await self.get(timeout=timeout)
+        value, etag = self._to_versioned(await self._run(get))
         for retry in range(1, retries + 2):
             returned: Any = fn(value)
             if inspect.isawaitable(returned):  # asyncio only
