@@ -1,17 +1,19 @@
-"""What the option `recovery` costs the server, and how fast the relay copies."""
+"""What the option `recovery` costs the server and the caller, and how fast the relay copies."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
 import json
+import subprocess
+import sys
 import tempfile
 import time
 from typing import TYPE_CHECKING, Final
 
 import redis
 
-from bench import server_cost
+from bench import machine, server_cost, timed
 from bench.work import AMOUNT, BALANCE, ConsistencyError, user_name
 from redislock import Client
 from redislock._servers.postgres import isolated_url
@@ -31,19 +33,45 @@ TIMEOUT: Final = 100.0
 
 
 @contextlib.contextmanager
-def open_relay(url: str, *, postgres: bool = False) -> Iterator[Relay]:
-    """Empty the server, and return a relay with an empty database."""
+def _open_database(*, postgres: bool) -> Iterator[str]:
+    """Return the URL of an empty database that writes each commit to disk."""
+    if postgres:
+        with TemporaryPostgres(durable=True) as server:
+            yield isolated_url(server)
+    else:
+        with tempfile.TemporaryDirectory() as folder:
+            yield f"sqlite:///{folder}/bank.db"
+
+
+@contextlib.contextmanager
+def _switch_on(url: str, database: str) -> Iterator[Relay]:
+    """Empty the server, switch recovery on, and return a relay."""
     with redis.Redis.from_url(url) as raw:
         raw.flushall()
-    with contextlib.ExitStack() as stack:
-        if postgres:
-            database = isolated_url(stack.enter_context(TemporaryPostgres(durable=True)))
-        else:
-            database = f"sqlite:///{stack.enter_context(tempfile.TemporaryDirectory())}/bank.db"
-        client = stack.enter_context(Client(url, change_stream=True, timeout=TIMEOUT))
-        relay = stack.enter_context(Relay(client, database))
+    with Client(url, change_stream=True, timeout=TIMEOUT) as client, Relay(client, database) as relay:
         enable(relay, new=True)
         yield relay
+
+
+@contextlib.contextmanager
+def open_relay(url: str, *, postgres: bool = False) -> Iterator[Relay]:
+    """Empty the server, and return a relay with an empty database."""
+    with _open_database(postgres=postgres) as database, _switch_on(url, database) as relay:
+        yield relay
+
+
+@contextlib.contextmanager
+def _run_relay(url: str) -> Iterator[None]:
+    """Run `redislock relay` with a new PostgreSQL. Return when it works."""
+    with _open_database(postgres=True) as database, _switch_on(url, database):
+        command = [sys.executable, "-m", "redislock", "relay", "--url", url, "--database", database]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+            try:
+                with Client(url, recovery=True, timeout=TIMEOUT) as client:
+                    client.init(user_name(0), BALANCE, acks="database")
+                yield
+            finally:
+                process.kill()
 
 
 def drain(relay: Relay) -> None:
@@ -96,3 +124,13 @@ def run_cost(job: Job) -> Sample:
         if client.balance(server_cost.USER) != BALANCE - sample["ok"] * AMOUNT:
             raise ConsistencyError("the balance does not match the successful withdrawals")
     return sample
+
+
+def run_with_relay(job: Job) -> Sample:
+    """Time each withdrawal while a relay runs, and count the entries that it has not copied at the end."""
+    with contextlib.ExitStack() as stack:
+        with machine.on_all_cores():
+            stack.enter_context(_run_relay(job.url))
+        sample = timed.run_timed(job)
+        with redis.Redis.from_url(job.url) as raw:
+            return {**sample, "backlog": raw.xlen(STREAM)}

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
+RELAY_BATCH: Final = 5000  # a relay that keeps up leaves less than one batch in the stream
 TIES: Final = "Figures with the same letter tie: in repeated runs, their ranges overlap."
 
 
@@ -117,6 +118,8 @@ class _Cell:
             text += f"<sup>{self.letters}</sup>"
         if self.shows_gave_up and (share := statistics.median(self.measured["gave_up"])):
             text += f" ({show('gave_up', share)} gave up)"
+        if self.figure == "rate" and statistics.median(self.measured.get("backlog", [0])) > RELAY_BATCH:
+            text += " (the relay did not keep up)"
         return text
 
 

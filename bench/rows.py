@@ -93,11 +93,33 @@ def _cluster(kind: str, title: str, users: int) -> Row:
 
 def _acks(title: str, users: int) -> Row:
     def client(acks: int) -> Client:
-        return Client(
-            f"acks={acks}", "timed", "timed", {"strategy": "lua"}, (), "replicated", f"?acks={acks}"
-        )
+        return Client(f"acks={acks}", "timed", "timed", server="replicated", parameters=f"?acks={acks}")
 
     return Row(title, tuple(map(client, range(3))), users, check_balance=False)
+
+
+def _with_relay(name: str, acks: int | str, pause: float = 0) -> Client:
+    options = {"keyed": True, "client": {"recovery": True, "acks": acks}, "pause": pause}
+    return Client(name, "recovery", "with_relay", options, needs=("psycopg", "typer"))
+
+
+def _safe_settings(title: str, users: int) -> Row:
+    def client(name: str, server: str, acks: int = 0) -> Client:
+        return Client(name, "timed", "timed", {"keyed": True, "client": {"acks": acks}}, server=server)
+
+    clients = (
+        client("no persistence", "redis"),
+        client("`appendfsync always`", "disk"),
+        client("`appendfsync always`, a replica, `acks=1`", "replicated disk", acks=1),
+        _with_relay("recovery", acks=0),
+    )
+    return Row(title, clients, users, check_balance=False)
+
+
+def _acks_of_database(title: str, users: int, pause: float = 0) -> Row:
+    """Return the last row of the safe settings. It is a benchmark of its own for `--old-build`."""
+    client = _with_relay('recovery, `acks="database"`', "database", pause)
+    return Row(title, (client,), users, check_balance=False)
 
 
 def _strategies(title: str, *names: str, users: int = 64, accounts: int = 1, **options: Any) -> Row:
@@ -294,6 +316,14 @@ GROUPS: Final = {
     "acks": {
         "acks-1": _acks("1 asyncio task", 1),
         "acks-64": _acks("64 asyncio tasks", 64),
+    },
+    "safe": {
+        "safe-1": _safe_settings("1 task", 1),
+        "database-1": _acks_of_database("1 task", 1),
+        "safe-64": _safe_settings("64 tasks", 64),
+        "database-64": _acks_of_database("64 tasks", 64),
+        # The relay is idle after such a pause, as with one call per second, and there are more calls to time.
+        "database-idle": _acks_of_database("1 task that pauses for 0.25 s", 1, pause=0.25),
     },
     "relay": {"recovery-copy": _speed_of_relay()},
     "memory": {"memory": _memory()},

@@ -34,6 +34,7 @@ SERVERS: Final[dict[str, Any]] = {
     "disk": lambda: TemporaryServer(port=0, config=ALWAYS),
     "cluster": TemporaryCluster,
     "replicated": lambda: TemporarySentinel(1),
+    "replicated disk": lambda: TemporarySentinel(1, replicas=1, config=ALWAYS),
     "postgres": lambda: TemporaryPostgres(durable=True),
 }
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import itertools
 import random
 import statistics
 import time
@@ -22,18 +24,25 @@ TIMEOUT: Final = 60.0
 
 
 def run_timed(job: Job) -> Sample:
-    """Withdraw from random accounts, and check the balances."""
+    """Withdraw from random accounts, and check the balances.
+
+    The options, all optional: `client`, the options of the client; `keyed`, whether the calls have
+    idempotency keys; and `pause`, the seconds before each call.
+    """
     results: list[tuple[Any, float]] = []
     users = [user_name(index) for index in range(job.accounts)]
-    draw = random.Random(1).choice
+    draw, pause = random.Random(1).choice, job.options.get("pause")
+    keys = itertools.count() if job.options.get("keyed") else itertools.repeat(None)
 
     @contextlib.asynccontextmanager
     async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
-        client = Client(job.url, timeout=TIMEOUT)
+        client = Client(job.url, timeout=TIMEOUT, **job.options.get("client", {}))
 
         async def withdraw() -> Any:
+            if pause:
+                await asyncio.sleep(pause)
             start = time.perf_counter()
-            result = await client.withdraw(draw(users), AMOUNT, strategy=job.options["strategy"])
+            result = await client.withdraw(draw(users), AMOUNT, idempotency_key=next(keys))
             results.append((result, time.perf_counter() - start))
             return result
 
@@ -43,9 +52,10 @@ def run_timed(job: Job) -> Sample:
             yield lambda _: withdraw
             left = sum([await client.balance(each) or 0 for each in users])
             if left != BALANCE * len(users) - AMOUNT * sum(bool(result) for result, _ in results):
-                raise RuntimeError(f"{job.options['strategy']} lost money")
+                raise RuntimeError("the balances do not match the successful withdrawals")
 
     sample = run_asyncio(connect, bool, job)
-    percentiles = statistics.quantiles((seconds for result, seconds in results if result), n=100)
+    latencies = [seconds for result, seconds in results if result]
+    mean, percentiles = statistics.fmean(latencies), statistics.quantiles(latencies, n=100)
     attempts = sum(result.attempts for result, _ in results) / sample["ok"]
-    return {**sample, "p50": percentiles[49], "p99": percentiles[98], "attempts": attempts}
+    return {**sample, "mean": mean, "p50": percentiles[49], "p99": percentiles[98], "attempts": attempts}

@@ -40,6 +40,7 @@ CLOSED_LOOPS = [
     "locust",
 ]
 CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-64", "server-recovery"]
+CLOSED_LOOPS += ["safe-64", "database-idle"]
 
 
 @pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts", "recovery-copy"])
@@ -137,6 +138,12 @@ def test_tables_mark_ties_in_rows_and_columns(report):
     ]
     assert "| y | 24<sup>ab</sup> | 1 |" in report.table(["rate", "attempts"], ["sync"])
     assert report.TIES not in report.table(["rate", "attempts"], ["threads"])
+
+
+@pytest.mark.parametrize(("backlog", "is_behind"), [(60, False), (60_000, True)])
+def test_table_says_if_the_relay_did_not_keep_up(report, backlog, is_behind):
+    report.save("safe-64", "abc", "today", {"recovery": [{"rate": 30_000, "backlog": backlog}]})
+    assert ("did not keep up" in report.table(["rate", "mean"], ["safe-64"])) is is_behind
 
 
 def test_a_group_takes_turns_and_is_saved_after_another_has_failed(bench, report, monkeypatch, capsys):
