@@ -7,8 +7,10 @@
 namespace redislock::accounts {
 namespace {
 
-constexpr nanos first_pause = 1 * millisecond;  // between two questions whether an entry was copied
+// The pause between two questions whether an entry was copied. It grows slowly, because it delays the answer.
+constexpr nanos first_pause = 1 * millisecond;
 constexpr nanos longest_pause = 20 * millisecond;
+nanos next_pause(nanos pause) noexcept { return std::min(pause + pause / 4, longest_pause); }
 
 // `copied` is "TOKEN:EPOCH-NUMBER", the guard "open:TOKEN:REPLID", and the entry's id "EPOCH-NUMBER".
 bool contains_entry(std::string_view copied, const stream_entry& entry) {
@@ -55,7 +57,7 @@ std::optional<error> find_doubt(const engine::context& ctx, const receipt& recei
 
 engine::task<result<bool>> wait_until_copied(engine::context& ctx, const settings& settings,
                                              const stream_entry& entry) {
-    for (nanos pause = first_pause;; pause = std::min(2 * pause, longest_pause)) {
+    for (nanos pause = first_pause;; pause = next_pause(pause)) {
         auto slept = co_await ctx.sleep(pause);
         if (!slept) co_return std::move(slept.error());
         auto reply = co_await ctx.execute(engine::resend::read, "HMGET", settings.client->recovery_key,

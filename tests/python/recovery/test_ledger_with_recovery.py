@@ -237,6 +237,15 @@ def test_other_keys_are_refused(connect, raw, option, key, ann_has_100):
     assert contents(raw) == before
 
 
+@pytest.mark.ci
+def test_call_that_waits_for_a_stopped_relay_asks_ever_more_rarely(bank, raw, copied_ann):
+    raw.config_resetstat()
+    with pytest.raises(redislock.NotReplicatedError):
+        bank.withdraw("ann", 1, acks="database", timeout=1)
+    questions = raw.info("commandstats")["cmdstat_hmget"]["calls"]
+    assert questions <= 14 + 50  # 14 shorter pauses, then one question each 20 ms
+
+
 def test_waiting_call_repeats_only_the_check(bank, relay, raw, copied_ann):
     raw.hdel(HASH, "guard")
     with raw.monitor() as monitor:
