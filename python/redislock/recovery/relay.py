@@ -35,7 +35,7 @@ logger = logging.getLogger("redislock.relay")
 
 # In seconds:
 _FIRST_PAUSE: Final = 0.001  # before the stream is read again; grows while it is empty
-_LONGEST_PAUSE: Final = 0.02
+_LONGEST_PAUSE: Final = 0.011
 _CONFLICT_PAUSE: Final = 0.02
 _ERROR_PAUSE: Final = 0.2
 _REPORT_INTERVAL: Final = 1.0
