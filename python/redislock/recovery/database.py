@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+import json
 import sqlite3
 import time
 from pathlib import Path
@@ -21,7 +23,7 @@ from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
 
-_ROWS_FOR_COPY: Final = 50  # for fewer rows, INSERT is faster
+_ROWS_FOR_COPY: Final = 200  # for fewer rows, one statement with JSON is faster than a temporary table
 _ROWS_PER_COPY: Final = 500  # each statement shows other relays that this one is not frozen
 _COPY_TYPES: Final = {str: "text", int: "int8", bytes: "bytea"}
 _SETTINGS: Final = """
@@ -121,19 +123,13 @@ class Database:
         """Insert rows with all columns. If a row exists, only `update` these columns; `keep` only grows."""
         if not rows:
             return
-        insert: Any = (sqlite.insert if self._is_sqlite else postgresql.insert)(table)
-        values = {name: insert.excluded[name] for name in update}
-        if "keep" in values:
-            values["keep"] = sa.case((values["keep"] > table.c.keep, values["keep"]), else_=table.c.keep)
-        if values:
-            insert = insert.on_conflict_do_update(index_elements=table.primary_key, set_=values)
+        if self._is_sqlite:
+            connection.execute(_upsert_values(table, update), _to_dicts(table, rows))
+        elif len(rows) < _ROWS_FOR_COPY:
+            source = f"json_populate_recordset(CAST(NULL AS {table.name}), %s)"
+            connection.exec_driver_sql(_upsert_from(source, table, update), (_to_json(table, rows),))
         else:
-            insert = insert.on_conflict_do_nothing()
-        names = table.c.keys()
-        if self._is_sqlite or len(rows) < _ROWS_FOR_COPY:
-            connection.execute(insert, [dict(zip(names, row, strict=True)) for row in rows])
-        else:
-            connection.execute(insert.from_select(names, _copy(connection, table, rows)))
+            connection.exec_driver_sql(_upsert_from(_copy(connection, table, rows), table, update))
 
     @contextlib.contextmanager
     def _connect(self) -> Iterator[sa.Connection]:
@@ -169,8 +165,46 @@ class Database:
         return BusyError(f"another transaction holds a lock in the database {self.url}")
 
 
-def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> sa.Select[Any]:
-    """Copy rows to a temporary table, and return a query for them. COPY itself cannot update rows."""
+# ---- The statements of `upsert`. Building one takes longer than running it, so each is built once.
+
+
+def _on_conflict(insert: Any, update: tuple[str, ...]) -> Any:
+    table = insert.table
+    values = {name: insert.excluded[name] for name in update}
+    if "keep" in values:
+        values["keep"] = sa.case((values["keep"] > table.c.keep, values["keep"]), else_=table.c.keep)
+    if not values:
+        return insert.on_conflict_do_nothing()
+    return insert.on_conflict_do_update(index_elements=table.primary_key, set_=values)
+
+
+@functools.cache
+def _upsert_values(table: sa.Table, update: tuple[str, ...]) -> Any:
+    """For SQLite, which runs it once for each row."""
+    return _on_conflict(sqlite.insert(table), update)
+
+
+@functools.cache
+def _upsert_from(source: str, table: sa.Table, update: tuple[str, ...]) -> str:
+    """For PostgreSQL. `source` is the SQL of a table or function with the same columns as `table`."""
+    names = table.c.keys()
+    rows = sa.select(*map(sa.column, names)).select_from(sa.text(source))
+    insert = _on_conflict(postgresql.insert(table).from_select(names, rows), update)
+    return str(insert.compile(dialect=postgresql.dialect(paramstyle="named")))  # type: ignore[no-untyped-call]
+
+
+def _to_dicts(table: sa.Table, rows: Sequence[Sequence[Any]]) -> list[dict[str, Any]]:
+    names = table.c.keys()
+    return [dict(zip(names, row, strict=True)) for row in rows]
+
+
+def _to_json(table: sa.Table, rows: Sequence[Sequence[Any]]) -> str:
+    """Return rows for PostgreSQL's `json_populate_recordset`, with bytes in its hex format."""
+    return json.dumps(_to_dicts(table, rows), ensure_ascii=False, default=lambda value: f"\\x{value.hex()}")
+
+
+def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> str:
+    """Copy rows to an empty temporary table, and return its name. COPY itself cannot update rows."""
     name = f"{table.name}_batch"
     connection.exec_driver_sql(
         f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} (LIKE {table.name}); TRUNCATE pg_temp.{name}"
@@ -182,7 +216,7 @@ def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[An
             copy.set_types([_COPY_TYPES[column.type.python_type] for column in table.c])
             for row in rows[first : first + _ROWS_PER_COPY]:
                 copy.write_row(row)
-    return sa.select(sa.table(name, *map(sa.column, table.c.keys()), schema="pg_temp"))
+    return f"pg_temp.{name}"
 
 
 def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:

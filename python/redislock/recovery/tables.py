@@ -31,7 +31,24 @@ MEMBERS_PER_PAGE: Final = 5000
 _KEPT_LONGER: Final = 3_600_000  # milliseconds for which a row remains after its `keep`
 _CLEANING_ROUND: Final = 5000  # milliseconds after which the search for old rows begins at the start again
 _MAX_TEXT: Final = 2000  # bytes
+
+# Statements that most steps run. Building one takes longer than running it.
 _ALL_STATES: Final = sa.select(relay_state)
+_REPLACE_STATE: Final = relay_state.update().where(
+    *(column == sa.bindparam(f"old_{column.name}") for column in relay_state.c)
+)
+_OLD_KEYS: Final = (
+    sa.select(redis_keys.c.id, redis_keys.c.keep)
+    .where(redis_keys.c.stream == sa.bindparam("stream"))
+    .where(redis_keys.c.keep >= sa.bindparam("begin"), redis_keys.c.keep < sa.bindparam("end"))
+    .order_by(redis_keys.c.keep)
+    .limit(sa.bindparam("limit"))
+)
+_DELETE_KEYS: Final = redis_keys.delete().where(redis_keys.c.id.in_(sa.bindparam("ids")))
+_DELETE_ALL_MEMBERS: Final = redis_members.delete().where(redis_members.c.key_id.in_(sa.bindparam("ids")))
+_DELETE_MEMBER: Final = redis_members.delete().where(
+    redis_members.c.key_id == sa.bindparam("key"), redis_members.c.id == sa.bindparam("removed")
+)
 
 
 class Place(NamedTuple):
@@ -81,9 +98,9 @@ class Tables:
     @contextlib.contextmanager
     def _change(self, old: State, new: State) -> Iterator[sa.Connection]:
         """Begin a transaction with the update of the state. Its row lock makes other relays wait."""
-        update = relay_state.update().filter_by(**old._asdict())
+        expected = {f"old_{name}": value for name, value in old._asdict().items()}
         with self.database.transaction() as db:
-            if db.execute(update, new._asdict()).rowcount != 1:
+            if db.execute(_REPLACE_STATE, expected | new._asdict()).rowcount != 1:
                 raise ConflictError
             yield db
 
@@ -153,11 +170,9 @@ class Tables:
                     added.append((self._stream, key_id, hashlib.sha256(member).digest(), member, score))
                 elif not image.replaces:
                     removed.append({"key": key_id, "removed": hashlib.sha256(member).digest()})
-        _delete(db, redis_members.c.key_id, emptied)
+        _delete(db, _DELETE_ALL_MEMBERS, emptied)
         if removed:
-            columns = redis_members.c
-            where = columns.key_id == sa.bindparam("key"), columns.id == sa.bindparam("removed")
-            db.execute(redis_members.delete().where(*where), removed)
+            db.execute(_DELETE_MEMBER, removed)
         self.database.upsert(db, redis_members, added, "score")
 
     def _clean(self, db: sa.Connection, *, now: int, limit: int) -> None:
@@ -168,15 +183,13 @@ class Tables:
         """
         if self._round != now // _CLEANING_ROUND:
             self._round, self._cleaned = now // _CLEANING_ROUND, 0
-        keys = redis_keys.c
-        is_old = keys.keep >= self._cleaned, keys.keep < max(0, now - _KEPT_LONGER)
-        query = sa.select(keys.id, keys.keep).where(keys.stream == self._stream, *is_old)
-        rows = db.execute(query.order_by(keys.keep).limit(limit)).all()
+        times = {"begin": self._cleaned, "end": max(0, now - _KEPT_LONGER)}
+        rows = db.execute(_OLD_KEYS, {"stream": self._stream, "limit": limit, **times}).all()
         if rows:
             self._cleaned = rows[-1].keep
         ids = [each.id for each in rows]
-        _delete(db, redis_members.c.key_id, ids)
-        _delete(db, keys.id, ids)
+        _delete(db, _DELETE_ALL_MEMBERS, ids)
+        _delete(db, _DELETE_KEYS, ids)
 
     def _id_of(self, name: str) -> bytes:
         return hashlib.sha256(self._stream.encode() + b"\0" + name.encode("latin-1")).digest()
@@ -313,9 +326,9 @@ def _to_images(
     return {key.name.decode("latin-1"): images[key.id] for key in keys}
 
 
-def _delete(db: sa.Connection, column: sa.Column[bytes], ids: Sequence[bytes]) -> None:
+def _delete(db: sa.Connection, statement: sa.Delete, ids: Sequence[bytes]) -> None:
     for first in range(0, len(ids), KEYS_PER_PAGE):
-        db.execute(column.table.delete().where(column.in_(ids[first : first + KEYS_PER_PAGE])))
+        db.execute(statement, {"ids": ids[first : first + KEYS_PER_PAGE]})
 
 
 def _to_text(field: str | None) -> str | None:

@@ -26,6 +26,7 @@ from shared.servers.sql_query import query
 
 import redislock
 from redislock.recovery.entries import FOREVER
+from redislock.recovery.errors import ConflictError
 from redislock.recovery.reconcile import trust_database
 
 DOCS = Path(__file__).parents[3] / "docs"
@@ -50,6 +51,13 @@ def documented(start):
     """Return the statements of the guide that begin like this."""
     [text] = re.findall(rf"^ *```sql\n *({start}[^`]*)```$", PAGE, re.MULTILINE)
     return text
+
+
+@pytest.fixture(params=["json", "copy"])
+def json_and_copy(request, monkeypatch):
+    """PostgreSQL gets small batches as JSON, and large ones with COPY. Let all batches take one way."""
+    rows = 1 if request.param == "copy" else 10**6
+    monkeypatch.setattr("redislock.recovery.database._ROWS_FOR_COPY", rows)
 
 
 def append_writes(raw, at, *writes):
@@ -91,7 +99,7 @@ def test_relay_without_recovery_needs_no_info_and_switches_nothing_on(own_server
 
 @on_both_databases
 def test_entries_are_stored_once_if_the_relay_crashes_before_it_trims(
-    pair, database, make_relay, monkeypatch
+    pair, database, make_relay, monkeypatch, json_and_copy
 ):
     client, relay = pair
     client.init("ann", 100)
@@ -153,10 +161,23 @@ def test_running_server_that_reuses_numbers_is_noticed(bank, relay, raw, databas
     assert query(database, "SELECT amount FROM redislock_late_changes") == [(-70,)]
 
 
+@on_postgres
+def test_all_bytes_and_the_largest_numbers_are_stored_exactly(relay, raw, json_and_copy):
+    text = bytes(range(256)).decode("latin-1")
+    writes = [["set", text, str(FOREVER - 1), text], ["set", "empty", "", ""], ["add", "set", "", text, "1"]]
+    for _ in ("inserted", "updated"):
+        append_writes(raw, 1, *writes)
+        finish(relay)
+        images = relay.tables.images([text, "empty", "set"])
+        assert (images[text].value, images[text].expires) == (text, FOREVER - 1)
+        assert (images["empty"].value, images["empty"].expires) == ("", None)
+        assert (images["set"].value, images["set"].members) == (None, {text: "1"})
+
+
 @on_both_databases
-def test_no_entry_can_be_refused(pair, raw, database):
+def test_no_entry_can_be_refused(pair, raw, database, json_and_copy):
     client, relay = pair
-    for _ in range(10):  # enough for COPY
+    for _ in range(10):
         raw.xadd(STREAM, {"user": "", "amount": "1.5", "balance": 2**63, "at": "noon"})
         raw.xadd(STREAM, {"id": "\0" * 3000, "user": b"\xff" * 3000, "amount": -(2**63)})
         raw.xadd(STREAM, {"id": "€" * 3000, "user": "x" * 3000})
@@ -290,6 +311,42 @@ def test_search_for_expired_rows_skips_the_deleted_ones(relay, raw, database):
     append_writes(raw, 2 * HOUR + 1)
     finish(relay)
     assert max(pages) < 120  # at most one for each of 100 rows, and a few of the index
+
+
+@on_postgres
+@pytest.mark.parametrize(("batch", "entries"), [(1, 50), (5000, 5000)])
+def test_table_of_keys_stops_growing(relay, raw, database, batch, entries):
+    """In each hour, the same number of new keys is written. They expire half an hour later."""
+    relay.batch, sizes = batch, []
+    for hour in range(1, 6):
+        with raw.pipeline(transaction=False) as pipeline:
+            for number in range(entries):
+                at = hour * HOUR + number
+                append_writes(pipeline, at, ["set", f"key-{hour}-{number}", str(at + HOUR // 2), ""])
+            pipeline.execute()
+        finish(relay)
+        sizes.append(len(stored_names(database)))
+    assert sizes == [entries] + [2 * entries] * 4
+
+
+@on_postgres
+def test_session_keeps_only_the_last_batch_and_no_prepared_statement(relay, raw):
+    def count(table):
+        return relay.tables.database.read(sa.select(sa.func.count()).select_from(sa.table(table)))[0][0]
+
+    for batch in range(10):
+        append_writes(raw, 1, *(["set", f"key-{batch}-{number}", "", ""] for number in range(300)))
+        finish(relay)
+    assert (count("redislock_redis_keys_batch"), count("pg_prepared_statements")) == (300, 0)
+
+
+@on_both_databases
+def test_write_is_refused_if_any_field_of_the_state_has_changed(relay):
+    state = relay.tables.state()
+    for field in state._fields:
+        with pytest.raises(ConflictError):
+            relay.tables.update(state._replace(**{field: "other"}), stale="written")
+    assert relay.tables.state() == state
 
 
 def test_row_that_expires_before_the_deleted_ones_is_deleted_too(relay, raw, database):

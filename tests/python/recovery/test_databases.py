@@ -18,6 +18,7 @@ from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
 import redislock
+from redislock.recovery.database import _ROWS_FOR_COPY
 from redislock.recovery.errors import BusyError
 from redislock.testing import TemporaryPostgres
 
@@ -47,7 +48,7 @@ with redislock.Client(url) as client, Relay(client, database) as relay:
 @on_postgres
 @pytest.mark.parametrize("place", ["statement", "copy"])
 def test_second_relay_takes_over_from_a_frozen_one(bank, relay, own_server, database, place):
-    for number in range(100):
+    for number in range(_ROWS_FOR_COPY):
         bank.init(f"user-{number}", 1)
     frozen = start_python(FREEZING_RELAY, own_server.url, database, place)
     assert frozen.stdout.readline() == "in the transaction\n"  # an earlier stop has another cause
@@ -63,7 +64,7 @@ def test_second_relay_takes_over_from_a_frozen_one(bank, relay, own_server, data
     assert attempts > 0
     frozen.send_signal(signal.SIGCONT)
     finish_program(frozen)
-    assert query(database, "SELECT count(*) FROM redislock_account_changes") == [(100,)]
+    assert query(database, "SELECT count(*) FROM redislock_account_changes") == [(_ROWS_FOR_COPY,)]
 
 
 @on_postgres
@@ -274,9 +275,9 @@ def test_accepted_encodings_store_an_emoji(make_relay, own_server, stack, databa
     relay = make_relay(database=url, switch_on=True)
     bank = stack.enter_context(redislock.Client(own_server.url, recovery=True, timeout=30))
     bank.init("ann", 1000)
-    for count in (1, 100):  # with INSERT and with COPY
+    for count in (1, _ROWS_FOR_COPY):  # with JSON and with COPY
         for _ in range(count):
             assert bank.withdraw("ann", 1, memo="🎁")
         finish(relay)
     memos = query(f"{url}&client_encoding=UTF8", "SELECT memo FROM redislock_account_changes")
-    assert memos.count(("🎁",)) == 101
+    assert memos.count(("🎁",)) == 1 + _ROWS_FOR_COPY
