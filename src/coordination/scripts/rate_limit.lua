@@ -13,28 +13,38 @@
 -- A new limit continues the numbers of the limit whose callers wait. These give their numbers back to both limits. So
 -- from then on, each has a new id for new calls, and remembers the previous one.
 --
--- KEYS  1 state: the server's time when it was written, and for each limit its theoretical arrival time and the
---       arguments 1 to 4, the latest limit first; if calls are numbered, also ';' and separated by ';': an id, the
+-- KEYS  1 state: the server's time when it was written, and for each limit its theoretical arrival time and its
+--       `args.limit`, the latest limit first; if calls are numbered, also ';' and separated by ';': an id, the
 --       previous id or 0, the last number, and for each range of free numbers the first and the last one. It expires
 --       when the theoretical arrival times have passed
--- ARGV  1 emission interval in whole microseconds, 2 numerator and 3 denominator of the remaining fraction, 4 burst,
---       5 cost, 6 how long the caller would wait (us), 7 '1' to count the call, '0' to only return the state, or to
---       give back the numbers of a call: 8 their id, 9 the last one
+-- ARGV  see `args`
 -- reply a list: 1 allowed or 0, number of further calls that would be allowed now, and in microseconds: time until
 --       this call would be allowed, time until the full burst is available, how long the caller must wait, the
---       server's time; if the caller must wait, the arguments 8 and 9 to give its numbers back, otherwise 0 and 0;
+--       server's time; if the caller must wait, `returned_id` and `returned_last` for its numbers, otherwise 0 and 0;
 --       or 'wrongtype' or an error. After numbers were given back: 'ok'
 --
 -- Times are whole microseconds plus a fraction (part / parts), so they are exact.
-local max_ranges = 1000  -- of free numbers; more would make each call slow
-local text = table.concat(ARGV, ' ', 1, 4)
-local cost, max_wait = tonumber(ARGV[5]), tonumber(ARGV[6])
-local time = redis.call('TIME')
-local now = time[1] * 1000000 + time[2]
+-- include shared/replies
+local state_key = KEYS[1]
+local args = {
+  -- The emission interval in whole microseconds, numerator and denominator of the remaining fraction, and the burst.
+  limit = table.concat(ARGV, ' ', 1, 4),
+  cost = tonumber(ARGV[5]),
+  max_wait = tonumber(ARGV[6]),  -- how long the caller would wait (us)
+  counts = ARGV[7] == '1',       -- whether to count the call, instead of only returning the state
+  returned_id = ARGV[8],         -- only to give back the numbers of a call: their id,
+  returned_last = ARGV[9],       -- and the last one
+}
+local MAX_LIMITS = 4
+local MAX_RANGES = 1000  -- of free numbers; more would make each call slow
+local TIME = redis.call('TIME')
+local NOW = TIME[1] * 1000000 + TIME[2]
 
-local function make_limit(arguments, tat, tat_part)
-  local whole, part, parts, burst = string.match(arguments, '(%d+) (%d+) (%d+) (%d+)')
-  return {text = arguments, whole = tonumber(whole), part = tonumber(part), parts = tonumber(parts),
+-- ---- One limit
+
+local function make_limit(text, tat, tat_part)
+  local whole, part, parts, burst = string.match(text, '(%d+) (%d+) (%d+) (%d+)')
+  return {text = text, whole = tonumber(whole), part = tonumber(part), parts = tonumber(parts),
       capacity = tonumber(burst) + 1, tat = tat, tat_part = tat_part, last = 0, free = {}}
 end
 
@@ -64,7 +74,7 @@ end
 
 -- Sets the free numbers, without those that have expired.
 local function set_free(limit, ranges)
-  local first_valid = limit.last - calls_after(limit, now) + 2
+  local first_valid = limit.last - calls_after(limit, NOW) + 2
   limit.free = {}
   for _, range in ipairs(ranges) do
     local first = math.max(range.first, first_valid)
@@ -89,15 +99,27 @@ local function count_free(limit, last)
 end
 
 -- How many calls could be counted now without a free number; negative if callers wait.
-local function room(limit) return limit.capacity - calls_after(limit, now) end
+local function room(limit) return limit.capacity - calls_after(limit, NOW) end
 
 local function remaining(limit)
   local n = room(limit)
   return math.max(0, n) + count_free(limit, limit.last + n)
 end
 
+-- Makes the numbers of a call free, and uncounts the last ones.
+local function give_back(limit, last)
+  local first, free, at = last - args.cost + 1, limit.free, 1
+  while free[at] and free[at].last < first - 1 do at = at + 1 end
+  if free[at] and free[at].last == first - 1 then first = table.remove(free, at).first end
+  if free[at] and free[at].first == last + 1 then last = table.remove(free, at).last end
+  if last == limit.last then count(limit, first - 1 - last)
+  elseif #free < MAX_RANGES then table.insert(free, at, {first = first, last = last}) end
+end
+
+-- ---- The state: the `own` limit of the caller if it is stored, the `others`, and when they were `written`
+
 local function write(limits)
-  local state, last = string.format('%.0f', now), now
+  local state, last = string.format('%.0f', NOW), NOW
   for _, limit in ipairs(limits) do
     state = string.format('%s %.0f %.0f %s', state, limit.tat, limit.tat_part, limit.text)
     if limit.id then
@@ -110,52 +132,44 @@ local function write(limits)
     last = math.max(last, rounded_up(limit.tat, limit.tat_part))
   end
   -- One second more, because the server's clock for expiry can differ slightly from TIME.
-  redis.call('SET', KEYS[1], state, 'PX', string.format('%.0f', math.ceil((last - now) / 1000) + 1000))
+  redis.call('SET', state_key, state, 'PX', string.format('%.0f', math.ceil((last - NOW) / 1000) + 1000))
 end
 
--- Makes the numbers of a call free, and uncounts the last ones.
-local function give_back(limit, last)
-  local first, free, at = last - cost + 1, limit.free, 1
-  while free[at] and free[at].last < first - 1 do at = at + 1 end
-  if free[at] and free[at].last == first - 1 then first = table.remove(free, at).first end
-  if free[at] and free[at].first == last + 1 then last = table.remove(free, at).last end
-  if last == limit.last then count(limit, first - 1 - last)
-  elseif #free < max_ranges then table.insert(free, at, {first = first, last = last}) end
-end
-
-local own, others, written
-local state = redis.pcall('GET', KEYS[1])
-if state then
-  if type(state) == 'table' then
-    return string.sub(state.err, 1, 9) == 'WRONGTYPE' and 'wrongtype' or state
-  end
-  local limits, moved
-  written, limits = string.match(state, '^(%d+)( [%d ;]+)$')
-  written = tonumber(written)
-  if written and written > now then moved = {} end
-  for tat, tat_part, arguments, numbers in
-      string.gmatch(limits or '', ' (%d+) (%d+) (%d+ %d+ %d+ %d+)([%d;]*)') do
+-- Returns nil if the text is no state.
+local function parse_state(text)
+  local written, stored = string.match(text, '^(%d+)( [%d ;]+)$')
+  local state, limits = {others = {}, written = tonumber(written)}, {}
+  for tat, tat_part, limit_text, numbers in string.gmatch(stored or '', ' (%d+) (%d+) (%d+ %d+ %d+ %d+)([%d;]*)') do
     -- If the clock was set back, assume that no time has passed. Then numbers stand for other times.
-    local limit = make_limit(arguments, tat - math.max(0, written - now), tonumber(tat_part))
-    if numbers ~= '' and written <= now then read_numbers(limit, numbers) end
-    if moved then moved[#moved + 1] = limit end
-    if arguments == text then
-      own = limit
-    else
-      others = others or {}
-      others[#others + 1] = limit
-    end
+    local limit = make_limit(limit_text, tat - math.max(0, state.written - NOW), tonumber(tat_part))
+    if numbers ~= '' and state.written <= NOW then read_numbers(limit, numbers) end
+    limits[#limits + 1] = limit
+    if limit_text == args.limit then state.own = limit else state.others[#state.others + 1] = limit end
   end
-  if not own and not others then return 'wrongtype' end
-  if moved then write(moved) end  -- even if no call is counted; otherwise no time would pass for later calls, either
+  if #limits == 0 then return nil end
+  -- Even if no call is counted. Otherwise no time would pass for later calls, either.
+  if state.written > NOW then write(limits) end
+  return state
 end
 
-if ARGV[8] then
-  local id, last = tonumber(ARGV[8]), tonumber(ARGV[9])
-  local limits, is_known = others or {}, false
-  if own then table.insert(limits, 1, own) end
+-- Returns the state, or nil and the reply.
+local function load_state()
+  local text = redis.pcall('GET', state_key)
+  if not text then return {others = {}} end
+  if type(text) == 'table' then return nil, reply_to_failure(text) end
+  local state = parse_state(text)
+  if not state then return nil, 'wrongtype' end
+  return state
+end
+
+-- ---- The two kinds of request
+
+local function return_numbers(state)
+  local id, last = tonumber(args.returned_id), tonumber(args.returned_last)
+  local limits, is_known = state.others, false
+  if state.own then table.insert(limits, 1, state.own) end
   for _, limit in ipairs(limits) do
-    if last <= limit.last and (limit.previous_id == id or limit == own and limit.id == id) then
+    if last <= limit.last and (limit.previous_id == id or limit == state.own and limit.id == id) then
       give_back(limit, last)
       is_known = true
     end
@@ -164,13 +178,13 @@ if ARGV[8] then
   return 'ok'
 end
 
-if others and not own then
-  -- A new limit. The calls that another one counts use up as much of it as if they had been made when the state was
-  -- written, at most all of it. Calls that had to wait at that time are counted in addition.
-  own = make_limit(text, math.min(written, now), 0)
+-- Returns the caller's limit if only others are stored. The calls that another one counts use up as much of it as if they
+-- had been made when the state was written, at most all of it. Calls that had to wait at that time are counted in addition.
+local function begin_limit(state)
+  local own = make_limit(args.limit, math.min(state.written, NOW), 0)
   local used, source = 0, nil
-  for _, other in ipairs(others) do
-    if other.tat >= now then
+  for _, other in ipairs(state.others) do
+    if other.tat >= NOW then
       local counted = calls_after(other, own.tat)
       local waiting = math.max(0, counted - other.capacity)
       local needed = math.min(counted - waiting, own.capacity) + waiting
@@ -179,40 +193,52 @@ if others and not own then
   end
   count(own, used)
   if source and source.id then
-    own.last, own.previous_id, own.id = source.last, source.id, math.max(now, source.id + 1)
+    own.last, own.previous_id, own.id = source.last, source.id, math.max(NOW, source.id + 1)
     source.previous_id, source.id = source.id, own.id + 1
     set_free(own, source.free)
   end
+  return own
 end
-if not own or own.tat < now then own = make_limit(text, now, 0) end
 
--- Use the first free numbers that are enough, otherwise new ones.
-local at, number = nil, own.last + cost
-for i, range in ipairs(own.free) do
-  if range.last - range.first + 1 >= cost then
-    at, number = i, range.first + cost - 1
-    break
+-- Returns the last number of the call, and the index of its range: the first free numbers that are enough. Without an
+-- index, the numbers are new.
+local function choose_numbers(limit)
+  for index, range in ipairs(limit.free) do
+    if range.last - range.first + 1 >= args.cost then return range.first + args.cost - 1, index end
   end
+  return limit.last + args.cost, nil
 end
-local wait = math.max(0, rounded_up(advance(own, number - own.last - own.capacity)) - now)
-local allowed = wait <= max_wait
-if allowed and ARGV[7] == '1' then
-  if wait > 0 then own.id = own.id or now end
-  if at then
-    own.free[at].first = number + 1
-    if number == own.free[at].last then table.remove(own.free, at) end
-  else
-    count(own, cost)
-  end
+
+-- Counts the call for the caller's limit and the latest other ones, and writes the state.
+local function count_call(own, others, number, index)
+  if not index then count(own, args.cost)
+  elseif number == own.free[index].last then table.remove(own.free, index)
+  else own.free[index].first = number + 1 end
   local limits = {own}
-  for i = 1, others and math.min(#others, 3) or 0 do
+  for i = 1, math.min(#others, MAX_LIMITS - 1) do
     local other = others[i]
-    if other.tat < now then other = make_limit(other.text, now, 0) end
-    count(other, math.max(0, math.min(cost, room(other))))
+    if other.tat < NOW then other = make_limit(other.text, NOW, 0) end
+    count(other, math.max(0, math.min(args.cost, room(other))))
     limits[i + 1] = other
   end
   write(limits)
 end
-local waits = allowed and wait > 0
-return {allowed and 1 or 0, remaining(own), allowed and 0 or wait, rounded_up(own.tat, own.tat_part) - now,
-        allowed and wait or 0, now, waits and own.id or 0, waits and number or 0}
+
+local function check_call(state)
+  local own = state.own or #state.others > 0 and begin_limit(state)
+  if not own or own.tat < NOW then own = make_limit(args.limit, NOW, 0) end
+  local number, index = choose_numbers(own)
+  local wait = math.max(0, rounded_up(advance(own, number - own.last - own.capacity)) - NOW)
+  local allowed = wait <= args.max_wait
+  local waits = allowed and wait > 0
+  if allowed and args.counts then
+    if waits then own.id = own.id or NOW end
+    count_call(own, state.others, number, index)
+  end
+  return {allowed and 1 or 0, remaining(own), allowed and 0 or wait, rounded_up(own.tat, own.tat_part) - NOW,
+          allowed and wait or 0, NOW, waits and own.id or 0, waits and number or 0}
+end
+
+local loaded, failure = load_state()
+if failure then return failure end
+return args.returned_id and return_numbers(loaded) or check_call(loaded)
