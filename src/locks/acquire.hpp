@@ -1,6 +1,6 @@
 // Acquires a lock, or waits for it in its queue.
 //
-// The protocol is implemented by the Lua files in scripts/; begin with queue.lua. It follows Redis's
+// The protocol is implemented by the Lua files in scripts/; begin with shared/keys.lua. It follows Redis's
 // advice on locks (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/) and adds a
 // queue, direct hand-over and fencing tokens (M. Kleppmann, "How to do distributed locking", 2016).
 #pragma once

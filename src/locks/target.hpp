@@ -12,13 +12,13 @@
 
 namespace redislock::locks {
 
-/// The seven keys of one lock, all in one hash slot. queue.lua describes them.
+/// The seven keys of one lock, all in one hash slot. keys.lua describes them.
 struct lock_keys {
     explicit lock_keys(std::string_view lock_name, const key_space& space = {});
 
     std::string name;   ///< for results and messages
     std::string start;  ///< see `key_space::start`
-    std::string key;    ///< `name` in queue.lua
+    std::string key;    ///< `name` in keys.lua
     std::string queue;
     std::string waiters;
     std::string alive;
@@ -42,7 +42,7 @@ struct target {
     std::uint32_t limit = 1;  ///< of a semaphore
     std::string packed_keys;  ///< "LENGTH:KEY" for each lock; empty if there is only one
     /// Not for mutexes: how long the last fencing token is stored after the last holder has released the
-    /// lock. 0: as long as for other locks (timing.lua).
+    /// lock. 0: as long as for other locks (constants.lua).
     nanos keep_fence = 0;
 
     /// The names for messages: "'a', 'b' and 'c'".

@@ -1,140 +1,156 @@
 -- Acquires a lock, or several mutexes at once, or enters the queue.
 --
--- KEYS  the seven keys of each lock (queue.lua)
--- ARGV  1 token, 2 lease in ms or 0 for none, 3 kind, 4 limit of a semaphore, 5 '1' to ignore the queue, 6 '1' to
---       enter the queue if the lock is busy, 7 '1' to look for a deadlock. For the queue: 8 the process's channel,
---       9 the waiter's number in messages, 10 its ticket or 0, 11 names of the locks if there are several, packed,
---       12 prefix of the waits (owner.lua)
+-- KEYS  the seven keys of each lock (shared/keys.lua)
+-- ARGV  see `args`
 -- reply 'held FENCE[,FENCE...]' | 'busy' | 'queued TICKET' | a list: 'deadlock', then owner, lock and start of the
 --       wait (ms) for each member of the cycle | 'kind KIND INDEX': the lock with this index, from 1, is held as one
---       of another kind, or its key belongs to other data (`held_kind` in queue.lua)
+--       of another kind, or its key belongs to other data (`held_kind` in shared/holders.lua)
 --
 -- Repeating a call with the same token is harmless: the reply is 'held' again, or the waiter keeps its position.
--- include scripts/timing
-local token, lease, kind = ARGV[1], tonumber(ARGV[2]), ARGV[3]
-local barging, waiting = ARGV[5] == '1', ARGV[6] == '1'
+-- include shared/constants
+local name_key, queue_key, fence_key = KEYS[1], KEYS[2], KEYS[5]  -- of the first lock
+local args = {
+  token = ARGV[1],
+  lease = ARGV[2],                -- ms, as text
+  kind = ARGV[3],
+  limit = ARGV[4],                -- the number of a semaphore's permits, as text
+  barges = ARGV[5] == '1',        -- whether to ignore the queue
+  waiter = ARGV[6] == '1' and {   -- only if the caller wants to enter the queue of a busy lock
+    detects = ARGV[7] == '1',     -- whether to look for a deadlock
+    channel = ARGV[8],            -- where the caller's process listens
+    id = ARGV[9],                 -- the caller's number in messages
+    ticket = tonumber(ARGV[10]),  -- its earlier ticket, or 0
+    names = ARGV[11],             -- of the locks if there are several, packed (shared/owner.lua)
+  },
+  waits_prefix = ARGV[12],        -- see shared/owner.lua
+}
+local wanted_lease = tonumber(args.lease)
 
-if kind == 'm' and #KEYS == 7 then  -- fast path for one mutex, without the definitions below
-  local holder = redis.pcall('GET', KEYS[1])
-  local is_string = type(holder) ~= 'table'
-  if is_string and not holder and (barging and not waiting or redis.call('ZCARD', KEYS[2]) == 0) then
+-- Fast path for one mutex, without the definitions below. It does the same as `take`.
+if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
+  local holder = redis.pcall('GET', name_key)  -- an error if it is held as another kind of lock
+  if not holder and (args.barges and not args.waiter or redis.call('ZCARD', queue_key) == 0) then
     local time = redis.call('TIME')
-    local last = tonumber(redis.call('GET', KEYS[5]) or 0) or 0
+    local last = tonumber(redis.call('GET', fence_key) or 0) or 0
     local fence = string.format('%.0f', math.max(last + 1, time[1] * 1000000 + time[2]))
-    if lease == 0 then
-      redis.call('SET', KEYS[5], fence)
-      redis.call('SET', KEYS[1], token)
+    if wanted_lease == NO_LEASE then
+      redis.call('SET', fence_key, fence)
+      redis.call('SET', name_key, args.token)
     else
-      redis.call('SET', KEYS[5], fence, 'PX', string.format('%.0f', lease + fence_after_lease))
-      redis.call('SET', KEYS[1], token, 'PX', ARGV[2])
+      redis.call('SET', fence_key, fence, 'PX', string.format('%.0f', wanted_lease + FENCE_AFTER_LEASE))
+      redis.call('SET', name_key, args.token, 'PX', args.lease)
     end
     return 'held ' .. fence
   end
-  if is_string and holder and holder ~= token and not waiting then return 'busy' end
+  if type(holder) == 'string' and holder ~= args.token and not args.waiter then return 'busy' end
 end
-local waits_prefix = ARGV[12]
--- include scripts/owner
--- include scripts/queue
--- include scripts/deadlock
-
-local limit = tonumber(ARGV[4])
-local locks = {}
-for first = 1, #KEYS, keys_per_lock do locks[#locks + 1] = keys_at(first) end
-
-local function reply_held(fences)
-  for _, lock in ipairs(locks) do
-    set_lease(lock, kind, token, lease)
-    dequeue(lock, token)
-  end
-  return 'held ' .. fences
-end
-
-local held, fences = 0, {}
-for i, lock in ipairs(locks) do
-  if holds(lock, kind, token) then
-    held = held + 1
-    fences[i] = fence_of(lock, kind, token)
-  end
-end
-if held == #locks then return reply_held(table.concat(fences, ',')) end
-local released = {}
-if held > 0 then  -- the lease of some has ended: release the others, to acquire all or none
-  for i, lock in ipairs(locks) do
-    if fences[i] then
-      remove_holder(lock, kind, token)
-      released[#released + 1] = lock
-    end
-  end
-end
-local function reply_not_held(reply)
-  for _, lock in ipairs(released) do hand_over(lock) end
-  return reply
-end
+-- include shared/owner
+-- include shared/hand_over
+-- include shared/deadlock
 
 -- An owner that already reads may read again although a writer waits. The writer waits for this owner, so queueing
 -- behind it would be a deadlock. This reads all holders, so call it only if the reader would have to wait.
-local function reads_already()
-  local owner = owner_of(token)
-  if kind ~= 'r' or not owner or not is_free(locks[1], 'r', 0) then return false end
-  for _, holder in ipairs(redis.call('ZRANGE', locks[1].name, 0, -1)) do
+local function reads_already(lock)
+  local owner = owner_of(args.token)
+  if args.kind ~= READER or not owner or not is_free(lock, READER) then return false end
+  for _, holder in ipairs(redis.call('ZRANGE', lock.name, 0, -1)) do
     if owner_of(holder) == owner then return true end
   end
   return false
 end
 
-local function take_all()
-  for i, lock in ipairs(locks) do
-    if not is_free(lock, kind, limit) then return nil end
-    fences[i] = ''
-  end
-  for i, lock in ipairs(locks) do fences[i] = take(lock, kind, token, lease) end
-  return table.concat(fences, ',')
-end
-
-local may_take = barging
-if not may_take then
-  may_take = true
+local function has_waiters(locks)
+  local found = false
   for _, lock in ipairs(locks) do
-    local queued = redis.call('ZCARD', lock.queue) > 0
-    if queued and not waiting then  -- the waiters may all be dead
-      local _, alive = hand_over(lock)
-      queued = alive
+    local is_queued = redis.call('ZCARD', lock.queue) > 0
+    if is_queued and not args.waiter then  -- the waiters may all be dead
+      local _, is_alive = hand_over(lock)
+      is_queued = is_alive
     end
-    may_take = may_take and not queued
+    found = found or is_queued
   end
+  return found
 end
-if may_take or not waiting and reads_already() then
-  local taken = take_all()
-  if taken then return reply_held(taken) end
-end
-for i, lock in ipairs(locks) do
-  local found = held_kind(lock)
-  if found == 'w' then found = 'r' end  -- readers and writers share a lock
-  if found and found ~= (kind == 'w' and 'r' or kind) then return reply_not_held('kind ' .. found .. ' ' .. i) end
-end
-if not waiting then return reply_not_held('busy') end
 
-local request = {kind = kind, limit = limit, id = ARGV[9], handed = false, detects = ARGV[7] == '1', channel = ARGV[8],
-                 names = ARGV[11]}
-local ticket
-for _, lock in ipairs(locks) do
-  ticket = ticket or tonumber(redis.call('ZSCORE', lock.queue, token) or nil)
-  record_refresh(lock, request.channel)
+-- Whether the caller may take free locks without entering the queue.
+local function may_skip_queue(locks)
+  return args.barges or not has_waiters(locks) or not args.waiter and reads_already(locks[1])
 end
-ticket = ticket or tonumber(ARGV[10])
-if ticket == 0 then ticket = next_ticket(locks) end
-for _, lock in ipairs(locks) do enqueue(lock, token, request, ticket) end
-local handed_over = hand_over(locks[1], token) or reads_already() and take_all()
-if handed_over then return reply_held(handed_over) end
 
-if request.detects then
-  remember_wait(locks, token, ticket)
-  local may_be_stuck = kind ~= 'p' or not gets_permit(locks[1], limit)
-  local cycle = may_be_stuck and find_cycle(token)
-  if cycle then
-    for _, lock in ipairs(locks) do dequeue(lock, token) end
-    for _, lock in ipairs(locks) do hand_over(lock) end
-    return {'deadlock', unpack(cycle)}
+-- Takes all locks and returns their fencing tokens, or takes none and returns nil.
+local function take_if_free(locks)
+  for _, lock in ipairs(locks) do
+    if not is_free(lock, args.kind, tonumber(args.limit)) then return nil end
   end
+  return take_each(locks, args.kind, args.token, wanted_lease)
 end
-return reply_not_held('queued ' .. integer(ticket))
+
+-- Gives the caller its whole lease, and returns the reply.
+local function grant(locks, fences)
+  for _, lock in ipairs(locks) do
+    set_lease(lock, args.kind, args.token, wanted_lease)
+    dequeue(lock, args.token)
+  end
+  return 'held ' .. fences
+end
+
+-- Returns the reply if a lock is held as another kind. Readers and writers share a lock.
+local function find_other_kind(locks)
+  local function reported(kind) return kind == WRITER and READER or kind end
+  for i, lock in ipairs(locks) do
+    local found = reported(held_kind(lock))
+    if found and found ~= reported(args.kind) then return 'kind ' .. found .. ' ' .. i end
+  end
+  return nil
+end
+
+-- Returns the caller's ticket: the one that a queue has stored, the one that it has sent, or a new one.
+local function enter_queues(locks)
+  local ticket
+  for _, lock in ipairs(locks) do
+    ticket = ticket or tonumber(redis.call('ZSCORE', lock.queue, args.token) or nil)
+    record_refresh(lock, args.waiter.channel)
+  end
+  ticket = ticket or args.waiter.ticket
+  if ticket == 0 then ticket = next_ticket(locks) end
+  local request = {kind = args.kind, limit = tonumber(args.limit), id = args.waiter.id, handed = false,
+                   detects = args.waiter.detects, channel = args.waiter.channel, names = args.waiter.names}
+  for _, lock in ipairs(locks) do enqueue(lock, args.token, request, ticket) end
+  return ticket
+end
+
+-- Stores the caller's wait. If it closes a cycle, the caller leaves the queues, and this returns the reply.
+local function find_deadlock(locks, ticket)
+  remember_wait(locks, args.token, ticket)
+  if args.kind == PERMIT and gets_permit(locks[1], tonumber(args.limit)) then return nil end
+  local cycle = find_cycle(args.token)
+  if not cycle then return nil end
+  dequeue_each(locks, args.token)
+  hand_over_each(locks)
+  return {'deadlock', unpack(cycle)}
+end
+
+local function acquire(locks)
+  local held, fences = find_held(locks, args.kind, args.token)
+  if #held == #locks then return grant(locks, fences) end
+  -- The leases of some locks may have ended. Release the others, to acquire all or none.
+  for _, lock in ipairs(held) do remove_holder(lock, args.kind, args.token) end
+
+  fences = may_skip_queue(locks) and take_if_free(locks)
+  if fences then return grant(locks, fences) end
+  local refusal = find_other_kind(locks) or not args.waiter and 'busy'
+  if refusal then
+    hand_over_each(held)
+    return refusal
+  end
+
+  local ticket = enter_queues(locks)
+  fences = hand_over(locks[1], args.token) or reads_already(locks[1]) and take_if_free(locks)
+  if fences then return grant(locks, fences) end
+  local deadlock = args.waiter.detects and find_deadlock(locks, ticket)
+  if deadlock then return deadlock end
+  hand_over_each(held)
+  return 'queued ' .. integer(ticket)
+end
+
+return acquire(declared_locks())

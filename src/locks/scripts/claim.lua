@@ -1,60 +1,71 @@
 -- Claims a lock that was handed over to the caller: extends the short lease to the full one. Never acquires a lock
 -- that the caller does not hold, because the request can arrive late.
 --
--- KEYS  the seven keys of each lock (queue.lua)
--- ARGV  1 token, 2 lease in ms or 0 for none, 3 kind, 4 the process's channel, 5 for a mutex: text to store from
---       now on instead of the token, or '', 6 prefix of the waits (owner.lua)
--- reply 'held FENCE[,FENCE...]' | 'stored': the lock holds the text of ARGV[5] already, so this request was
---       repeated or another caller stored the same text | 'lost': the caller must ask for the lock again
--- include scripts/timing
-local waits_prefix = ARGV[6]
--- include scripts/owner
-local token, lease, kind, final_token = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[5]
+-- KEYS  the seven keys of each lock (shared/keys.lua)
+-- ARGV  see `args`
+-- reply 'held FENCE[,FENCE...]' | 'stored': the lock holds `final_token` already, so this request was repeated or another
+--       caller stored the same text | 'lost': the caller must ask for the lock again
+-- include shared/constants
+local name_key, queue_key, waiters_key, fence_key = KEYS[1], KEYS[2], KEYS[3], KEYS[5]  -- of the first lock
+local args = {
+  token = ARGV[1],
+  lease = tonumber(ARGV[2]),  -- ms
+  kind = ARGV[3],
+  channel = ARGV[4],          -- where the caller's process listens
+  final_token = ARGV[5],      -- for a mutex: the text to store from now on instead of the token, or ''
+  waits_prefix = ARGV[6],     -- see shared/owner.lua
+}
+-- include shared/owner
 
-if kind == 'm' and #KEYS == 7 and final_token == '' then  -- fast path, without the definitions below
-  if redis.pcall('GET', KEYS[1]) == token then  -- an error if it is held as another kind of lock
-    if lease == 0 then
-      redis.call('PERSIST', KEYS[1])
-      redis.call('PERSIST', KEYS[5])
-    else
-      redis.call('PEXPIRE', KEYS[1], lease)
-      redis.call('PEXPIRE', KEYS[5], lease + fence_after_lease)
-    end
-    if redis.call('ZREM', KEYS[2], token) == 1 then
-      local detects = string.match(redis.call('HGET', KEYS[3], token) or '', '^m %d+ %d+ %d (%d) ')
-      redis.call('HDEL', KEYS[3], token)
-      if detects == '1' then forget_wait(token) end
-    end
-    return 'held ' .. (redis.call('GET', KEYS[5]) or '0')
+-- Fast path for one mutex, without the definitions below. It does the same as `set_lease` and `dequeue`.
+local is_one_mutex = args.kind == MUTEX and #KEYS == KEYS_PER_LOCK
+if is_one_mutex and args.final_token == '' and redis.pcall('GET', name_key) == args.token then
+  if args.lease == NO_LEASE then
+    redis.call('PERSIST', name_key)
+    redis.call('PERSIST', fence_key)
+  else
+    redis.call('PEXPIRE', name_key, args.lease)
+    redis.call('PEXPIRE', fence_key, args.lease + FENCE_AFTER_LEASE)
   end
+  if redis.call('ZREM', queue_key, args.token) == 1 then
+    local kind, detects = string.match(redis.call('HGET', waiters_key, args.token) or '', '^(%a) %d+ %d+ %d (%d) ')
+    redis.call('HDEL', waiters_key, args.token)
+    if kind == MUTEX and detects == '1' then forget_wait(args.token) end
+  end
+  return 'held ' .. (redis.call('GET', fence_key) or '0')
 end
--- include scripts/queue
+-- include shared/queue
 
-local locks, fences, stored = {}, {}, 0
-for first = 1, #KEYS, keys_per_lock do
-  local lock = keys_at(first)
-  locks[#locks + 1] = lock
-  if holds(lock, kind, token) then fences[#fences + 1] = fence_of(lock, kind, token)
-  elseif final_token ~= '' and holds(lock, kind, final_token) then stored = stored + 1 end
-end
-if stored == #locks then return 'stored' end
-if #fences < #locks then
+local function has_final_token(locks)
+  if args.final_token == '' then return false end
   for _, lock in ipairs(locks) do
-    local request = request_of(lock, token)
-    if request then
-      request.handed = false
-      record_refresh(lock, ARGV[4])  -- first, because its first write is allowed on a full server
-      store_request(lock, token, request)
-    end
+    if not holds(lock, args.kind, args.final_token) then return false end
   end
-  return 'lost'
+  return true
 end
-for _, lock in ipairs(locks) do
-  set_lease(lock, kind, token, lease)
-  if final_token ~= '' then
-    if lease == 0 then redis.call('SET', lock.name, final_token)
-    else redis.call('SET', lock.name, final_token, 'PX', integer(lease)) end
+
+-- The caller is too late, but alive. Otherwise, the next hand-over would remove it from the queue.
+local function keep_waiting(lock)
+  local request = request_of(lock, args.token)
+  if not request then return end
+  request.handed = false
+  record_refresh(lock, args.channel)  -- first, because its first write is allowed on a full server
+  store_request(lock, args.token, request)
+end
+
+local function claim(locks)
+  local held, fences = find_held(locks, args.kind, args.token)
+  if #held == 0 and has_final_token(locks) then return 'stored' end
+  if #held < #locks then
+    for _, lock in ipairs(locks) do keep_waiting(lock) end
+    return 'lost'
   end
-  dequeue(lock, token)
+  for _, lock in ipairs(locks) do
+    set_lease(lock, args.kind, args.token, args.lease)
+    if args.final_token ~= '' then store_mutex(lock, args.final_token, args.lease) end
+    dequeue(lock, args.token)
+  end
+  return 'held ' .. fences
 end
-return 'held ' .. table.concat(fences, ',')
+
+return claim(declared_locks())

@@ -1,59 +1,70 @@
 -- Releases locks, removes the token from their queues, and hands each free lock over to the next waiter.
 --
--- KEYS  the seven keys of each lock (queue.lua)
--- ARGV  1 token, 2 kind, 3 for a mutex whose token other callers may use, too: its fencing token, else '',
---       4 prefix of the waits (owner.lua), 5 for a semaphore or read-write lock: how long (ms) its last fencing token is
---       stored once it has no holder, or 0 for `fence_after_lease`
+-- KEYS  the seven keys of each lock (shared/keys.lua)
+-- ARGV  see `args`
 -- reply 1 if this token held all of them, else 0
 --
 -- The first write is one that Redis allows even if it is out of memory. Then it allows those after it, too.
--- include scripts/timing
-local token, kind = ARGV[1], ARGV[2]
+-- include shared/constants
+local name_key, queue_key, waiters_key, alive_key, fence_key = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]  -- of the first lock
+local args = {
+  token = ARGV[1],
+  kind = ARGV[2],
+  fence = ARGV[3],         -- for a mutex whose token other callers may use, too: its fencing token, else ''
+  waits_prefix = ARGV[4],  -- see shared/owner.lua
+  keep_fence = ARGV[5],    -- how long (ms) the last fencing token is stored once a semaphore or read-write lock has no
+                           -- holder, or '0' for FENCE_AFTER_LEASE
+}
+
 -- Fast path for one mutex, without the definitions below: nobody waits, or the first waiter is alive and wants only
--- this mutex. Does the same as `hand_over`.
-if kind == 'm' and #KEYS == 7 then
+-- this mutex. It does the same as `remove_holder` and `hand_over`.
+if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
   -- Another caller may have acquired the mutex since, with the same token but a new fencing token: keep its lock.
-  if ARGV[3] ~= '' and (redis.call('GET', KEYS[5]) or ARGV[3]) ~= ARGV[3] then return 0 end
-  local held = redis.pcall('GET', KEYS[1]) == token  -- an error if it is held as another kind of lock
-  local first = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
-  if not first then
-    if not held then return 0 end
-    redis.call('PEXPIRE', KEYS[5], fence_after_lease)
-    return redis.call('DEL', KEYS[1])
+  if args.fence ~= '' and (redis.call('GET', fence_key) or args.fence) ~= args.fence then return 0 end
+  local is_held = redis.pcall('GET', name_key) == args.token  -- an error if it is held as another kind of lock
+  local waiter = redis.call('ZRANGE', queue_key, 0, 0)[1]
+  if not waiter then
+    if not is_held then return 0 end
+    redis.call('PEXPIRE', fence_key, FENCE_AFTER_LEASE)
+    return redis.call('DEL', name_key)
   end
-  if held and not redis.call('ZSCORE', KEYS[2], token) then
-    local request = redis.call('HGET', KEYS[3], first) or ''
-    local limit, id, detects, channel = string.match(request, '^m (%d+) (%d+) 0 (%d) (%S+) $')
-    local refreshed_at = channel and redis.call('ZSCORE', KEYS[4], channel)
+  if is_held and not redis.call('ZSCORE', queue_key, args.token) then
+    local request = redis.call('HGET', waiters_key, waiter) or ''
+    local kind, limit, id, detects, channel = string.match(request, '^(%a) (%d+) (%d+) 0 (%d) (%S+) $')
+    local refreshed_at = kind == MUTEX and redis.call('ZSCORE', alive_key, channel)
     local time = redis.call('TIME')
-    local now = time[1] * 1000 + math.floor(time[2] / 1000)
-    if refreshed_at and now - refreshed_at <= alive_within then
-      local last = tonumber(redis.call('GET', KEYS[5]) or 0) or 0
-      local fence = string.format('%.0f', math.max(last + 1, time[1] * 1000000 + time[2]))
-      redis.call('DEL', KEYS[1])
-      redis.call('SET', KEYS[5], fence, 'PX', handed_lease + fence_after_lease)
-      redis.call('SET', KEYS[1], first, 'PX', handed_lease)
-      redis.call('HSET', KEYS[3], first, 'm ' .. limit .. ' ' .. id .. ' 1 ' .. detects .. ' ' .. channel .. ' ')
+    local now_us = time[1] * 1000000 + time[2]
+    if refreshed_at and math.floor(now_us / 1000) - refreshed_at <= ALIVE_WITHIN then
+      local last = tonumber(redis.call('GET', fence_key) or 0) or 0
+      redis.call('DEL', name_key)
+      redis.call('SET', fence_key, string.format('%.0f', math.max(last + 1, now_us)), 'PX', HANDED_LEASE + FENCE_AFTER_LEASE)
+      redis.call('SET', name_key, waiter, 'PX', HANDED_LEASE)
+      redis.call('HSET', waiters_key, waiter, table.concat({MUTEX, limit, id, '1', detects, channel, ''}, ' '))
       redis.pcall('PUBLISH', channel, id .. ' handed')
       return 1
     end
   end
 end
-local waits_prefix = ARGV[4]
--- include scripts/owner
--- include scripts/queue
+-- include shared/owner
+-- include shared/hand_over
 
-local keep_fence = ARGV[5] == '0' and fence_after_lease or math.min(ARGV[5], fence_lifetime)
-local released = 1
-for first = 1, #KEYS, keys_per_lock do
-  local lock = keys_at(first)
-  if holds(lock, kind, token) then
-    remove_holder(lock, kind, token)
-    if not held_kind(lock) then redis.call('PEXPIRE', lock.fence, keep_fence) end
-  else
-    released = 0
-  end
-  dequeue(lock, token)
+-- Returns whether the caller held the lock.
+local function release_one(lock)
+  if not holds(lock, args.kind, args.token) then return false end
+  remove_holder(lock, args.kind, args.token)
+  local keep_fence = args.keep_fence == '0' and FENCE_AFTER_LEASE or math.min(args.keep_fence, FENCE_LIFETIME)
+  if not held_kind(lock) then redis.call('PEXPIRE', lock.fence, keep_fence) end
+  return true
 end
-for first = 1, #KEYS, keys_per_lock do hand_over(keys_at(first)) end
-return released
+
+local function release(locks)
+  local held_all = true
+  for _, lock in ipairs(locks) do
+    if not release_one(lock) then held_all = false end
+    dequeue(lock, args.token)
+  end
+  hand_over_each(locks)
+  return held_all and 1 or 0
+end
+
+return release(declared_locks())

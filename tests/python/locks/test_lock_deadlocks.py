@@ -116,7 +116,7 @@ def test_deadlock_if_all_permit_holders_wait_for_the_owner_that_needs_a_permit(s
 @pytest.mark.ci
 def test_one_free_holder_among_very_many_is_enough_to_continue(scripts, bytes_client, names):
     permits, lock, _ = names
-    count = 1500  # more than max_blockers in deadlock.lua
+    count = 1500  # more than MAX_BLOCKERS in deadlock.lua
     for number in range(count):
         scripts.acquire(permits, make_token(f"h{number}"), "p", limit=count)
     scripts.acquire(lock, A)

@@ -211,7 +211,7 @@ class LockMachine(RuleBasedStateMachine):
             processes = self.model.locks[name].processes
             if channel not in processes:
                 continue
-            milliseconds = 10_000 if forgotten else 1000  # see forgotten_after and alive_within
+            milliseconds = 10_000 if forgotten else 1000  # see FORGOTTEN_AFTER and ALIVE_WITHIN
             self.scripts.backdate_refresh(self.full_names([name]), channel, milliseconds)
             if forgotten:
                 del processes[channel]

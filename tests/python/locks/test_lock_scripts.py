@@ -86,7 +86,7 @@ def test_waiters_of_a_dead_process_are_removed_while_the_lock_is_in_use(scripts,
     scripts.refresh(names[0], channel=OTHER_CHANNEL)
     scripts.claim(names[0], B)
     scripts.acquire(names[0], C, waiter=10, channel=OTHER_CHANNEL)
-    scripts.backdate_refresh(names[0], milliseconds=11_000)  # more than forgotten_after in queue.lua
+    scripts.backdate_refresh(names[0], milliseconds=11_000)  # more than FORGOTTEN_AFTER in constants.lua
     scripts.release(names[0], B)
     assert scripts.queue(names[0]) == [C]
     assert bytes_client.hkeys(side_key(names[0], b"waiters")) == [C]

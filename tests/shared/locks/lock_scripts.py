@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 SOURCES = Path(__file__).parents[3] / "src" / "locks" / "scripts"
 LEASE = 60_000  # milliseconds
 CHANNEL = b"redislock:wake:test"
-SIDE_KEYS = (b"queue", b"waiters", b"alive", b"fence", b"holders", b"absent")  # see queue.lua
+SIDE_KEYS = (b"queue", b"waiters", b"alive", b"fence", b"holders", b"absent")  # see keys.lua
 # Returns the state of all locks, read atomically.
 INSPECT = """
 local states = {}
@@ -55,8 +55,8 @@ local reply = (function() %s end)()
 return {work, reply}
 """
 SLOWER = 100  # the scripts' own times are multiplied by this: a waiter has 30 s to claim its lock, not 300 ms
-# What precedes each of these times. The last one is the interval in `reserves`.
-TIMES = ("handed_lease = ", "alive_within = ", "forgotten_after = ", "waits_lifetime = ", "or now_us)) / ")
+# What precedes each of these times.
+TIMES = ("HANDED_LEASE = ", "ALIVE_WITHIN = ", "FORGOTTEN_AFTER = ", "WAITS_LIFETIME = ", "FIRST_RESERVING = ")
 
 
 @functools.cache

@@ -1,5 +1,5 @@
 -- The owner of a token, and the record of what the owner waits for. Scripts include this file after the
--- definition of `waits_prefix`: the beginning of the keys of these records, or nil or '' for the default.
+-- definition of `args.waits_prefix`: the beginning of the keys of these records, or '' for the default.
 
 -- Reads a list of strings, each stored as "LENGTH:STRING".
 local function unpack_strings(text)
@@ -17,11 +17,15 @@ end
 -- The owner is the part of a token before the slash: "host:pid:nonce:task".
 local function owner_of(token) return string.match(token, '^([^/]+:[^/]+)/') end
 
+-- The hash with the waits of a process.
+local function waits_key(process)
+  return (args.waits_prefix ~= '' and args.waits_prefix or 'redislock:waits:') .. process
+end
+
 -- The hash with the waits of the owner's process, and the owner's field in it.
 local function waits_of(owner)
   local process, task = string.match(owner, '^([^:]*:[^:]*:[^:]*):(.+)$')
-  local prefix = (waits_prefix or '') ~= '' and waits_prefix or 'redislock:waits:'
-  return process and prefix .. process, task
+  return process and waits_key(process), task
 end
 
 -- A field holds one packed string per wait (format: deadlock.lua), because a task can wait for several locks

@@ -10,9 +10,10 @@
 -- An owner is stuck if it cannot continue even after all owners that can continue have released their locks
 -- (E. W. Dijkstra's banker's algorithm; R. C. Holt, "Some deadlock properties of computer systems", 1972).
 -- In a cluster, only cycles of locks with the same hash tag are found.
-local max_blockers = 1000  -- holders to check; the search assumes that all others can continue
-local sampled_holders = 8  -- see `gets_permit`
-local max_waits = 32       -- stored per owner; the oldest are dropped
+local MAX_BLOCKERS = 1000      -- holders to check; the search assumes that all others can continue
+local SAMPLED_HOLDERS = 8      -- see `gets_permit`
+local MAX_WAITS = 32           -- stored per owner; the oldest are dropped
+local MAX_WRITER_SEARCH = 100  -- waiters that `writer_before` checks
 
 -- A wait is stored as "SINCE_MS TOKEN NAMES", with token and names packed (owner.lua), because they can contain any
 -- bytes. A caller that wants several locks waits for the holders of all of them.
@@ -24,9 +25,9 @@ local function remember_wait(locks, token, ticket)
   for i, lock in ipairs(locks) do strings[i + 1] = #lock.name .. ':' .. lock.name end
   local wait = integer(math.floor(ticket / 1000)) .. ' ' .. table.concat(strings)
   waits[#waits + 1] = #wait .. ':' .. wait
-  if #waits > max_waits then table.remove(waits, 1) end
+  if #waits > MAX_WAITS then table.remove(waits, 1) end
   if type(redis.pcall('HSET', key, task, table.concat(waits))) ~= 'table' then
-    redis.pcall('PEXPIRE', key, waits_lifetime)
+    redis.pcall('PEXPIRE', key, WAITS_LIFETIME)
   end
 end
 
@@ -39,7 +40,7 @@ local function read_wait(text, only)
   if only and token ~= only then return nil end
   local wait = {since = since, locks = {}, positions = {}, blockers = {}, unseen = 0}
   for i, name in ipairs(names) do
-    local lock = keys_of(name)
+    local lock = lock_named(name)
     local position = redis.pcall('ZRANK', lock.queue, token)
     wait.locks[i] = lock
     wait.positions[i] = type(position) == 'number' and position or 0
@@ -64,7 +65,7 @@ local function holders_of(lock, most)
   local kind = redis.pcall('TYPE', lock.name).ok
   if kind == 'string' then return {redis.call('GET', lock.name)}, 1 end
   if kind ~= 'zset' then return {}, 0 end
-  local holders = redis.call('ZRANGEBYSCORE', lock.name, '(' .. integer(now), 'inf', 'LIMIT', 0, most)
+  local holders = redis.call('ZRANGEBYSCORE', lock.name, '(' .. integer(NOW), 'inf', 'LIMIT', 0, most)
   if #holders < most then return holders, #holders end
   local expired = redis.call('ZRANK', lock.name, holders[1])
   return holders, redis.call('ZCARD', lock.name) - expired
@@ -73,7 +74,7 @@ end
 -- Whether one release is enough for a waiter of this semaphore, and one of its first holders waits for nothing. Then the
 -- waiter is not stuck, and the search is not needed.
 local function gets_permit(lock, limit)
-  local holders, count = holders_of(lock, sampled_holders)
+  local holders, count = holders_of(lock, SAMPLED_HOLDERS)
   if count > limit then return false end
   for _, holder in ipairs(holders) do
     local owner = owner_of(holder)
@@ -84,11 +85,11 @@ end
 
 -- A reader waits only if a writer holds the lock or is before it.
 local function writer_before(lock, position)
-  if held_kind(lock) == 'w' then return true end
+  if held_kind(lock) == WRITER then return true end
   if position == 0 then return false end
-  for _, token in ipairs(redis.call('ZRANGE', lock.queue, 0, math.min(position, 100) - 1)) do
+  for _, token in ipairs(redis.call('ZRANGE', lock.queue, 0, math.min(position, MAX_WRITER_SEARCH) - 1)) do
     local request = request_of(lock, token)
-    if request and request.kind == 'w' then return true end
+    if request and request.kind == WRITER then return true end
   end
   return false
 end
@@ -98,8 +99,8 @@ end
 local function find_blockers(owner, wait)
   local count = 0
   for i, lock in ipairs(wait.locks) do
-    if wait.request.kind ~= 'r' or writer_before(lock, wait.positions[i]) then
-      local holders, all = holders_of(lock, max_blockers)
+    if wait.request.kind ~= READER or writer_before(lock, wait.positions[i]) then
+      local holders, all = holders_of(lock, MAX_BLOCKERS)
       count = count + all
       wait.unseen = wait.unseen + all - #holders
       for _, token in ipairs(holders) do
@@ -111,7 +112,7 @@ local function find_blockers(owner, wait)
     end
   end
   wait.needed = #wait.blockers + wait.unseen
-  if wait.request.kind == 'p' then wait.needed = count - wait.request.limit + 1 end
+  if wait.request.kind == PERMIT then wait.needed = count - wait.request.limit + 1 end
 end
 
 -- Whether an owner gets everything it waits for once the owners in `free` have released their locks.
@@ -136,7 +137,7 @@ local function read_graph(start, token)
   while order[at] do
     local owner = order[at]
     at = at + 1
-    local found = seen < max_blockers and read_waits(owner, owner == start and token) or {}
+    local found = seen < MAX_BLOCKERS and read_waits(owner, owner == start and token) or {}
     if #found > 0 then
       waits[owner] = found
       for _, wait in ipairs(found) do

@@ -1,4 +1,4 @@
-"""The scripts that move and restore money stay readable: luacheck, short functions, includes at the top."""
+"""All Lua scripts stay readable: luacheck, short functions, includes at the top."""
 
 import os
 import re
@@ -10,12 +10,9 @@ import pytest
 import redis
 
 SOURCES = Path(__file__).parents[3] / "src"
-SCRIPTS = sorted(
-    each
-    for folder in ("accounts/scripts", "accounts/strategies", "recovery/scripts")
-    for each in SOURCES.glob(f"{folder}/*.lua")
-)
-SHARED = sorted(SOURCES.glob("accounts/ledger/*.lua"))
+SCRIPTS = sorted([*SOURCES.glob("*/scripts/*.lua"), *SOURCES.glob("*/strategies/*.lua")])
+SHARED = sorted(set(SOURCES.rglob("*.lua")) - set(SCRIPTS))
+OF_LOCKS = [each for each in SCRIPTS + SHARED if each.relative_to(SOURCES).parts[0] in ("locks", "coordination")]
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
 WITH_SHORT_PATH = (
     "accounts/scripts/change.lua",
@@ -81,7 +78,7 @@ def luacheck():
 def test_luacheck_finds_nothing(luacheck, tmp_path):
     places = {}
     for path in SCRIPTS:
-        name = f"{path.parent.name}_{path.name}"
+        name = name_of(path).replace("/", "_")
         places[name], lines = zip(*assemble(path, SOURCES / path.relative_to(SOURCES).parts[0]), strict=True)
         (tmp_path / name).write_text("\n".join(lines) + "\n", encoding="utf-8")
     options = ["--no-config", "--std=lua51", "--max-line-length=132", "--formatter=plain", "--codes"]
@@ -96,7 +93,8 @@ def test_luacheck_finds_nothing(luacheck, tmp_path):
 
     def is_used_elsewhere(place, message):
         including = {name for name, each in places.items() if place in each}
-        return message.startswith("(W211) unused function") and warned[place, message] != including
+        is_definition = re.match(r"\(W211\) unused (function|variable '[A-Z_]+')", message)
+        return is_definition and warned[place, message] != including
 
     assert [": ".join(each) for each in warned if not is_used_elsewhere(*each)] == []
 
@@ -111,11 +109,21 @@ def test_functions_are_short():
 
 
 def test_includes_stand_at_the_top():
-    for path in SCRIPTS + SHARED:
+    for path in set(SCRIPTS + SHARED) - set(OF_LOCKS):
         for lines in parts_of(path):
             first_code = next(index for index, line in enumerate(lines) if is_code(line))
             at_top = [line for line in lines[:first_code] if INCLUDE.fullmatch(line)]
             assert [line for line in lines if INCLUDE.search(line)] == at_top, name_of(path)
+
+
+def test_locks_include_files_and_read_their_request_before_the_first_function():
+    reads_each_lock = ("locks/scripts/renew.lua", "locks/shared/keys.lua", "locks/shared/leases.lua")
+    for path in OF_LOCKS:
+        lines = lines_of(path)
+        first = next((index for index, line in enumerate(lines) if "local function" in line), len(lines))
+        assert not any(map(INCLUDE.search, lines[first:])), name_of(path)
+        reading = [line for line in lines[first:] if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
+        assert not reading or name_of(path) in reads_each_lock, name_of(path)
 
 
 def test_included_files_only_define_functions_and_constants():
