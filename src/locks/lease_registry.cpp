@@ -134,7 +134,7 @@ void lease_registry::arm_timer() {
         if (!due_.empty()) next = due_.begin()->first;
         armed_for_ = next;
     }
-    if (next == never) cancel();
+    if (next == never) cancel_timer();
     else reactor_.loop().timers().arm(*this, next);
 }
 

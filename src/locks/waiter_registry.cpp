@@ -86,7 +86,7 @@ void waiter_registry::on_wake() {
     }
     if (!waiting) return;
     if (!subscription_) subscription_ = reactor_.server().subscribe(channel_, *this);
-    if (!armed()) arm_timer();
+    if (!timer_is_armed()) arm_timer();
 }
 
 void waiter_registry::arm_timer() {

@@ -22,7 +22,7 @@ void discovery::start() {
         asks_again_ = !service_.empty();  // the Sentinels' answers may be older than the reason for this call
         return;
     }
-    if (armed()) return;
+    if (timer_is_armed()) return;
     const nanos now = loop_.now();
     const nanos pause = std::min(longest_pause, shortest_pause << std::min(unchanged_, 10U));
     const nanos earliest = last_start_ + pause / 2 + static_cast<nanos>(loop_.random().below(pause));
@@ -116,7 +116,7 @@ void discovery::on_complete(pending_request& request) {
     });
     const open_question answered = std::move(*found);
     open_.erase(found);
-    if (open_.empty()) cancel();
+    if (open_.empty()) cancel_timer();
     if (std::exchange(asks_role_, false)) on_role(*answered.server, request);
     else if (request.failure) on_failure(*request.failure);
     else if (service_.empty()) on_slots(*answered.server, request.replies[0]);
@@ -167,7 +167,7 @@ void discovery::on_service(server_backend& source, std::span<const wire::reply> 
     }
     nanos end = loop_.now();
     if (!open_.empty()) end += std::clamp(2 * (end - last_start_), least_time_for_others, answer_timeout);
-    if (!armed() || at() > end) loop_.timers().arm(*this, end);
+    if (!timer_is_armed() || timer_due_at() > end) loop_.timers().arm(*this, end);
 }
 
 void discovery::on_failure(const error& reason) {

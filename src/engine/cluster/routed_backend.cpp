@@ -247,7 +247,7 @@ void routed_backend::delay(request_ptr request) {
 }
 
 void routed_backend::wake_at(nanos at) {
-    if (!armed() || this->at() > at) loop_.timers().arm(*this, at);
+    if (!timer_is_armed() || timer_due_at() > at) loop_.timers().arm(*this, at);
 }
 
 // After a failover, the replica has all slots of its master.

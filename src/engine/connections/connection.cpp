@@ -160,7 +160,8 @@ void connection::append(request_ptr request, nanos now) {
     const nanos check_at =
         now + (has_others && request->options.may_take == 0 ? min_silence_before_check
                                                             : silence_before_check(*request));
-    if (!reply_timer_.armed() || reply_timer_.at() > check_at) loop_.timers().arm(reply_timer_, check_at);
+    if (!reply_timer_.timer_is_armed() || reply_timer_.timer_due_at() > check_at)
+        loop_.timers().arm(reply_timer_, check_at);
     in_flight_.push_back(std::move(request));
 }
 
@@ -268,7 +269,7 @@ void connection::give_up() {
 void connection::hand_over(connection_owner& owner) noexcept {
     owner_ = &owner;
     retired_ = false;
-    cancel();
+    cancel_timer();
 }
 
 void connection::retire(nanos grace) {
@@ -308,8 +309,8 @@ void connection::fail(const error& reason) {
     }
     state_ = state::dead;
     std::erase(endpoint_.open, this);
-    cancel();
-    reply_timer_.cancel();
+    cancel_timer();
+    reply_timer_.cancel_timer();
     loop_.stop_listening(*this);
     if (transport_) {
         loop_.poller().remove(token_, transport_->fd());
@@ -485,7 +486,7 @@ void connection::finish_handshake() {
     // With NAT or a proxy, the server sees another address than the local one.
     client_address_ = handshake->address.empty() ? transport_->local_address() : handshake->address;
     endpoint_.ever_connected = true;
-    cancel();
+    cancel_timer();
     state_ = state::ready;
     ++endpoint_.outage->counts->open;
     if (authentication_) authenticate_again();

@@ -18,7 +18,7 @@ void postponed_requests::add(request_ptr request) {
     request->replies.clear();
     request->delivery.in_flight = false;
     waiting_.push_back(std::move(request));
-    if (!check_request_ && !armed()) loop_.timers().arm(*this, loop_.now() + check_interval);
+    if (!check_request_ && !timer_is_armed()) loop_.timers().arm(*this, loop_.now() + check_interval);
 }
 
 void postponed_requests::remove(const pending_request& request) {

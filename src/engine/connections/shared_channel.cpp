@@ -120,7 +120,7 @@ bool shared_channel::prepare_connection() {
 }
 
 void shared_channel::connect() {
-    cancel();
+    cancel_timer();
     attempt_began_at_ = loop_.now();
     connection_ =
         std::make_unique<connection>(loop_, endpoint_, static_cast<connection_owner&>(*this), false);
@@ -128,7 +128,7 @@ void shared_channel::connect() {
 }
 
 void shared_channel::use(std::unique_ptr<connection> connection) {
-    cancel();
+    cancel_timer();
     connection_ = std::move(connection);
     connection_->hand_over(*this);
     on_ready(*connection_);
@@ -136,7 +136,7 @@ void shared_channel::use(std::unique_ptr<connection> connection) {
 
 void shared_channel::schedule_reconnect() {
     drop_expired();
-    if (!needs_connection() || connection_ || armed()) return;
+    if (!needs_connection() || connection_ || timer_is_armed()) return;
     const auto failures = std::max(losses_, failovers_);
     if (failures <= 1) connect();
     else loop_.timers().arm(*this, loop_.now() + loop_.reconnect_backoff(failures - 2));
@@ -236,7 +236,7 @@ bool shared_channel::handle_failures(connection& connection, request_ptr& reques
     if (failed_with("BUSY") && request->options.cleanup && !request->delivery.abandoned) {
         request->replies.clear();
         refused_cleanups_.push_back(std::move(request));
-        if (!armed()) loop_.timers().arm(*this, loop_.now() + busy_pause);
+        if (!timer_is_armed()) loop_.timers().arm(*this, loop_.now() + busy_pause);
         return true;
     }
     return false;
@@ -412,11 +412,11 @@ void shared_channel::on_failed_attempt(const error& reason) {
 
 // Whether the next attempt is long overdue, because the event loop runs only during calls. Then the last
 // failure no longer counts. Otherwise, calls would end too early for an attempt to succeed.
-bool shared_channel::is_late() const noexcept { return loop_.now() - at() > second; }
+bool shared_channel::is_late() const noexcept { return loop_.now() - timer_due_at() > second; }
 
 std::string_view shared_channel::connect_failure(const pending_request& /*request*/) {
     const shared_channel* shared = endpoint_.shared;
-    if (shared == nullptr || is_ready() || (shared->armed() && shared->is_late())) return {};
+    if (shared == nullptr || is_ready() || (shared->timer_is_armed() && shared->is_late())) return {};
     // In a loop that runs, a newer attempt would have begun: this one would have ended, and so would the
     // pause.
     const nanos longest_attempt = 2 * endpoint_.settings.effective_connect_timeout();

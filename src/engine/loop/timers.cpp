@@ -4,9 +4,9 @@
 
 namespace redislock::engine {
 
-timer::~timer() { cancel(); }
+timer::~timer() { cancel_timer(); }
 
-void timer::cancel() noexcept {
+void timer::cancel_timer() noexcept {
     if (queue_ != nullptr) queue_->remove(*this);
 }
 
@@ -15,7 +15,7 @@ timer_queue::~timer_queue() {
 }
 
 void timer_queue::arm(timer& timer, nanos at) {
-    timer.cancel();
+    timer.cancel_timer();
     timer.queue_ = this;
     timer.at_ = at;
     heap_.push_back(&timer);

@@ -11,7 +11,8 @@ namespace redislock::engine {
 
 class timer_queue;
 
-/// Calls `on_timer` at a given time. Destroying it cancels it.
+/// Calls `on_timer` at a given time. Destroying it cancels it. Many classes inherit from it, so the names of
+/// its methods say "timer".
 class timer {
 public:
     timer() = default;
@@ -19,9 +20,9 @@ public:
     timer& operator=(const timer&) = delete;
     virtual ~timer();
 
-    bool armed() const noexcept { return queue_ != nullptr; }
-    nanos at() const noexcept { return at_; }
-    void cancel() noexcept;
+    bool timer_is_armed() const noexcept { return queue_ != nullptr; }
+    nanos timer_due_at() const noexcept { return at_; }
+    void cancel_timer() noexcept;
 
 private:
     friend class timer_queue;

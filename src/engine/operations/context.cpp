@@ -45,7 +45,8 @@ void request_wait::await_suspend(std::coroutine_handle<> handle) {
     ++ctx_.stats_.round_trips;
     ctx_.stats_.statements += request_->batch.commands.count();
     request_->listener = this;
-    if (ctx_.armed()) request_->options.deadline = std::min(request_->options.deadline, ctx_.at());
+    if (ctx_.timer_is_armed())
+        request_->options.deadline = std::min(request_->options.deadline, ctx_.timer_due_at());
     channel_.send(request_);
     fail_if_down();
 }
@@ -68,7 +69,7 @@ void request_wait::on_complete(pending_request& /*request*/) {
 
 void request_wait::interrupt(errc reason) {
     if (!waiting_for_reply_) {  // the reply has arrived, but the simulated latency is not over
-        cancel();
+        cancel_timer();
         resume();
         return;
     }
@@ -149,7 +150,7 @@ void sleep_wait::await_suspend(std::coroutine_handle<> handle) {
 
 void sleep_wait::interrupt(errc reason) {
     interrupted_ = reason;
-    cancel();
+    cancel_timer();
     resume();
 }
 
@@ -176,7 +177,7 @@ void receive_wait::await_suspend(std::coroutine_handle<> handle) {
 
 void receive_wait::stop() {
     queue_->listener = nullptr;
-    cancel();
+    cancel_timer();
     resume();
 }
 
@@ -206,7 +207,7 @@ void context::begin(nanos timeout, std::uint32_t acks) {
 void context::set_timeout(nanos timeout) {
     if (interrupted_) return;
     timeout_ = timeout;
-    if (timeout == never) cancel();
+    if (timeout == never) cancel_timer();
     else loop_.timers().arm(*this, loop_.now() + timeout);
 }
 
@@ -234,7 +235,7 @@ void context::handle_late_replies(pending_request& request, std::function<void(p
 void context::interrupt(errc reason) {
     if (interrupted_) return;
     interrupted_ = reason;
-    cancel();
+    cancel_timer();
     if (current_ != nullptr) current_->interrupt(reason);
 }
 

@@ -166,7 +166,7 @@ public:
     void begin(nanos timeout, std::uint32_t acks = 0);
     std::uint32_t acks() const noexcept { return acks_; }
     /// Ends the operation: it can no longer time out.
-    void end() noexcept { cancel(); }
+    void end() noexcept { cancel_timer(); }
     /// Sets a new timeout that begins now, e.g. after a lock has been acquired.
     void set_timeout(nanos timeout);
     /// The same, also for an operation that has timed out: it can continue, for example with another server.

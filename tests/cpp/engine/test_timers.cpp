@@ -41,8 +41,8 @@ TEST(timers, timers_fire_in_order) {
     queue.run(20);
     EXPECT_EQ(order, (std::vector{1, 2}));
     EXPECT_EQ(queue.earliest(), 30);
-    EXPECT_FALSE(first.armed());
-    EXPECT_TRUE(third.armed());
+    EXPECT_FALSE(first.timer_is_armed());
+    EXPECT_TRUE(third.timer_is_armed());
 }
 
 TEST(timers, timer_can_be_rearmed) {
@@ -68,8 +68,8 @@ TEST(timers, timer_is_cancelled_explicitly_or_by_its_destructor) {
     queue.arm(cancelled, 2);
     queue.arm(remaining, 3);
     destroyed.reset();
-    cancelled.cancel();
-    cancelled.cancel();
+    cancelled.cancel_timer();
+    cancelled.cancel_timer();
     queue.run(10);
     EXPECT_EQ(cancelled.calls, 0);
     EXPECT_EQ(remaining.calls, 1);
@@ -81,8 +81,8 @@ TEST(timers, timer_can_outlive_the_queue) {
         timer_queue queue;
         queue.arm(remaining, 1);
     }
-    EXPECT_FALSE(remaining.armed());
-    remaining.cancel();
+    EXPECT_FALSE(remaining.timer_is_armed());
+    remaining.cancel_timer();
 }
 
 TEST(timers, callback_can_change_timers) {
@@ -91,7 +91,7 @@ TEST(timers, callback_can_change_timers) {
     test_timer late;
     test_timer already_due;
     test_timer rearmed([&] {
-        cancelled_by_callback.cancel();
+        cancelled_by_callback.cancel_timer();
         queue.arm(late, 100);
         queue.arm(already_due, 5);
         if (rearmed.calls == 1) queue.arm(rearmed, 20);
@@ -124,7 +124,7 @@ TEST(timers, queue_agrees_with_a_plain_list) {
                 break;
             case 2:
                 model[index] = never;
-                timers[index]->cancel();
+                timers[index]->cancel_timer();
                 break;
             default:
                 now += static_cast<nanos>(random.below(20));
