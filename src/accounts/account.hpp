@@ -19,7 +19,7 @@
 #include "types/status.hpp"
 
 namespace redislock::engine {
-struct connection_check;
+struct precondition;
 }
 
 namespace redislock::accounts {
@@ -32,9 +32,13 @@ struct client_state {
     /// The hash of the default stream. If it exists and is not the client's own, the ledger refuses the
     /// client.
     std::string default_recovery_key;
-    std::shared_ptr<const engine::connection_check> check;  ///< compares the guard with the server
-    std::string unchecked;  ///< the last argument of a call, if its connection has no result of `check`
+    /// With recovery, calls require that the guard is open, and was written for this server.
+    std::shared_ptr<const engine::precondition> open_guard;
+    std::string unchecked;  ///< the last argument of a call, if its connection has not checked `open_guard`
     bool has_recovery_option = false;  ///< also on memory://
+
+    /// False on memory://, which ignores the option.
+    bool uses_recovery() const noexcept { return open_guard != nullptr; }
 
     /// The server has refused keys in different slots, so calls omit `default_recovery_key`.
     mutable std::atomic<bool> has_shards = false;

@@ -25,7 +25,8 @@ bool uses_stream(const client_state& client, const request& request) {
         return each.is_tuple || !each.sources.back().keys.is_quota();
     };
     return !client.stream.empty() &&
-           (client.check || std::any_of(request.budgets.begin(), request.budgets.end(), has_account));
+           (client.uses_recovery() ||
+            std::any_of(request.budgets.begin(), request.budgets.end(), has_account));
 }
 
 std::vector<std::string> keys_of_call(const engine::context& ctx, const settings& settings,
@@ -55,7 +56,7 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
     if (std::ssize(keys) == first_foreign) keys.push_back(first.stem + ":absent");
     const client_state& client = *settings.client;
     if (call.has_trials) keys.push_back(first.stem + ":unused");
-    if (client.check) keys.push_back(client.recovery_key);
+    if (client.uses_recovery()) keys.push_back(client.recovery_key);
     if (uses_stream(client, request)) keys.push_back(client.stream);
     if (!call.lock_token.empty()) keys.push_back(first.lock());
     return keys;
@@ -68,7 +69,8 @@ std::string options_of(const settings& settings, const request& request, const c
     if (!uses_stream(*settings.client, request)) return options;
     add_field(options, "stream");
     if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
-    if (settings.waits_for_database && settings.client->check) add_field(options, "acks", "database");
+    if (settings.waits_for_database && settings.client->uses_recovery())
+        add_field(options, "acks", "database");
     return options;
 }
 
@@ -86,12 +88,12 @@ result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::
         const auto tag = hash_tag(stream);
         const std::string options =
             " --database URL" + (tag.empty() ? "" : " --stream '{" + std::string(tag) + "}'");
-        client->check = std::make_shared<engine::connection_check>(
-            engine::connection_check{&scripts::check, client->recovery_key, std::move(*layout), "recovering",
-                                     "recovery: run `redislock relay" + options +
-                                         "`; if recovery was never switched on for this server, "
-                                         "run `redislock recovery enable" +
-                                         options + "`"});
+        client->open_guard = std::make_shared<engine::precondition>(
+            engine::precondition{&scripts::check, client->recovery_key, std::move(*layout), "recovering",
+                                 "recovery: run `redislock relay" + options +
+                                     "`; if recovery was never switched on for this server, "
+                                     "run `redislock recovery enable" +
+                                     options + "`"});
     }
     client->scheme = std::move(scheme);
     client->stream = std::move(stream);
@@ -140,7 +142,7 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
     while (arguments.back().empty()) arguments = arguments.first(arguments.size() - 1);
     batch.policy = call.policy;
     batch.evalsha(*call.script, keys_of_call(ctx, settings, request, call), arguments);
-    if (client.check && !call.is_in_transaction) batch.require(client.check, client.unchecked);
+    if (client.uses_recovery() && !call.is_in_transaction) batch.require(client.open_guard, client.unchecked);
 }
 
 engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,

@@ -58,7 +58,8 @@ result<done> check_idempotency_key(std::string_view key) {
 }
 
 result<done> check_hash_tag(const client_state& client, const account_keys& keys) {
-    if (client.stream.empty() || (keys.is_quota() && !client.check)) return done{};  // it has no entries
+    if (client.stream.empty() || (keys.is_quota() && !client.uses_recovery()))
+        return done{};  // it has no entries
     const auto tag = hash_tag(client.stream);
     const bool has_own_hash = client.recovery_key.empty() || keys.recovery == client.recovery_key;
     if (tag.empty() || (hash_tag(keys.balance) == tag && has_own_hash)) return done{};

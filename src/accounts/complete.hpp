@@ -79,7 +79,7 @@ engine::task<result<Receipt>> until_copied(engine::context& ctx, const settings&
 template <class T>
 engine::task<result<T>> complete(engine::context& ctx, const settings& settings, attempt_of<T> attempt) {
     if constexpr (std::derived_from<T, receipt>) {
-        if (settings.waits_for_database && settings.client->check)
+        if (settings.waits_for_database && settings.client->uses_recovery())
             return until_copied<T>(ctx, settings, std::move(attempt));
     }
     return in_one_slot<T>(ctx, settings, std::move(attempt));

@@ -88,7 +88,7 @@ engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& sche
 
 engine::task<result<removal_step>> remove_limits(engine::context& ctx, const settings& settings,
                                                  const account_keys& stock, const std::string& cursor) {
-    if (settings.client->check) {  // waits during a recovery, when SCAN would miss keys
+    if (settings.client->uses_recovery()) {  // waits during a recovery, when SCAN would miss keys
         const auto level = co_await balance(ctx, settings, stock);
         if (!level) co_return level.error();
     }

@@ -18,7 +18,7 @@ constexpr nanos min_creation_ttl = 60 * second;
 // Reads the history without a script, unless the guard must be checked.
 engine::task<result<wire::reply>> read_history(engine::context& ctx, const settings& settings,
                                                const account_keys& keys) {
-    if (settings.client->check) {
+    if (settings.client->uses_recovery()) {
         const call listing{.script = &scripts::list, .action = "history", .policy = engine::resend::read};
         const request account = request_of(keys);
         co_return co_await run_call(ctx, settings, account, listing);
@@ -110,7 +110,7 @@ outcome remove(engine::context& ctx, const settings& settings, const request& re
 
 engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const settings& settings,
                                                     const account_keys& keys) {
-    if (!settings.client->check) {  // usually, GET is enough
+    if (!settings.client->uses_recovery()) {  // usually, GET is enough
         // EXISTS comes first, as in `withdrawal::add_reads`.
         auto sent = ctx.make_request(engine::resend::read, "EXISTS", keys.reservations(),
                                      foreign_keys(ctx, settings, keys));

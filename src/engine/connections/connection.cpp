@@ -15,8 +15,8 @@ constexpr nanos idle_before_probe = 10 * millisecond;
 constexpr nanos min_silence_before_check = 250 * millisecond;
 constexpr nanos max_silence_before_check = 5 * second;
 constexpr nanos liveness_check_interval = 1 * second;
-// How long the reply of a `connection_check` is used. After half of this time, the check runs again.
-constexpr nanos check_lifetime = 1 * second;
+// How long the reply of a `precondition` is used. After half of this time, the check runs again.
+constexpr nanos precondition_lifetime = 1 * second;
 // How long to wait for the refusals of a server that is no longer the master.
 constexpr nanos max_refusal_delay = 100 * millisecond;
 
@@ -132,12 +132,12 @@ void connection::handle_reply(wire::reply& reply) {
     request_ptr request = std::move(in_flight_.front());
     in_flight_.pop_front();
     request->delivery.in_flight = false;
-    if (request.get() == checked_.running) {
-        on_check(*request);
+    if (request.get() == precondition_.running) {
+        on_precondition(*request);
     } else {
-        const auto& check = request->batch.check;
-        if (check && (request->replies.back().is_failure() || request->is_refused_by(*check)))
-            checked_.argument.clear();
+        const auto& required = request->batch.required;
+        if (required && (request->replies.back().is_failure() || request->is_refused_by(*required)))
+            precondition_.argument.clear();
         owner_->on_replies(*this, std::move(request));
     }
     if (state_ == state::ready && retired_ && in_flight_.empty()) {
@@ -154,7 +154,7 @@ void connection::append(request_ptr request, nanos now) {
     request->delivery.in_flight = true;
     request->delivery.sent_at = now;
     request->delivery.sent_on = id_;
-    if (request->batch.check) append_checked(request->batch, now);
+    if (request->batch.required) append_with_precondition(request->batch, now);
     else transport_->append(request->batch.commands.bytes());
     const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
     const nanos check_at =
@@ -166,30 +166,32 @@ void connection::append(request_ptr request, nanos now) {
 }
 
 // Starts the check if necessary, and writes the batch with the last reply of the check, if there is one.
-void connection::append_checked(const batch& batch, nanos now) {
-    const nanos age = now - checked_.sent_at;
-    const bool has_passed = checked_.check == batch.check && !checked_.argument.bytes().empty();
+void connection::append_with_precondition(const batch& batch, nanos now) {
+    const nanos age = now - precondition_.sent_at;
+    const bool has_passed =
+        precondition_.required == batch.required && !precondition_.argument.bytes().empty();
     // Without an id, this may be a proxy that sends each request to another connection or server.
-    if ((!has_passed || age >= check_lifetime / 2) && checked_.running == nullptr && client_id_ != 0) {
-        if (!has_passed) checked_.argument.clear();
+    if ((!has_passed || age >= precondition_lifetime / 2) && precondition_.running == nullptr &&
+        client_id_ != 0) {
+        if (!has_passed) precondition_.argument.clear();
         auto request = loop_.requests().take();
-        request->batch.add_check(*batch.check);
-        checked_.check = batch.check;
-        checked_.running = request.get();
+        request->batch.add_check_of(*batch.required);
+        precondition_.required = batch.required;
+        precondition_.running = request.get();
         append(std::move(request), now);
     }
     const std::string_view bytes = batch.commands.bytes();
-    const bool is_valid = has_passed && age < check_lifetime;
+    const bool is_valid = has_passed && age < precondition_lifetime;
     transport_->append(bytes.substr(0, bytes.size() - (is_valid ? batch.last_argument_size : 0)));
-    if (is_valid) transport_->append(checked_.argument.bytes());
+    if (is_valid) transport_->append(precondition_.argument.bytes());
 }
 
-void connection::on_check(const pending_request& request) {
+void connection::on_precondition(const pending_request& request) {
     const wire::reply& reply = request.replies.back();
-    checked_.running = nullptr;
-    checked_.sent_at = request.delivery.sent_at;
-    checked_.argument.clear();
-    if (reply.type == wire::reply::kind::text) checked_.argument.argument(std::string_view(reply.text));
+    precondition_.running = nullptr;
+    precondition_.sent_at = request.delivery.sent_at;
+    precondition_.argument.clear();
+    if (reply.type == wire::reply::kind::text) precondition_.argument.argument(std::string_view(reply.text));
 }
 
 void connection::flush() {
@@ -316,7 +318,7 @@ void connection::fail(const error& reason) {
         loop_.poller().remove(token_, transport_->fd());
         transport_.reset();
     }
-    std::erase_if(in_flight_, [&](const request_ptr& each) { return each.get() == checked_.running; });
+    std::erase_if(in_flight_, [&](const request_ptr& each) { return each.get() == precondition_.running; });
     for (const auto& each : in_flight_) each->replies.clear();
     owner_->on_lost(*this, reason, std::exchange(in_flight_, {}));
 }

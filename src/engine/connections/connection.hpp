@@ -141,8 +141,8 @@ private:
     void read_replies();
     void handle_reply(wire::reply& reply);
     void append(request_ptr request, nanos now);
-    void append_checked(const batch& batch, nanos now);
-    void on_check(const pending_request& request);
+    void append_with_precondition(const batch& batch, nanos now);
+    void on_precondition(const pending_request& request);
     void update_poller();
     void fail(const error& reason);
     void time_out(std::string message);
@@ -190,11 +190,11 @@ private:
     std::string client_address_;
     std::deque<request_ptr> in_flight_;
     struct {
-        std::shared_ptr<const connection_check> check;
+        std::shared_ptr<const precondition> required;
         const pending_request* running = nullptr;  // the call of its script, while it is in flight
         wire::commands argument;                   // its last reply; empty if the check has not passed
         nanos sent_at = 0;                         // of the call that had this reply
-    } checked_;
+    } precondition_;
     nanos last_reply_at_ = 0;
     nanos last_active_at_ = 0;
     nanos grace_ = 0;

@@ -35,8 +35,8 @@ std::deque<request_ptr> postponed_requests::take() { return std::exchange(waitin
 void postponed_requests::on_timer() {
     if (waiting_.empty()) return;
     check_request_ = loop_.requests().take();
-    check_ = waiting_.front()->batch.check;
-    check_request_->batch.add_check(*check_);
+    check_ = waiting_.front()->batch.required;
+    check_request_->batch.add_check_of(*check_);
     check_request_->listener = this;
     channel_.send(check_request_);
 }

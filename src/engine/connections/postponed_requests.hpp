@@ -1,7 +1,7 @@
 // Holds the requests that a server has refused because it is not ready, and sends them again when it is.
 //
 // This happens to clients with recovery while the relay restores Redis. Instead of repeating every request,
-// this class repeats the script of their `connection_check` until the server no longer refuses it.
+// this class repeats the script of their `precondition` until the server no longer refuses it.
 #pragma once
 
 #include <deque>
@@ -17,7 +17,7 @@ public:
     postponed_requests(engine::loop& loop, channel& channel) noexcept : loop_(loop), channel_(channel) {}
     ~postponed_requests() override;
 
-    /// Adds a request that was answered with `connection_check::refusal`.
+    /// Adds a request that was answered with `precondition::refusal`.
     void add(request_ptr request);
     void remove(const pending_request& request);
     bool contains(const pending_request& request) const noexcept;
@@ -31,8 +31,8 @@ private:
     engine::loop& loop_;
     channel& channel_;
     std::deque<request_ptr> waiting_;
-    request_ptr check_request_;                      // the call of the script, while it is in flight
-    std::shared_ptr<const connection_check> check_;  // the check that this call makes
+    request_ptr check_request_;                  // the call of the script, while it is in flight
+    std::shared_ptr<const precondition> check_;  // the check that this call makes
 };
 
 }  // namespace redislock::engine

@@ -178,7 +178,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         repeat(std::move(request));
         return;
     }
-    if (request->batch.check && request->is_refused_by(*request->batch.check) &&
+    if (request->batch.required && request->is_refused_by(*request->batch.required) &&
         !request->delivery.abandoned) {
         postponed_.add(std::move(request));
         return;
@@ -369,7 +369,7 @@ void shared_channel::replace_if_unresponsive(bool timed_out) {
 std::string shared_channel::condition(const pending_request& request) const {
     if (postponed_.contains(request)) {
         const std::string_view effect = request.delivery.in_doubt ? "" : "; nothing was applied";
-        return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.check->waits_for +
+        return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.required->waits_for +
                std::string(effect);
     }
     const bool ready = is_ready();

@@ -15,14 +15,14 @@ constexpr std::string_view asking_command = "*1\r\n$6\r\nASKING\r\n";
 
 }  // namespace
 
-void batch::require(std::shared_ptr<const connection_check> required, std::string_view last_argument) {
+void batch::require(std::shared_ptr<const precondition> condition, std::string_view last_argument) {
     wire::commands encoded;
     encoded.argument(last_argument);
     last_argument_size = encoded.bytes().size();
-    check = std::move(required);
+    required = std::move(condition);
 }
 
-void batch::add_check(const connection_check& called) {
+void batch::add_check_of(const precondition& called) {
     policy = resend::read;
     commands.add("EVAL", called.script->body, 1, called.key, called.argument);
 }
@@ -53,7 +53,7 @@ void batch::clear() noexcept {
     policy = resend::never;
     fallback = nullptr;
     script_at = 0;
-    check.reset();
+    required.reset();
 }
 
 request_ptr::request_ptr(pending_request* raw) noexcept : raw_(raw) {

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "engine/loop/connection_check.hpp"
+#include "engine/loop/precondition.hpp"
 #include "engine/loop/script.hpp"
 #include "types/clock.hpp"
 #include "types/error.hpp"
@@ -31,10 +31,10 @@ enum class resend : std::uint8_t {
 struct batch {
     wire::commands commands;
     resend policy = resend::never;
-    const script* fallback = nullptr;               ///< the script that the batch calls by EVALSHA, if any
-    std::size_t script_at = 0;                      ///< where the call begins in `commands`
-    std::shared_ptr<const connection_check> check;  ///< see `require`
-    std::size_t last_argument_size = 0;             ///< of its encoded form
+    const script* fallback = nullptr;              ///< the script that the batch calls by EVALSHA, if any
+    std::size_t script_at = 0;                     ///< where the call begins in `commands`
+    std::shared_ptr<const precondition> required;  ///< see `require`
+    std::size_t last_argument_size = 0;            ///< of its encoded form
 
     /// Appends EVALSHA. If the server replies NOSCRIPT, the batch is sent again, with the source of the
     /// script or behind another batch that contains it. `keys` is a list; the arguments are as in
@@ -45,10 +45,10 @@ struct batch {
         script_at = commands.bytes().size();
         commands.add("EVALSHA", script.sha1, keys.size(), keys, arguments...);
     }
-    /// Lets the connection run a check for this batch, whose last argument is `last_argument`.
-    void require(std::shared_ptr<const connection_check> required, std::string_view last_argument);
-    /// Makes this batch the call of a check.
-    void add_check(const connection_check& called);
+    /// Lets the connection check a precondition of this batch, whose last argument is `last_argument`.
+    void require(std::shared_ptr<const precondition> condition, std::string_view last_argument);
+    /// Makes this batch the call of the precondition's script.
+    void add_check_of(const precondition& called);
 
     /// Replaces the EVALSHA with an EVAL that contains the script.
     void use_eval();
@@ -143,10 +143,10 @@ public:
         return !replies.empty() && replies.back().type == wire::reply::kind::status &&
                replies.back().text == "more";
     }
-    /// Whether the server is not ready for it, see `connection_check::refusal`.
-    bool is_refused_by(const connection_check& check) const noexcept {
+    /// Whether the server is not ready for it, see `precondition::refusal`.
+    bool is_refused_by(const precondition& condition) const noexcept {
         return !replies.empty() && replies.back().type == wire::reply::kind::status &&
-               replies.back().text == check.refusal;
+               replies.back().text == condition.refusal;
     }
     /// Notifies the listener, if any.
     void finish();

@@ -250,9 +250,9 @@ constexpr script sample_script{"sample", "0123456789abcdef0123456789abcdef012345
 
 constexpr script check_script{"check", "cccccccccccccccccccccccccccccccccccccccc", "return 2"};
 
-inline std::shared_ptr<const connection_check> sample_check() {
-    static const auto check = std::make_shared<const connection_check>(
-        connection_check{&check_script, "g", "layout", "recovering", "the relay"});
+inline std::shared_ptr<const precondition> sample_precondition() {
+    static const auto check = std::make_shared<const precondition>(
+        precondition{&check_script, "g", "layout", "recovering", "the relay"});
     return check;
 }
 
@@ -275,7 +275,7 @@ private:
                 pending->batch.evalsha(sample_script, keys, std::vector<std::string>{});
             } else if (each == "checked") {
                 pending->batch.evalsha(sample_script, keys, "unchecked");
-                pending->batch.require(sample_check(), "unchecked");
+                pending->batch.require(sample_precondition(), "unchecked");
             } else {
                 pending->batch.commands.add(each);
             }

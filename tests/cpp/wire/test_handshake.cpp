@@ -240,7 +240,7 @@ TEST(handshake, refused_name_is_not_an_error) {
 }
 
 // If MULTI were forbidden, the following commands would run immediately, without a transaction.
-TEST(handshake, exclusive_connection_checks_permission_for_transactions) {
+TEST(handshake, exclusive_preconditions_permission_for_transactions) {
     EXPECT_TRUE(read_replies({}, exclusive_request(), {hello(1), info(), simple(), list({})}).has_value());
     const auto no_multi =
         read_replies({}, exclusive_request(),

@@ -1,4 +1,5 @@
-// A script that each connection runs for certain requests: at first, after an error, and twice per second.
+// What certain requests require of the server, such as an open guard of recovery. Each connection checks it
+// with a script: at first, after an error, and twice per second.
 //
 // If the script replies with a text, the connection sends this text instead of the last argument of these
 // requests. Without such a text, they keep their argument, and must make the check themselves. So no request
@@ -11,7 +12,7 @@
 
 namespace redislock::engine {
 
-struct connection_check {
+struct precondition {
     const engine::script* script = nullptr;
     std::string key;
     std::string argument;
