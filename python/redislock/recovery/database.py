@@ -188,7 +188,7 @@ def _upsert_values(table: sa.Table, update: tuple[str, ...]) -> Any:
 def _upsert_from(source: str, table: sa.Table, update: tuple[str, ...]) -> str:
     """For PostgreSQL. `source` is the SQL of a table or function with the same columns as `table`."""
     names = table.c.keys()
-    rows = sa.select(*map(sa.column, names)).select_from(sa.text(source))
+    rows: Any = sa.select(*map(sa.column, names)).select_from(sa.text(source))
     insert = _on_conflict(postgresql.insert(table).from_select(names, rows), update)
     return str(insert.compile(dialect=postgresql.dialect(paramstyle="named")))  # type: ignore[no-untyped-call]
 
