@@ -37,7 +37,7 @@ public:
           options_(std::move(options)),
           token_(std::move(token)) {}
 
-    // The caller was interrupted, but the lock may have been acquired: release it.
+    // The lock may have been acquired: rule "undo in the core" in architecture.md.
     void discard() override {
         if (!outcome() || !outcome()->held) return;
         if (auto started = service_->start()) (*started)->release_unwanted(outcome()->held);

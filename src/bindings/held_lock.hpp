@@ -21,8 +21,8 @@ struct python_lifetime {
 
 /// `_core.HeldLock`. Keeps the lock service running, which renews the lease.
 ///
-/// The caller that acquired the lock sets `kept` as soon as it has stored this object. If the caller is
-/// interrupted before that, nobody else can release the lock, so the destructor does. Copies never do.
+/// The destructor releases the lock unless `kept` is set: rule "native guard" in architecture.md. Copies
+/// never release it.
 class python_held_lock {
 public:
     python_held_lock(std::shared_ptr<locks::held_lock> held_lock, service_ptr lock_service,

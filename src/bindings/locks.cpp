@@ -122,7 +122,7 @@ locks::acquire_options to_acquire_options(const py::object& lease, const py::obj
 
 // ---- operations of interrupted callers
 
-// Not written in Python, because a signal handler could raise at the beginning of `__del__`.
+// `_core.Cleanup`: rule "native guard" in architecture.md.
 class cleanup {
 public:
     cleanup(service_ptr service, operation_ptr operation)

@@ -37,8 +37,8 @@ public:
             if (started) finished = driver->wait(*operation, max_wait);
         }
         if (!started) raise_closed();
-        // Check for signals even if the operation has finished. Otherwise a signal handler could raise right
-        // after this call, and its result, e.g. an acquired lock, would be lost.
+        // Check for signals even if the operation has finished, so that its result can still be discarded:
+        // rule "undo in the core" in architecture.md.
         while (!finished || interruptible) {
             if ((interruptible && PyErr_CheckSignals() != 0) || !has_logged(*driver)) {
                 {

@@ -78,7 +78,7 @@ def find_unpatched(name: str) -> Any:
 
 
 def give_back(result: object) -> None:
-    """If the result is a lock, release it: its caller has stopped waiting."""
+    """If the result is a lock, release it: rule "undo in the core" in architecture.md."""
     if isinstance(result, _core.HeldLock):
         result.give_back()
 
@@ -161,7 +161,7 @@ class GeventWaiter:
         return self._getcurrent() is self.hub
 
     def _schedule(self) -> None:
-        # Not a flag, which would be wrong if a signal handler raised between setting it and scheduling.
+        # Not a flag, which a call would separate from scheduling: rule "store last" in architecture.md.
         if self._flushing is None or not self._flushing.pending:
             self._flushing = self.hub.loop.run_callback(self._flush)
 

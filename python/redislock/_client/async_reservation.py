@@ -46,7 +46,7 @@ async def run_reserve(
     except BaseException:
         cleanup.run()
         raise
-    cleanup.needed = False  # no call may follow: a signal handler could raise after it
+    cleanup.needed = False  # rule "store last" in architecture.md
     return reservation
 
 
@@ -61,7 +61,7 @@ class Reservation(OnlyCopyable):
 
     _instead_of_pickling = "pass its id, and confirm or cancel it by this id in the other process"
 
-    _cleanup: _core.Cleanup  # undoes the reservation if the caller is interrupted; needed during the block
+    _cleanup: _core.Cleanup  # undoes the reservation: rule "native guard" in architecture.md
 
     def __init__(
         self,
@@ -139,7 +139,7 @@ class Reservation(OnlyCopyable):
         return await self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
     async def __aenter__(self) -> Self:
-        # Call no Python function before `needed` is set, because a signal handler could raise there.
+        # Call no Python function before `needed` is set: rule "native guard" in architecture.md.
         if self.result.status != "ok" or self.result.state != "reserved" or self._ended:
             reason = "the reservation has ended" if self._ended else self.result.state or self.status
             raise self._error(f"nothing is reserved for {self._label}: {reason}")

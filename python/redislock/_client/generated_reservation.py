@@ -47,7 +47,7 @@ def run_reserve(
     except BaseException:
         cleanup.run()
         raise
-    cleanup.needed = False  # no call may follow: a signal handler could raise after it
+    cleanup.needed = False  # rule "store last" in architecture.md
     return reservation
 
 
@@ -62,7 +62,7 @@ class Reservation(OnlyCopyable):
 
     _instead_of_pickling = "pass its id, and confirm or cancel it by this id in the other process"
 
-    _cleanup: _core.Cleanup  # undoes the reservation if the caller is interrupted; needed during the block
+    _cleanup: _core.Cleanup  # undoes the reservation: rule "native guard" in architecture.md
 
     def __init__(
         self,
@@ -140,7 +140,7 @@ class Reservation(OnlyCopyable):
         return self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
     def __enter__(self) -> Self:
-        # Call no Python function before `needed` is set, because a signal handler could raise there.
+        # Call no Python function before `needed` is set: rule "native guard" in architecture.md.
         if self.result.status != "ok" or self.result.state != "reserved" or self._ended:
             reason = "the reservation has ended" if self._ended else self.result.state or self.status
             raise self._error(f"nothing is reserved for {self._label}: {reason}")

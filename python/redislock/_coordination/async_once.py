@@ -136,7 +136,7 @@ class Once(BaseOnce[T]):
         turn = await self._start_turn(Any)
         self._remember(turn)
         turn._owner_id = find_owner().id
-        self._open += [turn]  # no call may follow: a signal handler could raise after it
+        self._open += [turn]  # rule "store last" in architecture.md
         return turn
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
@@ -152,7 +152,7 @@ class Once(BaseOnce[T]):
         if kind is not None:
             if issubclass(kind, Exception):
                 await self._release(lock)
-            else:  # the caller was cancelled or interrupted, and must not wait
+            else:  # interrupted: rule "release in the background" in architecture.md
                 lock.give_back()
             return
         try:

@@ -183,7 +183,7 @@ class Lock(BaseDropIn):
             caller.in_block = False
         if not acquired:
             raise await explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
-        caller.blocks[block] = state  # no call may follow: a signal handler could raise after it
+        caller.blocks[block] = state  # rule "store last" in architecture.md
         return self
 
     async def __aexit__(

@@ -257,7 +257,7 @@ class HeldLock(NotPicklable):
                     return False
                 self._native.uses += 1
                 state[self] = ""
-        except BaseException:  # a signal handler can raise when the `with` block ends
+        except BaseException:  # leaving `state_lock` is a call: rule "store last" in architecture.md
             if self in state and not self._end_unless_last():
                 self._abandon()
             raise
@@ -290,7 +290,7 @@ class HeldLock(NotPicklable):
         self._forget()
 
     async def __aenter__(self) -> Self:
-        self._native.kept = False  # from now on, the core releases the lock if the caller is interrupted
+        self._native.kept = False  # rule "native guard" in architecture.md
         if not self._is_held():
             raise self._target.error(LockError, "The lock is not held: acquire it again")
         self._renew_during(None)
@@ -309,7 +309,7 @@ class HeldLock(NotPicklable):
             pass  # the background thread releases the lock
         except LockError as failure:
             self._target.handle_exit_failure(failure, error)
-        except BaseException as failure:  # no caller will try again
+        except BaseException as failure:  # rule "release in the background" in architecture.md
             still_held = not self._native.lost
             self._abandon()
             if not isinstance(failure, Exception):

@@ -108,9 +108,7 @@ class BaseLock(NotPicklable):
             return None
         for_block = self._for_block(state)
         held = self._store(native, owner, state, for_block=for_block)
-        # Last: if a signal handler raises before `kept` is set, the core releases the lock. It is not set for
-        # a `with` block, because a signal handler can also raise when the block ends.
-        native.kept = not for_block
+        native.kept = not for_block  # rules "native guard" and "store last" in architecture.md
         return held
 
     def _party(self) -> Party:
@@ -191,7 +189,7 @@ class BaseLock(NotPicklable):
         if self._for_block(state) or lender is not None:  # the lender may end first
             held._renew_during(None)
         party.remember(held, self._target.keys)
-        return held if held._begin_again(state) else None  # last, because of signal handlers
+        return held if held._begin_again(state) else None  # rule "store last" in architecture.md
 
     async def _ensure_lease(self, held: HeldLock, first: Target) -> None:
         """Give a holder that enters again the lease that it asks for. `first` has acquired the lock."""
@@ -226,7 +224,7 @@ class BaseLock(NotPicklable):
         state = self._states.of(self._owner())
         while self._takes_several and (permit := state.next_to_release(self._caller_id())) is not None:
             try:
-                del permit._unclaimed[0]  # atomic, and not a call, after which a signal handler could raise
+                del permit._unclaimed[0]  # atomic, and not a call: rule "store last" in architecture.md
             except IndexError:  # another thread was faster
                 continue
             try:
@@ -267,7 +265,7 @@ class BaseLock(NotPicklable):
             caller.in_block = False
         if held is None:
             raise await explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
-        caller.blocks[block] = held  # no call may follow: a signal handler could raise after it
+        caller.blocks[block] = held  # rule "store last" in architecture.md
         return held
 
     async def __aexit__(

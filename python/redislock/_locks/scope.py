@@ -2,6 +2,7 @@
 
 An `Owner` lives as long as its thread, greenlet or task. A forked child has new owners, so it does not own
 its parent's locks. A `Party` remembers what was acquired, so that nobody waits for a lock of their own.
+See "Who owns a lock" in architecture.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Remembers how often each owner (thread, greenlet, task or process) has acquired a lock."""
+"""Remembers how often each owner (thread, greenlet, task or process) has acquired a lock.
+
+See "Who owns a lock" in architecture.md.
+"""
 
 from __future__ import annotations
 
