@@ -125,8 +125,8 @@ def follow_runs(
     on(events.test_start, begin)
     on(events.reset_stats, run.reset)
     on(events.spawning_complete, reset_after_ramp_up)
-    on(events.test_stopping, run.stop)
-    on(events.test_stop, run.end)
+    on(events.test_stopping, run.note_stop_time)
+    on(events.test_stop, run.close_and_check)
     if not print_at_exit:
         on(events.test_stop, run.print_results)
     on(events.quit, run.print_results)
@@ -190,7 +190,7 @@ def _make_account_sets(environment: Environment) -> Iterator[AccountSet]:
 
 def _on_quitting(environment: Environment, **_: object) -> None:
     run = run_of(environment)
-    run.finish()
+    run.stop_before_exit()
     run.choose_exit_code()
     if run.conclusion:  # never in a worker
         update_report_file(environment)

@@ -174,12 +174,12 @@ class Run:
             for worker in workers:
                 runner.send_message(_RESET, client_id=worker)
 
-    def stop(self) -> None:
+    def note_stop_time(self) -> None:
         """Note when the users begin to stop. Rates and charts end here."""
         self._stopped_at = time.monotonic()
 
-    def end(self) -> None:
-        """End the run. Wait for the workers, and check the accounts."""
+    def close_and_check(self) -> None:
+        """Close the run after its users have stopped. Wait for the workers, and check the accounts."""
         if not self.running:
             return
         runner = self._environment.runner
@@ -194,8 +194,8 @@ class Run:
             self._check_is_due = False
             self._has_new_results = True
 
-    def finish(self) -> None:
-        """End the run before Locust exits. After a signal, it may still be starting, running or stopping."""
+    def stop_before_exit(self) -> None:
+        """Stop the run before Locust exits. After a signal, it may still be starting, running or stopping."""
         runner = self._environment.runner
         if runner is None:
             return
@@ -309,7 +309,7 @@ class Run:
         runner = self._environment.runner
         self._stops.wait()
         if self.running and runner is not None:
-            runner.stop()  # fires test_stop, which ends this run
+            runner.stop()  # fires test_stop, which calls `close_and_check`
         if self.running or runner is None:
             return
         self._send_counts(last=True)  # needed if no user was started in this worker
