@@ -73,6 +73,7 @@ MODULES = (
     ),
     Module("_client/async_quota.py"),
     Module("_client/async_reservation.py"),
+    Module("_client/async_rule.py"),
     Module("_client/async_stock.py"),
     Module(
         "_coordination/async_entity.py",

@@ -8,14 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import operator
 import os
-import random
-import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, overload
 
-from redislock import _core
 from redislock._base.confirmations import Confirmation
 from redislock._base.durations import (
     DEFAULT_HOLD,
@@ -27,10 +23,8 @@ from redislock._base.durations import (
 from redislock._base.errors import ARGUMENT_ERRORS, ClosedError, Error, OutcomeUnknownError, ServerError
 from redislock._base.options import list_options
 from redislock._base.result import Result, transfer_changes
-from redislock._base.status import Status
 from redislock._base.waiters import BlockingWaiter
 from redislock._client.account_types import (
-    Account,
     OpenReservation,
     OpenReservations,
     check_rule,
@@ -40,6 +34,7 @@ from redislock._client.base import BaseClient
 from redislock._client.budgets import check_payers, names_of_request, read_result, update_quotas
 from redislock._client.generated_quota import Quota
 from redislock._client.generated_reservation import Reservation, run_reserve
+from redislock._client.generated_rule import Rule, RuleCall
 from redislock._client.generated_stock import Stock
 from redislock._coordination.generated_factories import CoordinationFactory
 from redislock._locks.clients import register
@@ -52,6 +47,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Unpack
 
+    from redislock import _core
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
@@ -63,15 +59,9 @@ if TYPE_CHECKING:
 
     # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
     ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], Acks | None, Seconds | None]
-Rule: TypeAlias = "Callable[[Account], int]"
 
 _ATTEMPTS = 5  # to find the periods of quotas
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
-_MAX_RELEASE = 1.0  # seconds that the result of `change` waits for the release of its lock
-
-# Seconds between two attempts of `change`: the longest pause doubles each time.
-_MIN_RULE_PAUSE = 0.00025
-_MAX_RULE_PAUSE = 0.016
 
 
 class Client(CoordinationFactory, LockFactory, BaseClient):
@@ -557,7 +547,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
         """
         check_rule(rule, strategy, awaits=False)
-        core = self._accounts
         overrides = {
             "ttl": idempotency_ttl,
             "floor": floor,
@@ -566,92 +555,18 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             "lease": lease,
             "memo": memo,
         }
-        core.check_change(user, idempotency_key, timeout, overrides)
-        retries = core.max_retries if max_retries is None else operator.index(max_retries)
-        started = time.monotonic()
-        deadline, attempts = deadline_of(timeout, self._options.timeout), 0
-
-        def finish(result: Result) -> Result:
-            return result._replace(attempts=max(1, attempts), elapsed=time.monotonic() - started)
-
-        def commit(amount: int, balance: int | None, token: bytes) -> Result:
-            operation = core.commit_rule(
-                strategy, user, amount, balance, token, idempotency_key, seconds_until(deadline), overrides
-            )
-            result: Result = self._run(operation.continuing(), acks)
-            return result
-
-        def run(token: bytes) -> Result:
-            nonlocal attempts
-            while True:
-                attempts += 1
-                read = core.read_for_rule(user, idempotency_key, seconds_until(deadline))
-                balance = self._run(read.continuing(attempts > 1 or strategy == "lock"), acks)
-                # Without a balance, the commit returns the stored result, or the status `missing`.
-                amount: Any = 0 if balance is None else rule(Account(user, balance))
-                result = commit(amount, balance, token)
-                if result.status != "conflict" or attempts > retries:
-                    return result
-                longest = min(_MAX_RULE_PAUSE, _MIN_RULE_PAUSE * 2 ** min(attempts, 10))
-                self._run(_core.Coordination.sleep(random.uniform(0, longest)))  # noqa: S311 - jitter
-                self._coordination.count_retry()
-
-        def find_stored_result() -> Result | None:
-            read = core.read_for_rule(user, idempotency_key, seconds_until(deadline))
-            if self._run(read.continuing(), acks) is not None:
-                return None
-            result = commit(0, None, b"")
-            return result if result.replayed else None
-
-        if strategy == "watch":
-            return finish(run(b""))
-        find = None if idempotency_key is None else find_stored_result
-        return finish(self._run_under_lock(user, run, find, wait=wait, lease=lease, deadline=deadline))
-
-    def _run_under_lock(
-        self,
-        user: AccountOrStock,
-        run: Callable[[bytes], Any],
-        find_stored_result: Callable[[], Any] | None,
-        *,
-        wait: Seconds | None,
-        lease: Seconds | None,
-        deadline: float,
-    ) -> Result:
-        """Hold the lock of an account, and return the result of `run`, which gets the lock's token."""
-        core = self._accounts
-        key, token = core.keys(user)["lock"].encode(), os.urandom(16).hex().encode()
-        wait = core.lock_wait if wait is None else wait
-        lease, left = lease or core.lock_lease, seconds_until(deadline)
-        try:
-            held = self._run(
-                self._locks.acquire(
-                    (key,), "m", token, lease, wait, detect=False, renew=True, as_keys=True, timeout=left
-                ),
-                0,  # if a failover deletes the lock, the commit is refused
-            )
-        except ServerError:  # e.g. the server is full; a repetition needs no lock
-            stored: Result | None = find_stored_result() if find_stored_result else None
-            if stored is None:
-                raise
-            return stored
-        if held is None:
-            return Result(Status.lock_busy)
-        try:
-            result: Result = run(token)
-        except Exception:
-            self._release_account(held, deadline)
-            raise
-        else:
-            self._release_account(held, deadline)
-            return result
-        finally:
-            held.give_back()  # if the lock is still held, this releases it in the background
-
-    def _release_account(self, lock: _core.HeldLock, deadline: float) -> None:
-        """Release the lock of an account, so that the caller's next call finds it free."""
-        with contextlib.suppress(Error):  # an error must not replace the outcome of the change
-            self._run(self._locks.release(lock, min(seconds_until(deadline), _MAX_RELEASE)), 0)
+        self._accounts.check_change(user, idempotency_key, timeout, overrides)
+        call = RuleCall(
+            self,
+            user,
+            rule,
+            strategy=strategy,
+            idempotency_key=idempotency_key,
+            overrides=overrides,
+            acks=acks,
+            timeout=timeout,
+        )
+        return call.run()
 
     # ---- Requests that can have several budgets
 

@@ -1,0 +1,151 @@
+"""Changes of a balance by a function of the caller, for `redislock.asyncio.Client.change`."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import operator
+import os
+import random
+import time
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+from redislock import _core
+from redislock._base.durations import deadline_of, seconds_until
+from redislock._base.errors import Error, ServerError
+from redislock._base.result import Result
+from redislock._base.status import Status
+from redislock._client.account_types import Account
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from redislock._base.acks import Acks
+    from redislock._base.client_parts import ClientParts
+    from redislock._base.durations import Seconds
+    from redislock._client.budgets import AccountOrStock
+
+Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"  # asyncio only
+# blocking only: Rule: TypeAlias = "Callable[[Account], int]"
+
+_NO_TOKEN = b""  # for a commit without the account's lock
+_MAX_RELEASE = 1.0  # seconds that the result waits for the release of the lock
+
+# Seconds between two attempts: the longest pause doubles each time.
+_MIN_PAUSE = 0.00025
+_MAX_PAUSE = 0.016
+
+
+class RuleCall:
+    """One call of `change`, whose arguments have been checked. Its timeout begins in the constructor."""
+
+    def __init__(
+        self,
+        client: ClientParts,
+        user: AccountOrStock,
+        rule: Rule,
+        *,
+        strategy: Literal["watch", "lock"],
+        idempotency_key: str | int | None,
+        overrides: dict[str, Any],
+        acks: Acks | None,
+        timeout: Seconds | None,
+    ) -> None:
+        self._client = client
+        self._user = user
+        self._rule = rule
+        self._strategy = strategy
+        self._idempotency_key = idempotency_key
+        self._overrides = overrides
+        self._acks = acks
+        retries = overrides["max_retries"]
+        self._max_retries = client._accounts.max_retries if retries is None else operator.index(retries)
+        self._started = time.monotonic()
+        self._deadline = deadline_of(timeout, client._options.timeout)
+        self._attempts = 0
+
+    async def run(self) -> Result:
+        """Change the balance, and return the result with the attempts and the time of the whole call."""
+        needs_lock = self._strategy == "lock"
+        result = await self._apply_rule_under_lock() if needs_lock else await self._apply_rule(_NO_TOKEN)
+        return result._replace(attempts=max(1, self._attempts), elapsed=time.monotonic() - self._started)
+
+    async def _apply_rule(self, token: bytes) -> Result:
+        """Read the balance, call the rule, and commit its amount. Repeat this after a conflict."""
+        while True:
+            self._attempts += 1
+            balance = await self._read_balance(continuing=self._attempts > 1 or self._strategy == "lock")
+            # Without a balance, the commit returns the stored result, or the status `missing`.
+            amount: Any = 0 if balance is None else self._rule(Account(self._user, balance))
+            if inspect.isawaitable(amount):  # asyncio only
+                amount = await amount
+            result = await self._commit(amount, balance, token)
+            if result.status != "conflict" or self._attempts > self._max_retries:
+                return result
+            longest = min(_MAX_PAUSE, _MIN_PAUSE * 2 ** min(self._attempts, 10))
+            pause = random.uniform(0, longest)  # noqa: S311 - jitter
+            await self._client._run(_core.Coordination.sleep(pause))
+            self._client._coordination.count_retry()
+
+    async def _read_balance(self, *, continuing: bool) -> int | None:
+        """Return the balance. None if the account is missing, or if the key has a stored result."""
+        left = seconds_until(self._deadline)
+        read = self._client._accounts.read_for_rule(self._user, self._idempotency_key, left)
+        balance: int | None = await self._client._run(read.continuing(continuing), self._acks)
+        return balance
+
+    async def _commit(self, amount: int, balance: int | None, token: bytes) -> Result:
+        left = seconds_until(self._deadline)
+        commit = self._client._accounts.commit_rule(
+            self._strategy, self._user, amount, balance, token, self._idempotency_key, left, self._overrides
+        )
+        result: Result = await self._client._run(commit.continuing(), self._acks)
+        return result
+
+    # ---- The strategy "lock"
+
+    async def _apply_rule_under_lock(self) -> Result:
+        token = os.urandom(16).hex().encode()
+        try:
+            # No acks: if a failover deletes the lock, the commit is refused.
+            held = await self._client._run(self._make_acquire(token), 0)
+        except ServerError:  # e.g. the server is full; a repetition needs no lock
+            stored = await self._find_stored_result()
+            if stored is None:
+                raise
+            return stored
+        if held is None:
+            return Result(Status.lock_busy)
+        try:
+            result = await self._apply_rule(token)
+        except Exception:
+            await self._release(held)
+            raise
+        else:
+            await self._release(held)
+            return result
+        finally:
+            held.give_back()  # if the lock is still held, this releases it in the background
+
+    def _make_acquire(self, token: bytes) -> _core.Operation:
+        accounts = self._client._accounts
+        key = accounts.keys(self._user)["lock"].encode()
+        wait = accounts.lock_wait if self._overrides["wait"] is None else self._overrides["wait"]
+        lease = self._overrides["lease"] or accounts.lock_lease
+        left = seconds_until(self._deadline)
+        return self._client._locks.acquire(
+            (key,), "m", token, lease, wait, detect=False, renew=True, as_keys=True, timeout=left
+        )
+
+    async def _find_stored_result(self) -> Result | None:
+        """Return the result of an earlier call with the same idempotency key, if there was one."""
+        if self._idempotency_key is None or await self._read_balance(continuing=True) is not None:
+            return None
+        result = await self._commit(0, None, _NO_TOKEN)
+        return result if result.replayed else None
+
+    async def _release(self, held: _core.HeldLock) -> None:
+        """Release the lock of the account, so that the caller's next call finds it free."""
+        with contextlib.suppress(Error):  # an error must not replace the outcome of the change
+            timeout = min(seconds_until(self._deadline), _MAX_RELEASE)
+            await self._client._run(self._client._locks.release(held, timeout), 0)
