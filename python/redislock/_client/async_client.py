@@ -263,8 +263,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Result:
         """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
                 `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
@@ -369,8 +367,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         needs ``history_limit=0``. Arguments and result: see `withdraw`. If the account has reservations and
         the connection is lost after the withdrawal, the `balance` of the result is None.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
@@ -385,8 +381,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Result:
         """Read, compute and write. This loses updates under contention; it is for comparison only.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
@@ -398,8 +392,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self, user: AccountOrStock, amount: int, *, timeout: Seconds | None = None
     ) -> Result:
         """Add to the balance without protection against lost updates; for comparison only.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
@@ -462,8 +454,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         timeout: Seconds | None = None,
     ) -> Result:
         """Delete an account with its history and open reservations, but not the stored results of requests.
-
-        Durations are in seconds.
 
         Returns:
             A result with status ``ok`` or ``missing`` (no such account).
@@ -788,8 +778,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Result:
         """Move an amount from one account to another. The same as `move` with two changes.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
                 `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
@@ -924,8 +912,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         `budget` is one of them, or the dict that was given to `reserve`. Another dict raises `ValueError`,
         because you cannot cancel a part; pass lower amounts to `confirm` instead.
-
-        Durations are in seconds.
 
         Returns:
             A result with status ``ok`` or ``missing`` (nothing is reserved any more). The result's `state`

@@ -33,8 +33,8 @@ class Quota(BaseQuota):
     The server's clock decides which period a call belongs to. A call whose reply was lost is sent again, and
     counts once. `OutcomeUnknownError` means that it may have been counted.
 
-    In every method, `timeout` is the total time of one request. A second request is sent only if a new period
-    has begun, or if the clock of this machine is wrong.
+    In every method, `timeout` is the total time of one request, in seconds. A second request is sent only if
+    a new period has begun, or if the clock of this machine is wrong.
 
     Example:
         >>> quota = client.quota("tokens:acme", 1_000_000, per="month", tz="Europe/Berlin")
@@ -94,8 +94,6 @@ class Quota(BaseQuota):
 
         Other budgets of the same requests stay reserved, but orders count as expired. A later refund of an
         earlier call reduces the usage of later ones. With ``create=False``, this also creates the period.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat

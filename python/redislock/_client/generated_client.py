@@ -261,8 +261,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Result:
         """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
                 `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
@@ -367,8 +365,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         needs ``history_limit=0``. Arguments and result: see `withdraw`. If the account has reservations and
         the connection is lost after the withdrawal, the `balance` of the result is None.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
@@ -383,8 +379,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Result:
         """Read, compute and write. This loses updates under contention; it is for comparison only.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
@@ -394,8 +388,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     def deposit_naive(self, user: AccountOrStock, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Add to the balance without protection against lost updates; for comparison only.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
@@ -458,8 +450,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         timeout: Seconds | None = None,
     ) -> Result:
         """Delete an account with its history and open reservations, but not the stored results of requests.
-
-        Durations are in seconds.
 
         Returns:
             A result with status ``ok`` or ``missing`` (no such account).
@@ -779,8 +769,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     ) -> Result:
         """Move an amount from one account to another. The same as `move` with two changes.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
                 `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
@@ -915,8 +903,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         `budget` is one of them, or the dict that was given to `reserve`. Another dict raises `ValueError`,
         because you cannot cancel a part; pass lower amounts to `confirm` instead.
-
-        Durations are in seconds.
 
         Returns:
             A result with status ``ok`` or ``missing`` (nothing is reserved any more). The result's `state`

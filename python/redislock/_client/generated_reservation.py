@@ -58,6 +58,8 @@ class Reservation(OnlyCopyable):
     this id before. Then the block does not run. At the end of the block, it returns what this call has
     reserved, unless `confirm` or `cancel` was called. So the block must enclose the work and `confirm`. If
     another call has used the same id meanwhile, only `cancel` or the end of `hold` returns the money.
+
+    In every method, `timeout` is the total time of the call, in seconds. Default: that of the client.
     """
 
     _instead_of_pickling = "pass its id, and confirm or cancel it by this id in the other process"
@@ -106,8 +108,6 @@ class Reservation(OnlyCopyable):
 
     def cancel(self, *, timeout: Seconds | None = None) -> Result:
         """Return what is reserved. The id of an order cannot be used again.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
@@ -181,8 +181,6 @@ class Reservation(OnlyCopyable):
         It is finished in the background if the caller is cancelled or the client is closed. So you can call
         it in a `finally` clause. At shutdown, wait for such tasks, and then close the client: a process that
         SIGTERM kills charges nothing.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after

@@ -32,7 +32,7 @@ class Stock(OnlyCopyable, BudgetName):
 
     A stock is a budget: pass it to the client's `reserve`, `confirm`, `cancel`, `move`, `refund`, `outcome`,
     `history` and `reservations`, also together with accounts and quotas. Its own methods are short forms of
-    the client's, and have the same `idempotency_ttl`, `memo`, `acks` and `timeout`.
+    the client's, and have the same `memo`, `acks`, `idempotency_ttl` and `timeout` (both in seconds).
 
     A request that takes from a stock is an order. Its id succeeds at most once, so a call can be repeated
     after any error but `PartlyAppliedError`. Refusals are not stored: the id can be used again. After
@@ -66,8 +66,6 @@ class Stock(OnlyCopyable, BudgetName):
         usage. For deliveries, use `add`: `set` would overwrite orders that were made since you read the
         level.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
@@ -88,8 +86,6 @@ class Stock(OnlyCopyable, BudgetName):
 
         `qty` is negative for goods that are lost; then the level can fall below 0. This is no order: its ids
         are separate from those of orders, and it cannot be refunded.
-
-        Durations are in seconds.
 
         Returns:
             A result with status ``ok``, ``missing`` (the stock was never set), ``overflow`` or
@@ -221,8 +217,6 @@ class Stock(OnlyCopyable, BudgetName):
 
         To find these, it reads all keys of the server in small steps. `timeout` applies to each step. After
         an error, call it again to finish the rest.
-
-        Durations are in seconds.
 
         Returns:
             A result with status ``ok`` or ``missing`` (there was no stock).

@@ -35,16 +35,16 @@ _MAX_LENGTH = timedelta(days=3660)
 
 
 class QuotaResult(NamedTuple):
-    """The result of a request to a quota. True if the call was allowed. Durations are in seconds."""
+    """The result of a request to a quota. True if the call was allowed."""
 
     allowed: bool
     """Whether the call was allowed, and counted."""
     remaining: int
     """How much is left in this period."""
     retry_after: float
-    """Time until the next period begins; 0 unless the status is ``insufficient``."""
+    """Seconds until the next period begins; 0 unless the status is ``insufficient``."""
     reset_after: float
-    """Time until the next period begins."""
+    """Seconds until the next period begins."""
     reset_at: datetime | None
     """When the next period begins, in the time zone of the quota. None if it never does; then the durations
     are infinite."""

@@ -111,7 +111,8 @@ class Once(BaseOnce[T]):
     async def forget(self, *, timeout: Seconds | None = None) -> bool:
         """Delete the stored result, so that the next caller runs the work. Return whether it existed.
 
-        Durations are in seconds.
+        Args:
+            timeout: total time of the call, in seconds. Default: the `timeout` of the client.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat

@@ -48,6 +48,8 @@ class RateLimit(BaseRateLimit):
 
     If a caller stops waiting, because it is cancelled or interrupted, the next caller gets its start time.
 
+    In every method, `wait` and `timeout` are in seconds. `acquire` describes them.
+
     Example:
         >>> limit = client.rate_limit("mails", 5, per=1)
         >>> async with limit:
@@ -82,8 +84,6 @@ class RateLimit(BaseRateLimit):
     ) -> RateLimitResult:
         """Wait until the call is allowed: like `acquire`, but by default without a limit for `wait`.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the call may have been counted. If you repeat it, it can count twice.
         """
@@ -103,8 +103,6 @@ class RateLimit(BaseRateLimit):
 
     async def reset(self, *, timeout: Seconds | None = None) -> None:
         """Delete the counted calls, so that the whole burst is available.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat

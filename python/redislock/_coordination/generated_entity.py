@@ -40,9 +40,9 @@ class Entity(BaseEntity[T]):
     31 other writes came in between, the call raises `OutcomeUnknownError`; use `get` to read the current
     value.
 
-    In every method, `timeout` is the total time of the call, including retries. Default: the `timeout` of the
-    client. Every method raises `WrongTypeError` if the key holds a value of another type, and does not change
-    it.
+    In every method, `timeout` is the total time of the call in seconds, including retries. Default: the
+    `timeout` of the client. Every method raises `WrongTypeError` if the key holds a value of another type,
+    and does not change it.
 
     Example:
         >>> stats = client.entity("stats")
@@ -78,8 +78,6 @@ class Entity(BaseEntity[T]):
     def create(self, value: T, *, timeout: Seconds | None = None) -> str:
         """Store a value and return its etag; raise `ConcurrencyError` if the entity exists.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat
                 the call.
@@ -88,8 +86,6 @@ class Entity(BaseEntity[T]):
 
     def delete(self, *, if_match: IfMatch = ANYTHING, timeout: Seconds | None = None) -> bool:
         """Delete the entity, and return whether it existed. `if_match` is as for `put`.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the value with `get` before you repeat

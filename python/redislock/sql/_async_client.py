@@ -119,8 +119,6 @@ class Client(BaseClient):
 
         Several processes may call this at the same time.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the tables may have been created. You can repeat the call.
             SchemaError: a table has another schema version, or other columns. Nothing was changed.
@@ -166,8 +164,6 @@ class Client(BaseClient):
     ) -> None:
         """Set the balances of several accounts and clear their histories, in one transaction.
 
-        Durations are in seconds.
-
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
@@ -197,8 +193,6 @@ class Client(BaseClient):
     ) -> Result:
         """Add to the balance in one UPDATE. The arguments are those of `withdraw`.
 
-        Durations are in seconds.
-
         Returns:
             A result with status ``ok``, ``missing``, ``overflow`` or ``lock_busy``.
 
@@ -214,8 +208,6 @@ class Client(BaseClient):
 
     async def deposit_naive(self, user: str | int, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Read the balance, add in Python, and write it. Loses updates; for comparison only.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
@@ -403,8 +395,6 @@ class Client(BaseClient):
         """Delete the account and its history; the status is ``ok``, ``missing`` or ``lock_busy``.
 
         The stored results of requests with an idempotency key remain until they expire.
-
-        Durations are in seconds.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat

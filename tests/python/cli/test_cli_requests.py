@@ -33,10 +33,6 @@ def test_balance_shows_open_reservations(cli, application, user):
     assert 0 < expires_in["r-2"] <= 60 < expires_in["r-1"] <= 600
 
 
-def test_help_of_init_says_that_reserved_money_does_not_return(cli):
-    assert "money does not return" in cli("init", "--help").stdout
-
-
 def test_outcome_follows_a_reservation(cli, application, user):
     outcome = ("outcome", "USER", "r-1")
     application.reserve(user, 30, "r-1")

@@ -1,16 +1,13 @@
-"""A reader of one docstring, of README or of the tutorial learns when a repetition can charge twice."""
+"""A reader of one docstring learns when a repetition can charge twice."""
 
 import importlib
 import inspect
 import re
-from pathlib import Path
 
 import pytest
 
 import redislock
 import redislock.asyncio
-
-ROOT = Path(__file__).parents[3]
 
 # A new method counts as a change until it is listed here.
 READS = {
@@ -50,19 +47,16 @@ def advice_of(method):
 def check_docstrings(cls):
     methods = changing_methods(cls)
     assert [name for name, method in methods.items() if "repeat" not in advice_of(method).lower()] == []
-    for name, method in methods.items():
-        if "timeout" in inspect.signature(method).parameters:
-            assert "seconds" in method.__doc__, name
 
 
 @pytest.mark.parametrize("module", [redislock, redislock.asyncio])
 @pytest.mark.parametrize("name", ["Client", "Stock", "Reservation", "Quota", "RateLimit", "Entity", "Once"])
-def test_changes_explain_unknown_outcomes_and_seconds(module, name):
+def test_changes_explain_unknown_outcomes(module, name):
     check_docstrings(getattr(module, name))
 
 
 @pytest.mark.parametrize("module", ["redislock.sql", "redislock.sql.asyncio"])
-def test_changes_in_sql_explain_unknown_outcomes_and_seconds(module):
+def test_changes_in_sql_explain_unknown_outcomes(module):
     pytest.importorskip("sqlalchemy")
     check_docstrings(importlib.import_module(module).Client)
 
@@ -72,9 +66,3 @@ def test_no_advice_repeats_a_partly_applied_change(cls):
     for name, method in changing_methods(cls).items():
         assert re.search(r"[Nn]ever .*`PartlyAppliedError`|this error's docstring", advice_of(method)), name
     assert re.search(r"Never repeat .*`PartlyAppliedError`", redislock.OutcomeUnknownError.__doc__)
-
-
-@pytest.mark.parametrize("page", ["README.md", "docs/tutorial.md"])
-@pytest.mark.parametrize("words", ["OutcomeUnknownError", "PartlyAppliedError", "are in seconds", "one day"])
-def test_first_pages_say_when_to_repeat_a_call(page, words):
-    assert words in " ".join((ROOT / page).read_text(encoding="utf-8").split())

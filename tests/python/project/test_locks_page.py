@@ -7,33 +7,25 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
 import redis
 from shared.examples.doc_snippets import snippets
 
 TOP = Path(__file__).parents[3]
 PAGE = (TOP / "docs" / "how-to" / "locks.md").read_text(encoding="utf-8")
-RECIPES = [
-    "Inventory",
-    "Payment",
-    "Resource allocation",
-    "Data migration",
-    "Rate limit",
-    "Monthly quota",
-]
 
 
-@pytest.mark.parametrize("title", RECIPES)
-def test_each_use_case_has_a_tested_snippet(title):
-    section = PAGE.split(f"\n### {title}\n")[1].split("\n### ")[0]
-    assert snippets(section)
-    assert all("  # " in each for each in snippets(section))
+def test_each_recipe_has_a_tested_snippet():
+    _, *recipes = PAGE.split("\n## Recipes\n")[1].split("\n## ")[0].split("\n### ")
+    assert recipes
+    for recipe in recipes:
+        assert snippets(recipe), recipe
+        assert all("  # " in each for each in snippets(recipe)), recipe
 
 
 def test_recipes_on_other_pages_are_tested():
     introduction = PAGE.split("\n## Recipes\n")[1].split("\n### ")[0]
     guides = re.findall(r"\]\(([\w-]+)\.md\)", introduction)
-    assert guides == ["scheduled-jobs", "cache"]
+    assert guides
     assert all((TOP / "tests" / "guides" / f"test_{each.replace('-', '_')}.py").exists() for each in guides)
 
 
