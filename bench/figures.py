@@ -1,10 +1,8 @@
-"""How all tables show a measurement: with two significant digits, and as a tie if ranges overlap."""
+"""How all tables show a measurement: with two significant digits."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeVar
-
-Key = TypeVar("Key")
+from typing import Final, NamedTuple
 
 ROUNDS: Final = 5
 SECONDS: Final = 3.0
@@ -58,11 +56,3 @@ def show(name: str, value: float) -> str:
 def tie(one: list[float], other: list[float]) -> bool:
     """Return whether the ranges of two measurements overlap. Each has one value for each round."""
     return min(one) <= max(other) and min(other) <= max(one)
-
-
-def find_ties(measurements: dict[Key, list[float]]) -> list[set[Key]]:
-    """Return the largest sets of measurements in which each ties with all others."""
-    # If ranges overlap, all of them contain the start of one of them.
-    starts = dict.fromkeys(map(min, measurements.values()))
-    sets = [{key for key, values in measurements.items() if tie([start], values)} for start in starts]
-    return [each for each in sets if len(each) > 1 and not any(each < other for other in sets)]

@@ -6,10 +6,11 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
   a strategy gave up, its cell also has their share.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
   `asyncio/redislock` selects one client of a benchmark. `asyncio/` gives this layout to one figure, too.
-- With the word `conditions` instead of figures, the text says how the benchmarks were measured.
+- With the word `conditions` instead of figures, the text says how the benchmarks were measured. With
+  `variation`, it says how much the rounds of all benchmarks have varied.
 
-A cell shows the median of the rounds. Timings of the same kind in a row or column get a common letter if they
-tie. All benchmarks of a table must belong to one group, whose results must come from one commit.
+A cell shows the median of the rounds. All benchmarks of a table must belong to one group, whose results must
+come from one commit.
 """
 
 from __future__ import annotations
@@ -18,13 +19,12 @@ import dataclasses
 import json
 import re
 import statistics
-import string
 import subprocess
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from bench.figures import FIGURES, find_ties, show
+from bench.figures import FIGURES, show, two_digits
 from bench.rows import GROUPS, OF_STRATEGIES, ROWS
 
 if TYPE_CHECKING:
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
 RELAY_BATCH: Final = 5000  # a relay that keeps up leaves less than one batch in the stream
-TIES: Final = "Figures with the same letter tie: in repeated runs, their ranges overlap."
 
 
 def describe(title: str, samples: dict[str, list[Sample]]) -> str:
@@ -102,20 +101,17 @@ def write(results: dict[str, Any]) -> None:
     RESULTS.write_text(f"{text}\n", encoding="utf-8")
 
 
-@dataclasses.dataclass(eq=False)
+@dataclasses.dataclass
 class _Cell:
     figure: str
     measured: dict[str, list[float]]
     """All figures of the client. Empty if the benchmark does not have this client."""
     shows_gave_up: bool = False
-    letters: str = ""
 
     def __str__(self) -> str:
         if self.figure not in self.measured:
             return "-"
         text = show(self.figure, statistics.median(self.measured[self.figure]))
-        if self.letters:
-            text += f"<sup>{self.letters}</sup>"
         if self.shows_gave_up and (share := statistics.median(self.measured["gave_up"])):
             text += f" ({show('gave_up', share)} gave up)"
         if self.figure == "rate" and statistics.median(self.measured.get("backlog", [0])) > RELAY_BATCH:
@@ -123,29 +119,32 @@ class _Cell:
         return text
 
 
-def _mark_ties(rows: list[list[_Cell]]) -> bool:
-    """Give a common letter to the timings of a row or column that tie. Return whether there are any."""
-    ties = []
-    for line in (*rows, *zip(*rows, strict=True)):
-        timings = [each for each in line if each.figure in each.measured and FIGURES[each.figure].is_timing]
-        if len({each.figure for each in timings}) == 1:
-            ties += find_ties({each: each.measured[each.figure] for each in timings})
-    for number, cells in enumerate(ties):
-        for cell in cells:
-            cell.letters += string.ascii_letters[number]
-    return bool(ties)
-
-
 def _markdown(head: list[str], rows: dict[str, list[_Cell]]) -> str:
-    has_ties = _mark_ties(list(rows.values()))
     lines = [head, ["---", *["---:"] * (len(head) - 1)]]
     lines += ([title, *map(str, cells)] for title, cells in rows.items())
-    text = "\n".join(f"| {' | '.join(line)} |" for line in lines)
-    return f"{text}\n\n{TIES}" if has_ties else text
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def _describe_variation() -> str:
+    """Return how far the rounds of each saved timing are apart."""
+    factors = [
+        max(rounds) / min(rounds)
+        for result in load().values()
+        for client in result["clients"].values()
+        for figure, rounds in client.items()
+        if FIGURES[figure].is_timing
+    ]
+    deciles = statistics.quantiles(factors, n=10)
+    return (
+        f"In half of the timings, the highest round was at most {two_digits(deciles[4])} times the lowest; in "
+        f"nine of ten, at most {two_digits(deciles[8])} times."
+    )
 
 
 def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
+    if figures == ["variation"]:
+        return _describe_variation()
     results = load()
     benchmarks = [each.partition("/")[0] for each in names]
     if missing := [each for each in benchmarks if each not in results]:

@@ -125,19 +125,13 @@ def test_figures_have_two_significant_digits(bench):
     assert list(shown) == ["82,000", "15", "0.65", "0.000012", "100", "0"]
 
 
-def test_tables_mark_ties_in_rows_and_columns(report):
-    rates = {"sync": [(10, 20), (18, 30), (28, 40)], "threads": [(2, 12), (50, 60), (70, 80)]}
-    for name, clients in rates.items():
-        runs = ([{"rate": each, "attempts": 1} for each in rounds] for rounds in clients)
-        report.save(name, "abc", "", dict(zip("xyz", runs, strict=True)))
-    assert report.table(["rate"], list(rates)).splitlines()[2:] == [
-        "| 1 thread | 15<sup>ac</sup> | 24<sup>ab</sup> | 34<sup>b</sup> |",
-        "| 16 threads | 7<sup>c</sup> | 55 | 75 |",
-        "",
-        report.TIES,
-    ]
-    assert "| y | 24<sup>ab</sup> | 1 |" in report.table(["rate", "attempts"], ["sync"])
-    assert report.TIES not in report.table(["rate", "attempts"], ["threads"])
+def test_variation_is_that_of_the_timings(report):
+    clients = {
+        f"{factor}": [{"rate": 10, "attempts": 1}, {"rate": 10 * factor, "attempts": 99}]
+        for factor in range(1, 20)
+    }
+    report.save("sync", "abc", "", clients)
+    assert re.findall(r"\d+", report.table(["variation"], [])) == ["10", "18"]
 
 
 @pytest.mark.parametrize(("backlog", "is_behind"), [(60, False), (60_000, True)])
@@ -203,7 +197,7 @@ def test_saved_cost_of_a_withdrawal_allows_the_rates_in_readme(bench):
 
 def test_every_benchmark_is_shown_on_a_page(bench):
     pages = "".join(each.read_text(encoding="utf-8") for each in TOP.glob("docs/**/*.md"))
-    names = " ".join(re.findall(r"<!-- bench: (?!conditions)\S+ (.*?) -->", pages)).split()
+    names = " ".join(re.findall(r"<!-- bench: (?!conditions|variation)\S+ (.*?) -->", pages)).split()
     assert {each.partition("/")[0] for each in names} == set(bench("rows").ROWS)
 
 

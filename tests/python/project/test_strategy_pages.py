@@ -42,7 +42,19 @@ def measured(monkeypatch):
     return lambda row, client, figure: statistics.median(results[row]["clients"][client][figure])
 
 
-def test_statements_about_strategies_match_the_results(measured):
+@pytest.fixture
+def is_faster(monkeypatch):
+    """Return a function that says whether each round of one cell has a higher rate than all of another."""
+    monkeypatch.syspath_prepend(str(TOP))
+    results = importlib.import_module("bench.report").load()
+
+    def rates(row, client):
+        return results[row]["clients"][client]["rate"]
+
+    return lambda one, other: min(rates(*one)) > max(rates(*other))
+
+
+def test_statements_about_strategies_match_the_results(measured, is_faster):
     """If this fails after a new measurement, change the article."""
     others = ("lock", "watch")
     for name in others:
@@ -60,26 +72,28 @@ def test_statements_about_strategies_match_the_results(measured):
     # "naive is fast", and loses money
     assert measured("naive", "naive", "rate") > measured("users-64", "lua", "rate")
     assert 0.5 < measured("naive", "naive", "lost") < 1
-    # With many accounts, "the runs of lock and lua overlap"
-    rates = importlib.import_module("bench.report").load()["accounts"]["clients"]
-    lua, lock = rates["lua"]["rate"], rates["lock"]["rate"]
-    assert max(min(lua), min(lock)) < min(max(lua), max(lock))
-    assert measured("accounts", "lua", "rate") > measured("accounts", "watch", "rate")
+    # With many accounts, "the rounds of lock and lua overlap"
+    lua, lock, watch = (("accounts", each) for each in ("lua", *others))
+    assert not is_faster(lua, lock)
+    assert not is_faster(lock, lua)
+    assert is_faster(lua, watch)
     # lua is "the fastest with a busy account or a distant server"
     for row in ("users-64", "accounts-rtt-0.5", "accounts-rtt-2"):
-        assert all(measured(row, "lua", "rate") > measured(row, name, "rate") for name in others)
+        assert all(is_faster((row, "lua"), (row, name)) for name in others)
     # Storing the result for an idempotency key "takes time"
     assert measured("server-key", "redislock", "server_cpu") > measured("server", "redislock", "server_cpu")
 
 
-def test_statements_about_databases_match_the_results(measured):
+def test_statements_about_databases_match_the_results(measured, is_faster):
     def rate(row, client):
         return measured(row, client, "rate")
 
     hot, spread, lua, atomic = "databases", "databases-accounts", "lua, Redis", "atomic, PostgreSQL"
     # On one account, "lua is faster than atomic"
     assert rate(hot, lua) > 3 * rate(hot, atomic)
+    assert is_faster((hot, lua), (hot, atomic))
     # "With many accounts ... PostgreSQL is faster"
+    assert is_faster((spread, atomic), (hot, atomic))
     assert rate(spread, atomic) > 2 * rate(hot, atomic)
     # for_update costs "one statement more than atomic"
     assert all(rate(row, "for_update, PostgreSQL") < rate(row, atomic) for row in (hot, spread))
