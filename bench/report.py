@@ -8,6 +8,7 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
   `asyncio/redislock` selects one client of a benchmark. `asyncio/` gives this layout to one figure, too.
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured. With
   `variation`, it says how much the rounds of all benchmarks have varied.
+- With `settings`, the table of docs/production.md keeps its text, and gets new figures in its last columns.
 
 A cell shows the median of the rounds. All benchmarks of a table must belong to one group, whose results must
 come from one commit.
@@ -135,10 +136,24 @@ def _describe_variation() -> str:
         if FIGURES[figure].is_timing
     ]
     deciles = statistics.quantiles(factors, n=10)
+    half, most = two_digits(deciles[4]), two_digits(deciles[8])
     return (
-        f"In half of the timings, the highest round was at most {two_digits(deciles[4])} times the lowest; in "
-        f"nine of ten, at most {two_digits(deciles[8])} times."
+        f"In half of the timings, the highest round was at most {half} times the lowest; in nine of ten, "
+        f"at most {most} times."
     )
+
+
+def _update_settings(old: str) -> str:
+    """Return the table of settings with current figures. Each row begins with the name of a client."""
+    results = load()
+    one, many = (results[f"safe-{n}"]["clients"] | results[f"database-{n}"]["clients"] for n in (1, 64))
+    head, rule, *rows = old.splitlines()
+    lines = [head, rule]
+    for row in rows:
+        name, crash, failover, disk, *_ = row.strip("| ").split(" | ")
+        cells = _Cell("mean", one[name]), _Cell("p99", one[name]), _Cell("rate", many[name])
+        lines.append(f"| {' | '.join([name, crash, failover, disk, *map(str, cells)])} |")
+    return "\n".join(lines)
 
 
 def table(figures: list[str], names: list[str]) -> str:
@@ -176,9 +191,10 @@ def render(page: str) -> str:
 
     def replace(match: re.Match[str]) -> str:
         figures, *names = match[2].split()
-        return f"{match[1]}\n{table(figures.split(','), names)}\n{match[3]}"
+        text = _update_settings(match[3]) if figures == "settings" else table(figures.split(","), names)
+        return f"{match[1]}\n{text}\n{match[4]}"
 
-    return re.sub(r"(<!-- bench: (.*?) -->)\n.*?(<!-- bench end -->)", replace, page, flags=re.DOTALL)
+    return re.sub(r"(<!-- bench: (.*?) -->)\n(.*?)(<!-- bench end -->)", replace, page, flags=re.DOTALL)
 
 
 def update_pages() -> None:

@@ -197,7 +197,7 @@ def test_saved_cost_of_a_withdrawal_allows_the_rates_in_readme(bench):
 
 def test_every_benchmark_is_shown_on_a_page(bench):
     pages = "".join(each.read_text(encoding="utf-8") for each in TOP.glob("docs/**/*.md"))
-    names = " ".join(re.findall(r"<!-- bench: (?!conditions|variation)\S+ (.*?) -->", pages)).split()
+    names = " ".join(re.findall(r"<!-- bench: (?!conditions|settings|variation)\S+ (.*?) -->", pages)).split()
     assert {each.partition("/")[0] for each in names} == set(bench("rows").ROWS)
 
 

@@ -126,6 +126,19 @@ def test_readme_pytest(shell, server, tmp_path, function, expected):
         assert server_of_the_environment.dbsize() == 0
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "line", in_readme("See a race", "sh").splitlines(), ids=lambda line: " ".join(line.split()[1:4])
+)
+def test_readme_shows_a_race(line):
+    """`naive` loses nothing if its callers happen not to overlap."""
+    command, _, result = line.partition("# ")
+    words = re.split(r"\.\.\.|user \d has \d+ too little,|\d+", result)
+    expected = re.compile(".*".join(map(re.escape, map(str.strip, words))))
+    runs = (invoke(*command.split()[1:], code=None).output for _ in range(5 if "naive" in command else 1))
+    assert any(expected.search(" ".join(each.split())) for each in runs)
+
+
 def test_tables_show_the_saved_results(monkeypatch):
     monkeypatch.syspath_prepend(str(TOP))
     report = importlib.import_module("bench.report")
