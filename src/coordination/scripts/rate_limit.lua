@@ -74,7 +74,8 @@ end
 
 -- Sets the free numbers, without those that have expired.
 local function set_free(limit, ranges)
-  local first_valid = limit.last - calls_after(limit, NOW) + 2
+  local running = limit.last - calls_after(limit, NOW) + 1  -- the number whose interval has begun
+  local first_valid = running + 1
   limit.free = {}
   for _, range in ipairs(ranges) do
     local first = math.max(range.first, first_valid)

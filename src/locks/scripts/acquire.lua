@@ -59,13 +59,15 @@ local function reads_already(lock)
   return false
 end
 
-local function has_waiters(locks)
+-- Returns whether others wait for one of the locks. They may all be dead. So for a caller that will not enter the queue,
+-- this first serves or removes them.
+local function serve_earlier_waiters(locks)
   local found = false
   for _, lock in ipairs(locks) do
     local is_queued = redis.call('ZCARD', lock.queue) > 0
-    if is_queued and not args.waiter then  -- the waiters may all be dead
-      local _, is_alive = hand_over(lock)
-      is_queued = is_alive
+    if is_queued and not args.waiter then
+      local _, must_queue = hand_over(lock)
+      is_queued = must_queue
     end
     found = found or is_queued
   end
@@ -74,7 +76,7 @@ end
 
 -- Whether the caller may take free locks without entering the queue.
 local function may_skip_queue(locks)
-  return args.barges or not has_waiters(locks) or not args.waiter and reads_already(locks[1])
+  return args.barges or not serve_earlier_waiters(locks) or not args.waiter and reads_already(locks[1])
 end
 
 -- Takes all locks and returns their fencing tokens, or takes none and returns nil.

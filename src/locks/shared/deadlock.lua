@@ -130,6 +130,7 @@ end
 
 -- Reads the part of the graph that can be reached from `start`, which waits with `token`. Returns the waits by
 -- owner, the owners in breadth-first order, and which owners can continue (here: those that wait for nothing).
+-- In this last table, false means "not known to continue", and nil "not reached".
 local function read_graph(start, token)
   local waits, order, free = {}, {start}, {}
   local seen = 0

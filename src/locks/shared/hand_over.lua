@@ -118,8 +118,8 @@ end
 
 -- Hands a free lock over to the first waiters, for a short time in which they must claim it. Waiters whose process
 -- is silent are skipped and keep their positions. `caller` is the token of the script's caller, which needs no
--- message. Returns two values: the caller's fencing tokens if it got the lock, and false if no living waiter is left in
--- the queue.
+-- message. Returns two values: the caller's fencing tokens if it got the lock, and whether later callers must
+-- queue, because the mutex is held or a living waiter still lacks the lock.
 local function hand_over(lock, caller)
   if redis.call('TYPE', lock.name).ok == 'string' then return nil, true end  -- a mutex that is held
   local offset, caller_fences = 0, nil

@@ -10,7 +10,7 @@
 --   absent   never exists, so that a cluster refuses the whole script while it moves the slot (see "Slot migration" in
 --            protocols.md). renew.lua and extend.lua do not declare it: they delete nothing, and must not wait
 --
--- In all scripts, a `lock` is a table with the names of the first six keys.
+-- A `lock` is a table with the names of the first six keys. renew.lua and extend.lua have only two (leases.lua).
 
 -- Returns the locks of a script that has all keys of each lock in KEYS.
 local function declared_locks()
