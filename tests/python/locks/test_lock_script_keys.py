@@ -209,3 +209,23 @@ def test_claim_removes_the_stored_wait(scripts, bytes_client, names):
     assert bytes_client.hkeys(waits) == [b"b"]
     assert scripts.claim(names[0], B)[0] == b"held"
     assert not bytes_client.exists(waits)
+
+
+# ---- The leases of semaphores and read-write locks
+
+
+@pytest.mark.parametrize("leases", [(LEASE, HOUR), (HOUR, LEASE)], ids=["longer", "shorter"])
+def test_keys_of_a_semaphore_expire_with_its_longest_lease(scripts, bytes_client, names, leases):
+    for token, lease in zip((A, B), leases, strict=True):
+        scripts.acquire(names[0], token, "p", limit=2, lease=lease)
+    for key in (names[0], side_key(names[0], b"holders")):
+        assert bytes_client.pttl(key) == pytest.approx(HOUR, abs=LEASE)
+
+
+@pytest.mark.parametrize("kind", "prw")
+@pytest.mark.parametrize(("lease", "expected"), [(HOUR, 2 * HOUR), (0, HOUR)])
+def test_extension_adds_to_what_is_left(scripts, bytes_client, names, kind, lease, expected):
+    scripts.acquire(names[0], A, kind, lease=lease)
+    assert scripts.extend(names[0], A, kind, lease=HOUR, adding=1) == 1
+    seconds, _ = bytes_client.time()
+    assert bytes_client.zscore(names[0], A) - 1000 * seconds == pytest.approx(expected, abs=LEASE)

@@ -6,7 +6,19 @@ the queue. Kinds of locks: m mutex (the default), p permit of a semaphore, r rea
 """
 
 import pytest
-from shared.locks.lock_scripts import CHANNEL, SLOWER, A, B, C, D, make_token, side_key
+from shared.locks.lock_scripts import (
+    CHANNEL,
+    LEASE,
+    SLOWER,
+    A,
+    B,
+    C,
+    D,
+    keys,
+    make_token,
+    read_script,
+    side_key,
+)
 
 OTHER_CHANNEL = b"redislock:wake:other"
 
@@ -338,3 +350,44 @@ def test_waiters_for_two_kinds_of_locks_get_them_in_turn(scripts, names, kind):
     scripts.claim(name, B)
     assert scripts.release(name, B)
     assert scripts.holders(name) == {C}
+
+
+def test_refresh_repeats_a_hand_over_of_a_semaphore_with_very_many_holders(scripts, names):
+    limit = 202  # more than MAX_TOKENS in refresh.lua
+    for number in range(limit):
+        scripts.acquire(names[0], b"holder-%d" % number, "p", limit=limit)
+    scripts.acquire(names[0], A, "p", limit=limit, waiter=7)
+    scripts.release(names[0], b"holder-0", "p")
+    assert scripts.refresh(names[0]) == [[1, b"7 handed"]]
+
+
+@pytest.mark.parametrize("waiter", [0, 2])
+def test_only_an_owner_that_reads_already_may_pass_a_waiting_writer(scripts, names, waiter):
+    scripts.acquire(names[0], make_token("reader"), "r")
+    scripts.acquire(names[0], make_token("writer"), "w", waiter=1)
+    assert scripts.acquire(names[0], make_token("other"), "r")[0] == b"busy"
+    assert scripts.acquire(names[0], make_token("reader", 1), "r", waiter=waiter)[0] == b"held"
+
+
+def test_waiter_for_several_locks_does_not_pass_an_earlier_one(scripts, names):
+    one, two = names[:2]
+    scripts.acquire([one, two], A)
+    scripts.acquire(two, B, waiter=1)
+    scripts.acquire([one, two], C, waiter=2)
+    scripts.expire_lease(two, A)  # it is free, but nobody has handed it over yet
+    scripts.release(one, A)
+    assert C not in scripts.holders(one) | scripts.holders(two)
+
+
+def test_repeated_claim_finds_the_token_that_it_has_stored(scripts, names):
+    scripts.acquire(names[0], A)
+    replies = [scripts.run("claim", names[:1], A, LEASE, "m", CHANNEL, b"chosen", "") for _ in range(2)]
+    assert [each.split()[0] for each in replies] == [b"held", b"stored"]
+
+
+@pytest.mark.parametrize("most", [0, 1, 2])
+def test_listing_has_the_first_waiters_and_the_number_of_all(scripts, bytes_client, names, most):
+    for number, token in enumerate((A, B, C)):
+        scripts.acquire(names[0], token, waiter=number)
+    [[_, _, _, waiters, *listed]] = bytes_client.eval(read_script("inspect"), 7, *keys(names[0]), 1, most)
+    assert (waiters, listed[1::3]) == (b"2", [A, B, C][: 1 + most])

@@ -12,7 +12,9 @@ import redis
 SOURCES = Path(__file__).parents[3] / "src"
 SCRIPTS = sorted([*SOURCES.glob("*/scripts/*.lua"), *SOURCES.glob("*/strategies/*.lua")])
 SHARED = sorted(set(SOURCES.rglob("*.lua")) - set(SCRIPTS))
-OF_LOCKS = [each for each in SCRIPTS + SHARED if each.relative_to(SOURCES).parts[0] in ("locks", "coordination")]
+OF_LOCKS = [
+    each for each in SCRIPTS + SHARED if each.relative_to(SOURCES).parts[0] in ("locks", "coordination")
+]
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
 WITH_SHORT_PATH = (
     "accounts/scripts/change.lua",

@@ -56,7 +56,13 @@ return {work, reply}
 """
 SLOWER = 100  # the scripts' own times are multiplied by this: a waiter has 30 s to claim its lock, not 300 ms
 # What precedes each of these times.
-TIMES = ("HANDED_LEASE = ", "ALIVE_WITHIN = ", "FORGOTTEN_AFTER = ", "WAITS_LIFETIME = ", "FIRST_RESERVING = ")
+TIMES = (
+    "HANDED_LEASE = ",
+    "ALIVE_WITHIN = ",
+    "FORGOTTEN_AFTER = ",
+    "WAITS_LIFETIME = ",
+    "FIRST_RESERVING = ",
+)
 
 
 @functools.cache
