@@ -1,6 +1,7 @@
 """The pages about strategies: their lists, and their statements about the results."""
 
 import importlib
+import re
 import statistics
 from pathlib import Path
 
@@ -11,21 +12,32 @@ from redislock import sql
 
 TOP = Path(__file__).parents[3]
 STRATEGIES = TOP / "docs" / "explanation" / "strategies"
-PAGES = sorted(STRATEGIES.glob("[a-z]*.md"))
 INDEX = (STRATEGIES / "README.md").read_text(encoding="utf-8")
 
 
-def test_every_strategy_has_a_page_with_a_diagram():
+def descriptions():
+    """Yield the name, link and text of each strategy. Those in SQL are sections of one page."""
+    for page in STRATEGIES.glob("[a-z]*.md"):
+        text = page.read_text(encoding="utf-8")
+        if page.name == "sql.md":
+            for section in re.split(r"^## ", text, flags=re.MULTILINE)[1:]:
+                name = section.splitlines()[0]
+                yield name, f"{page.name}#{name}", section
+        else:
+            yield page.stem, page.name, text
+
+
+def test_every_strategy_is_described_with_a_diagram():
     strategies = {
         each.removeprefix("withdraw_")
         for client in (redislock.Client, sql.Client)
         for each in dir(client)
         if each.startswith("withdraw_")
     }
-    assert strategies == {page.stem for page in PAGES}
-    for page in PAGES:
-        assert f"(../../diagrams/{page.stem}.svg)" in page.read_text(encoding="utf-8")
-        assert f"[{page.stem}]({page.name})" in INDEX
+    assert strategies == {name for name, _, _ in descriptions()}
+    for name, link, text in descriptions():
+        assert f"(../../diagrams/{name}.svg)" in text
+        assert f"[{name}]({link})" in INDEX
 
 
 def test_every_sql_strategy_is_listed():
