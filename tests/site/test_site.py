@@ -109,6 +109,8 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     assert links.index("tutorial.html") < links.index(guides[0])
     assert guides[:3] == ["how-to/usage.html", "how-to/locust.html", "how-to/testing.html"]
     assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
+    assert links.index("reference/benchmarks.html") < links.index("explanation/architecture.html")
+    assert links.index("reference/benchmarks.html") < links.index("explanation/protocols.html")
 
 
 def test_copyright_is_that_of_the_licence(site, pages):
