@@ -20,6 +20,7 @@ extensions = [
     "sphinxcontrib.mermaid",
 ]
 root_doc = "index"
+exclude_patterns = ["reference/calls.md"]  # for readers on GitHub; it repeats the site's reference
 html_theme = "furo"
 html_title = project
 myst_heading_anchors = 4  # links to headings, as on GitHub
@@ -52,19 +53,19 @@ def write_commands() -> None:
 
 
 def link_repository(app: Sphinx, docname: str, source: list[str]) -> None:
-    """Replace links to files outside of this folder: they lead to GitHub, or else to a copy in the site."""
+    """Replace links to files that are not in the site: they lead to GitHub, or else to a copy."""
     folder, top = Path(app.env.doc2path(docname)).parent, HERE.parent
     name = os.environ.get("GITHUB_REPOSITORY")
 
     def link(found: re.Match[str]) -> str:
         target = (folder / found[1]).resolve()
-        if target.is_relative_to(HERE):
+        if target.is_relative_to(HERE) and target.relative_to(HERE).as_posix() not in exclude_patterns:
             return found[0]
         if not name:
             return f"](path:{found[1]})"
         return f"](https://github.com/{name}/blob/main/{target.relative_to(top)}{found[2] or ''})"
 
-    source[0] = re.sub(r"\]\((\.\./[^)#]+)(#[^)]*)?\)", link, source[0])
+    source[0] = re.sub(r"\]\(([^):#]+)(#[^)]*)?\)", link, source[0])
 
 
 def setup(app: Sphinx) -> None:

@@ -99,7 +99,7 @@ def test_links_that_leave_the_site_lead_to_files_on_github(monkeypatch):
             elif urlsplit(link).scheme not in {"http", "https"}:
                 assert (page.parent / link).resolve().is_relative_to(TOP / "docs"), link
                 assert (page.parent / link).is_file(), link
-    assert on_github
+    assert "docs/reference/calls.md" in on_github
     assert [each for each in on_github if not (TOP / each).is_file()] == []
 
 
@@ -111,6 +111,11 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
     assert links.index("reference/benchmarks.html") < links.index("explanation/architecture.html")
     assert links.index("reference/benchmarks.html") < links.index("explanation/protocols.html")
+
+
+def test_list_of_calls_is_not_a_page(site, pages):
+    """It repeats the reference, so the search would find everything twice."""
+    assert site / "reference" / "calls.html" not in pages
 
 
 def test_copyright_is_that_of_the_licence(site, pages):
