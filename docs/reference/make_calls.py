@@ -79,7 +79,7 @@ def class_lines(path: str, cls: type):
 def page_lines(page: str):
     text = (HERE / f"{page}.md").read_text(encoding="utf-8")
     yield f"\n#{text.splitlines()[0]}\n"
-    for path in re.findall(r"^\.\. auto(?:class|exception|function):: (\S+)$", text, re.MULTILINE):
+    for path in re.findall(r"^\.\. (?:auto|py:)(?:class|exception|function):: (\S+)$", text, re.MULTILINE):
         found = pkgutil.resolve_name(path)
         if path.startswith("pytest_redislock."):
             yield f"- The fixture `{path.partition('.')[2]}`: {summary(inspect.getdoc(found))}"

@@ -12,6 +12,8 @@ from urllib.parse import unquote, urlsplit
 import pytest
 from shared.processes.programs import start
 
+import redislock.asyncio
+
 pytestmark = [pytest.mark.ci, pytest.mark.timeout(900)]
 
 TOP = Path(__file__).parents[2]
@@ -116,6 +118,19 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
 def test_list_of_calls_is_not_a_page(site, pages):
     """It repeats the reference, so the search would find everything twice."""
     assert site / "reference" / "calls.html" not in pages
+
+
+@pytest.mark.parametrize("name", redislock.asyncio.__all__)
+def test_each_member_of_an_asyncio_class_has_one_entry(site, pages, name):
+    """The entry is that of the blocking class, if it has this member. The asyncio class links to it."""
+    anchors = {anchor for page in pages.values() for anchor in page.anchors}
+    members = [each for each in dir(getattr(redislock.asyncio, name)) if not each.startswith("_")]
+    for member in members:
+        entries = {f"redislock.{name}.{member}", f"redislock.asyncio.{name}.{member}"}
+        assert len(entries & anchors) == 1, member
+    page = pages[site / "reference" / "asyncio.html"]
+    assert f"redislock.asyncio.{name}" in page.anchors
+    assert any(link.endswith(f"#redislock.{name}") for link in page.links)
 
 
 def test_copyright_is_that_of_the_licence(site, pages):

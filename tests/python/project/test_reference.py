@@ -42,7 +42,7 @@ PUBLIC = public_names()
 @pytest.mark.parametrize("module", PUBLIC)
 def test_every_public_name_has_an_entry(module):
     pages = "".join(page.read_text(encoding="utf-8") for page in FOLDER.glob("*.md"))
-    entries = re.findall(rf"^\.\. auto\w+:: {re.escape(module)}\.(\w+)$", pages, re.MULTILINE)
+    entries = re.findall(rf"^\.\. (?:auto|py:)\w+:: {re.escape(module)}\.(\w+)$", pages, re.MULTILINE)
     assert sorted(entries) == sorted(PUBLIC[module])
 
 
