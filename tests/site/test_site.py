@@ -1,4 +1,4 @@
-"""The built site: all links lead somewhere, and the sidebar begins with what readers need first."""
+"""The built site: all links lead somewhere, and the sidebar and the search show what readers need first."""
 
 import dataclasses
 import re
@@ -7,10 +7,12 @@ import sys
 from html.parser import HTMLParser
 from pathlib import Path
 from types import SimpleNamespace
-from urllib.parse import unquote, urlsplit
+from urllib.parse import unquote, urlencode, urlsplit
 
 import pytest
+from shared.processes.browser import open_browser
 from shared.processes.programs import start
+from shared.timing.waiting import wait_until
 
 import redislock.asyncio
 
@@ -66,6 +68,12 @@ def pages(site):
     return result
 
 
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    with open_browser(tmp_path_factory.mktemp("profile")) as driver:
+        yield driver
+
+
 def test_no_link_is_shown_as_markdown(pages):
     assert [each for page in pages.values() for each in re.findall(r"\]\([^\s)]+\)", page.text)] == []
 
@@ -113,6 +121,24 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
     assert links.index("reference/benchmarks.html") < links.index("explanation/architecture.html")
     assert links.index("reference/benchmarks.html") < links.index("explanation/protocols.html")
+
+
+@pytest.mark.parametrize(
+    ("words", "page"),
+    [
+        ("production", "production.html"),
+        ("chargeback", "how-to/credits.html"),
+        ("monthly fee", "how-to/credits.html"),
+        ("rollover", "how-to/credits.html"),
+        ("zero amount", "how-to/credits.html"),
+    ],
+)
+def test_search_shows_the_page_among_the_first_three_results(site, browser, words, page):
+    browser.get(f"{(site / 'search.html').as_uri()}?{urlencode({'q': words})}")
+    # The summary gets its text after the last result.
+    wait_until(lambda: any(each.text for each in browser.find_elements("css selector", ".search-summary")))
+    results = browser.find_elements("css selector", "#search-results li > a")[:3]
+    assert page in [urlsplit(each.get_dom_attribute("href")).path for each in results]
 
 
 def test_list_of_calls_is_not_a_page(site, pages):

@@ -2,12 +2,10 @@
 
 import json
 import re
-import shutil
 import signal
 import urllib.error
 import urllib.parse
 import urllib.request
-from importlib.util import find_spec
 from itertools import pairwise
 
 import pytest
@@ -15,6 +13,7 @@ import redis
 from shared.examples.web_application import serve
 from shared.locust.locust_runs import LOCUSTFILES, ONLY_LUA, needs_locust
 from shared.locust.locust_site import START, TIMEOUT, wait_for_workers, wait_until
+from shared.processes.browser import open_browser
 
 import redislock
 
@@ -23,25 +22,7 @@ pytestmark = needs_locust
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory):
-    if find_spec("selenium") is None:
-        pytest.skip("selenium is not installed")
-    for program in ("chromium", "chromedriver"):
-        if shutil.which(program) is None:
-            pytest.skip(f"no {program} on PATH (Debian: apt-get install chromium chromium-driver)")
-    from selenium import webdriver
-
-    options = webdriver.ChromeOptions()
-    options.binary_location = shutil.which("chromium")
-    for flag in (
-        *("--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"),
-        *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
-        *("--disable-dev-shm-usage", "--window-size=1400,900"),
-        f"--user-data-dir={tmp_path_factory.mktemp('profile')}",
-    ):
-        options.add_argument(flag)
-    service = webdriver.ChromeService(shutil.which("chromedriver"))
-    with webdriver.Chrome(options, service) as driver:
-        driver.set_page_load_timeout(TIMEOUT)
+    with open_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver
 
 
