@@ -1,4 +1,4 @@
-"""The built site: all links lead somewhere, and the sidebar begins with what readers need first."""
+"""The built site: all links lead somewhere, and the sidebar and the search show what readers need first."""
 
 import dataclasses
 import re
@@ -7,10 +7,14 @@ import sys
 from html.parser import HTMLParser
 from pathlib import Path
 from types import SimpleNamespace
-from urllib.parse import unquote, urlsplit
+from urllib.parse import unquote, urlencode, urlsplit
 
 import pytest
+from shared.processes.browser import open_browser
 from shared.processes.programs import start
+from shared.timing.waiting import wait_until
+
+import redislock.asyncio
 
 pytestmark = [pytest.mark.ci, pytest.mark.timeout(900)]
 
@@ -64,6 +68,12 @@ def pages(site):
     return result
 
 
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    with open_browser(tmp_path_factory.mktemp("profile")) as driver:
+        yield driver
+
+
 def test_no_link_is_shown_as_markdown(pages):
     assert [each for page in pages.values() for each in re.findall(r"\]\([^\s)]+\)", page.text)] == []
 
@@ -99,7 +109,7 @@ def test_links_that_leave_the_site_lead_to_files_on_github(monkeypatch):
             elif urlsplit(link).scheme not in {"http", "https"}:
                 assert (page.parent / link).resolve().is_relative_to(TOP / "docs"), link
                 assert (page.parent / link).is_file(), link
-    assert on_github
+    assert "docs/reference/calls.md" in on_github
     assert [each for each in on_github if not (TOP / each).is_file()] == []
 
 
@@ -109,6 +119,44 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     assert links.index("tutorial.html") < links.index(guides[0])
     assert guides[:3] == ["how-to/usage.html", "how-to/locust.html", "how-to/testing.html"]
     assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
+    assert links.index("reference/benchmarks.html") < links.index("explanation/architecture.html")
+    assert links.index("reference/benchmarks.html") < links.index("explanation/protocols.html")
+
+
+@pytest.mark.parametrize(
+    ("words", "page"),
+    [
+        ("production", "production.html"),
+        ("chargeback", "how-to/credits.html"),
+        ("monthly fee", "how-to/credits.html"),
+        ("rollover", "how-to/credits.html"),
+        ("zero amount", "how-to/credits.html"),
+    ],
+)
+def test_search_shows_the_page_among_the_first_three_results(site, browser, words, page):
+    browser.get(f"{(site / 'search.html').as_uri()}?{urlencode({'q': words})}")
+    # The summary gets its text after the last result.
+    wait_until(lambda: any(each.text for each in browser.find_elements("css selector", ".search-summary")))
+    results = browser.find_elements("css selector", "#search-results li > a")[:3]
+    assert page in [urlsplit(each.get_dom_attribute("href")).path for each in results]
+
+
+def test_list_of_calls_is_not_a_page(site, pages):
+    """It repeats the reference, so the search would find everything twice."""
+    assert site / "reference" / "calls.html" not in pages
+
+
+@pytest.mark.parametrize("name", redislock.asyncio.__all__)
+def test_each_member_of_an_asyncio_class_has_one_entry(site, pages, name):
+    """The entry is that of the blocking class, if it has this member. The asyncio class links to it."""
+    anchors = {anchor for page in pages.values() for anchor in page.anchors}
+    members = [each for each in dir(getattr(redislock.asyncio, name)) if not each.startswith("_")]
+    for member in members:
+        entries = {f"redislock.{name}.{member}", f"redislock.asyncio.{name}.{member}"}
+        assert len(entries & anchors) == 1, member
+    page = pages[site / "reference" / "asyncio.html"]
+    assert f"redislock.asyncio.{name}" in page.anchors
+    assert any(link.endswith(f"#redislock.{name}") for link in page.links)
 
 
 def test_copyright_is_that_of_the_licence(site, pages):
