@@ -216,7 +216,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 are ignored, but an idempotency key with "increx" or "naive" raises an error. Default: "lua",
                 the fastest with a history.
             idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
-                nothing and returns the first result, with ``replayed=True``.
+                nothing and returns the first result, with ``replayed=True``. Except for a stock, the refusal
+                ``insufficient`` is stored, too. To try again with the same id after a top-up, use `reserve`.
             idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
                 day.
             floor: lowest balance that may be left, at most 0. Default: the client's `floor`, 0.
@@ -403,6 +404,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self, user: AccountOrStock, limit: int | None = None, *, timeout: Seconds | None = None
     ) -> list[HistoryEntry]:
         """Return the latest changes of the balance, newest first.
+
+        The `balance` of an entry omits the money that was reserved at that time. An entry does not name the
+        other party of a transfer, so put it in the transfer's `memo`.
 
         Args:
             user: the account.
@@ -632,9 +636,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             reservation_id: names the request for each of its budgets, like an idempotency key. After a
                 refusal, you can use it for any request. After a cancellation or the end of `hold`, only
                 `reserve` with the same budgets can use it; for an order, only with the same amounts, and not
-                after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. All
-                calls with one id are charged once together. So continue after a repetition only if it
-                delivers nothing new, without `with`, and call `extend` first.
+                after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. The
+                customer pays only once for an id. So after a repetition, deliver nothing new. To finish the
+                first request, use no `with` block, and call `extend` before you continue its work.
             hold: seconds after which the reservation expires and its money returns.
             floor: lowest balance that may be left, also by a `confirm` without a `floor`. The members of a
                 tuple never fall below 0. Default: the client's `floor`.
@@ -737,6 +741,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 quotas. Stocks, quotas and tuples can only pay; see `refund` and `Stock.add`.
             idempotency_key: a unique name for this move. A second call with the same key changes nothing and
                 returns the first result, with ``replayed=True``, in whatever order the budgets are named.
+                Unless the move takes from a stock, the refusals ``insufficient`` and ``overflow`` are stored,
+                too: the key returns them even after the balances have changed.
             floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the
                 client's `floor`.
             idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
@@ -777,6 +783,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         timeout: Seconds | None = None,
     ) -> Result:
         """Move an amount from one account to another. The same as `move` with two changes.
+
+        With an `idempotency_key`, the refusals ``insufficient`` and ``overflow`` are stored, too: the key
+        returns them even after the balances have changed.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
@@ -975,7 +984,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         If the request has added to accounts, like a deposit or a transfer, they pay it back from their
         balances. Such a refund changes all budgets or none, and its refusal is not stored. Their open
-        reservations can still be confirmed, so cancel them after a chargeback.
+        reservations can still be confirmed. After a chargeback, cancel only those for goods that were not
+        delivered; otherwise running work is never charged.
 
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
