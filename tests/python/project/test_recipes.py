@@ -75,21 +75,6 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
         recipes.pass_time(DAY + 1)
 
 
-def test_first_deposit_counts_once_if_its_webhook_returns_after_days(recipes):
-    deposit = next(each for each in PAGES["credits"] if "client.deposit(" in each)
-    for each in PAGES["credits"][: PAGES["credits"].index(deposit) + 1]:
-        recipes.run(each)
-    recipes.pass_time(29 * DAY)
-    recipes.run(deposit)
-    assert recipes.names["client"].balance(recipes.names["customer"]) == 6000
-
-
-def test_first_deposit_raises_if_it_is_not_credited(recipes):
-    without_account = [each for each in PAGES["credits"] if not each.startswith("client.init(")]
-    with pytest.raises(RuntimeError, match="not credited: missing"):
-        recipes.run("\n".join(without_account))
-
-
 @pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])
 def test_sale_needs_different_accounts(recipes, client, buyer, seller):
     recipes.names["FEES"] = "fees"
@@ -322,7 +307,7 @@ def test_old_payment_is_never_credited_again(recipes, client, low, call, refund)
     if refund == "later":
         assert client.refund("ann", "ann:top-ups:0")
         refunds = 1
-    recipes.pass_time(31 * DAY)
+    recipes.pass_time(401 * DAY)
     spent = client.balance("ann") - 400
     assert not spent or client.withdraw("ann", spent)
     for _ in range(2):

@@ -1,0 +1,233 @@
+"""docs/how-to/credits.md: the webhook, the monthly fee and the rollover, repeated at once and much later.
+
+test_recipes.py also kills each statement of these snippets after each of its calls.
+"""
+
+import itertools
+import re
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+import pytest
+from shared.examples.recipes import DAY, TOP, section
+
+from redislock import Client, ReservationError
+
+DEFINITIONS = [
+    each
+    for each in section("docs/how-to/credits.md", "## One account", "## Known prices")
+    if re.match(r"def |from |import |[A-Z_]+ =", each)
+]
+
+
+@pytest.fixture
+def client(recipes):
+    client = recipes.names["client"] = Client()
+    client.init("ann", 0)
+    return client
+
+
+@pytest.fixture
+def page(recipes, client):
+    """The functions of the page."""
+    for each in DEFINITIONS:
+        recipes.run(each)
+    return SimpleNamespace(**recipes.names)
+
+
+def concurrently(function):
+    with ThreadPoolExecutor(8) as threads:
+        return list(threads.map(lambda _: function(), range(16)))
+
+
+# --- the payment webhook ----------------------------------------------------------------------------
+
+EVENTS = {
+    "payment": ("paid", {"amount": 500}),
+    "refund": ("refunded", {"amount": 100, "refund_id": "r1"}),
+    "chargeback": ("chargeback", {"dispute_id": "d1"}),
+    "win": ("dispute won", {"dispute_id": "d1"}),
+    "later refund": ("refunded", {"amount": 30, "refund_id": "r2"}),
+    "second chargeback": ("chargeback", {"dispute_id": "d2"}),
+    "second win": ("dispute won", {"dispute_id": "d2"}),
+}
+
+
+@pytest.fixture
+def send(page):
+    def send(event, user="ann"):
+        kind, fields = EVENTS[event]
+        page.on_event(kind, user, "payment", **fields)
+
+    return send
+
+
+def test_each_event_counts_once_although_the_credits_are_spent(recipes, client, send):
+    send("payment")
+    assert client.withdraw("ann", 500)
+    for count, balance in enumerate([0, -100, -500, -100, -130, -500, -130], 1):
+        *earlier, event = list(EVENTS)[:count]
+        concurrently(lambda event=event: send(event))
+        recipes.pass_time(60 * DAY)
+        for each in earlier:
+            send(each)
+        assert client.balance("ann") == balance, event
+
+
+def test_events_can_arrive_in_any_order(client, send):
+    for number, events in enumerate(itertools.permutations(list(EVENTS)[:5])):
+        user, failed = f"user-{number}", []
+        client.init(user, 0)
+        for each in events:
+            try:
+                send(each, user)
+            except RuntimeError:
+                failed.append(each)
+        for each in sorted(failed, key=lambda each: "refund" in each):  # the provider repeats them
+            send(each, user)
+        assert client.balance(user) == 370, events
+
+
+def test_late_dispute_can_be_won_after_the_400_days_of_its_payment(recipes, client, send):
+    for event, balance in [("payment", 500), ("chargeback", 0)]:
+        send(event)
+        recipes.pass_time(399 * DAY)
+        send(event)
+        assert client.balance("ann") == balance
+    send("win")
+    assert client.balance("ann") == 500
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("call", [1, 2])
+def test_killed_win_is_repeated_before_its_chargeback_arrives(recipes, client, send, call):
+    send("payment")
+    recipes.kill_after(call, lambda: send("win"))
+    send("win")
+    send("chargeback")
+    assert client.balance("ann") == 500
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_event_that_is_not_applied_raises(send, event):
+    with pytest.raises(RuntimeError, match="missing"):
+        send(event, "nobody")
+
+
+def test_dispute_about_a_refunded_payment_moves_nothing(client, page, send):
+    send("payment")
+    page.on_event("refunded", "ann", "payment", 500, refund_id="all")
+    send("payment")
+    for event in ("chargeback", "win"):
+        with pytest.raises(RuntimeError, match="insufficient"):
+            send(event)
+    assert client.balance("ann") == 0
+
+
+def test_memory_of_400_days_follows_from_the_benchmark():
+    benchmarks = (TOP / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
+    (size,) = re.findall(r"\| withdrawal with an idempotency key \| (\d+) bytes", benchmarks)
+    credits_page = (TOP / "docs/how-to/credits.md").read_text(encoding="utf-8")
+    assert f"{size} bytes" in credits_page
+    assert f"{int(size) * 1_000 * 400 / 1e6:.0f} MB" in credits_page
+
+
+# --- the monthly fee --------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def fee(page):
+    return lambda: page.charge_fee("ann", "2027-01", 900)
+
+
+def test_fee_is_charged_once_after_a_top_up(recipes, client, fee):
+    assert set(concurrently(fee)) == {"insufficient"}
+    client.deposit("ann", 2_000)
+    for _ in range(2):
+        assert (set(concurrently(fee)), client.balance("ann")) == ({"ok"}, 1_100)
+        recipes.pass_time(399 * DAY)
+
+
+@pytest.mark.parametrize("seconds", [0, DAY])
+def test_fee_is_charged_after_a_crash_between_its_calls(recipes, client, fee, seconds):
+    client.init("ann", 2_000)
+    recipes.kill_after(1, fee)
+    recipes.pass_time(seconds)
+    assert set(concurrently(fee)) == {"ok"}
+    assert (client.outcome("ann", "fee-2027-01").state, client.balance("ann")) == ("confirmed", 1_100)
+
+
+def test_fee_is_not_confirmed_after_a_refusal(recipes, client, fee):
+    client.init("ann", 900)
+    recipes.kill_after(1, fee)
+    recipes.pass_time(DAY)
+    assert client.withdraw("ann", 100)
+    assert (fee(), client.balance("ann")) == ("insufficient", 800)
+
+
+def test_each_repetition_reports_the_shortfall_of_a_paused_job(recipes, client, fee, monkeypatch, caplog):
+    def confirm_late(*arguments):
+        monkeypatch.setattr(Client, "confirm", confirm)
+        recipes.pass_time(DAY)
+        assert client.withdraw("ann", 100)
+        return confirm(*arguments)
+
+    confirm = Client.confirm
+    monkeypatch.setattr(Client, "confirm", confirm_late)
+    client.init("ann", 900)
+    for balance in (0, 1_000):
+        assert (fee(), client.balance("ann")) == ("partial", balance)
+        assert "owes 100" in caplog.text
+        caplog.clear()
+        client.deposit("ann", 1_000)
+
+
+def test_refunded_fee_is_not_charged_again(client, fee):
+    client.init("ann", 900)
+    fee()
+    assert client.refund("ann", "fee-2027-01")
+    assert (fee(), client.balance("ann")) == ("refunded", 900)
+
+
+# --- the rollover -----------------------------------------------------------------------------------
+
+DECEMBER, JANUARY = datetime(2099, 12, 31, tzinfo=UTC), datetime(2100, 1, 1, tzinfo=UTC)
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_request_that_is_repeated_in_the_next_month_pays_once(client, page, is_confirmed):
+    def repeat():
+        page.grant("ann", DECEMBER)
+        page.grant("ann", JANUARY)
+        with pytest.raises(ReservationError), client.reserve(page.credits_of("ann", JANUARY), 300, "req"):
+            pass
+
+    page.grant("ann", DECEMBER)
+    first = client.reserve(page.credits_of("ann", DECEMBER), 300, "req")
+    assert not is_confirmed or first.confirm()
+    concurrently(repeat)
+    assert first.confirm()
+    assert client.reserve(page.credits_of("ann", JANUARY), 800, "next").confirm().amounts == {
+        "ann:2099-12": 700,
+        "ann:2100-01": 100,
+        "ann:paid": 0,
+    }
+    assert client.expires_at("ann:2099-12") == datetime(2100, 2, 1, tzinfo=UTC)
+
+
+def test_late_job_does_not_grant_expired_credits_again(client, page):
+    month = page.month_start(datetime.now(UTC), -3)
+    page.grant("ann", month)
+    assert client.balance(f"ann:{month:%Y-%m}") is None
+
+
+# --- a zero amount ----------------------------------------------------------------------------------
+
+
+def test_only_confirm_charges_a_zero_amount(client):
+    client.init("ann", 1)
+    for call in (lambda: client.withdraw("ann", 0), lambda: client.reserve("ann", 0, "req")):
+        with pytest.raises(ValueError, match="amount"):
+            call()
+    assert client.reserve("ann", 1, "req").confirm(0).balance == 1
