@@ -25,7 +25,8 @@ std::string show(const change_result& outcome) {
 template <class T>
 testing::AssertionResult refuses(const result<T>& outcome, std::string_view words) {
     if (outcome) return testing::AssertionFailure() << "accepted";
-    const auto& [code, message] = outcome.error();
+    const errc code = outcome.error().code;
+    const std::string& message = outcome.error().message;
     if ((code == errc::invalid_argument || code == errc::configuration) &&
         message.find(words) != std::string::npos)
         return testing::AssertionSuccess();
