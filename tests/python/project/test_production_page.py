@@ -8,6 +8,7 @@ import itertools
 import re
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -29,13 +30,12 @@ pytestmark = pytest.mark.ci
 class Server:
     """A server that reads the page's redis.conf, with a local address and folder."""
 
-    def __init__(self, folder, port, more=""):
+    def __init__(self, folder, port):
         folder.mkdir()
         self._file, self._port = folder / "redis.conf", port
-        self._file.write_text(self.localize(CONFIG).replace("/var/lib/redis", f'"{folder}"') + more)
+        self._file.write_text(self.localize(CONFIG).replace("/var/lib/redis", f'"{folder}"'))
         self.url = self.localize(URL)
         self.raw = redis.Redis.from_url(self.url, decode_responses=True)
-        self.start()
 
     def localize(self, text):
         return text.replace("10.0.0.1", "127.0.0.1").replace("6379", str(self._port))
@@ -43,6 +43,13 @@ class Server:
     def start(self):
         self._process = programs.start([find_server().path, self._file])
         wait_until(self._answers)
+
+    def follow(self, master):
+        """Start this server as a replica, and wait until it acknowledges changes."""
+        master.raw.config_set("repl-diskless-sync-delay", 0)  # saves five seconds
+        self._file.write_text(self._file.read_text() + master.localize(OF_REPLICA))
+        self.start()
+        wait_until(lambda: master.raw.wait(1, 100) and self.raw.info()["master_link_status"] == "up")
 
     def _answers(self):
         assert self._process.poll() is None, self._process.stdout.read()
@@ -63,22 +70,21 @@ def two_free_ports():
 @pytest.fixture
 def servers(tmp_path):
     first, second = two_free_ports()
-    master = Server(tmp_path / "master", first)
-    master.raw.config_set("repl-diskless-sync-delay", 0)  # saves five seconds
-    replica = Server(tmp_path / "replica", second, master.localize(OF_REPLICA))
+    master, replica = Server(tmp_path / "master", first), Server(tmp_path / "replica", second)
     with master.raw, replica.raw:
-        wait_until(lambda: master.raw.wait(1, 100) and replica.raw.info()["master_link_status"] == "up")
+        master.start()
+        replica.follow(master)
         yield master, replica
 
 
 @contextlib.contextmanager
 def payments(url, monkeypatch):
-    """Run the page's program, and yield its client and its function."""
+    """Run the page's program, and yield what it defines."""
     monkeypatch.setenv("REDISLOCK_URL", url)
     names = {}
     exec(PAYMENTS, names)
-    with names["client"] as client:
-        yield client, names["charge"]
+    with names["client"]:
+        yield SimpleNamespace(**names)
 
 
 def kill_under_load(servers, url, monkeypatch):
@@ -89,11 +95,11 @@ def kill_under_load(servers, url, monkeypatch):
         while not killed:
             order = next(numbers)
             with contextlib.suppress(redislock.Error):
-                assert charge("ann", PRICE, order)
+                assert program.charge("ann", PRICE, order)
                 paid.append(order)
 
-    with payments(f"{url}?timeout=2", monkeypatch) as (client, charge):
-        client.init("ann", BALANCE, acks=0, timeout=60)
+    with payments(f"{url}?timeout=2", monkeypatch) as program:
+        program.client.init("ann", BALANCE, acks=0, timeout=60)
         buyers = [in_background(buy) for _ in range(8)]
         try:
             wait_until(lambda: len(paid) > 300)
@@ -128,10 +134,15 @@ def test_crash_of_both_servers_undoes_no_acknowledged_withdrawal(servers, monkey
 def test_failover_undoes_no_acknowledged_withdrawal_and_needs_a_new_replica(servers, monkeypatch):
     master, replica = servers
     paid = kill_under_load([master], master.url, monkeypatch)
-    replica.raw.replicaof("NO", "ONE")
+    for command in re.findall(r"`([A-Z ]+)`", re.search(r"(?m)^2\. .*", PAGE)[0]):
+        replica.raw.execute_command(*command.split())
+    replica.kill()
+    replica.start()
     check_withdrawals(replica.url, paid)
-    with (
-        payments(f"{replica.url}?timeout=60", monkeypatch) as (_, charge),
-        pytest.raises(redislock.NotReplicatedError),
-    ):
-        charge("ann", PRICE, "after the failover")
+    with payments(f"{replica.url}?timeout=60&acks_timeout=2", monkeypatch) as program:
+        with pytest.raises(redislock.NotReplicatedError):
+            program.charge("ann", PRICE, "after the failover")
+        master.follow(replica)
+        assert program.charge("ann", PRICE, "after the failover").replayed
+        program.open_account("ann")
+        assert program.client.balance("ann") > 0
