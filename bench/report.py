@@ -156,6 +156,16 @@ def _update_settings(old: str) -> str:
     return "\n".join(lines)
 
 
+def _conditions(results: list[dict[str, Any]]) -> str:
+    """Say how the results were measured. Commits with the same conditions share a paragraph."""
+    commits: dict[str, list[str]] = {}
+    for result in results:
+        commits.setdefault(result["conditions"], []).append(result["commit"])
+    return "\n\n".join(
+        f"Commit {' or '.join(dict.fromkeys(each))}, {conditions}" for conditions, each in commits.items()
+    )
+
+
 def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
     if figures == ["variation"]:
@@ -165,9 +175,7 @@ def table(figures: list[str], names: list[str]) -> str:
     if missing := [each for each in benchmarks if each not in results]:
         sys.exit(f"there are no results of {', '.join(missing)}; measure their group with --save")
     if figures == ["conditions"]:
-        return "\n\n".join(
-            dict.fromkeys("Commit {commit}, {conditions}".format(**results[each]) for each in names)
-        )
+        return _conditions([results[each] for each in names])
     if not any(group.keys() >= set(benchmarks) for group in GROUPS.values()):
         sys.exit(f"{', '.join(benchmarks)} do not take turns; put them into one group or separate tables")
     titles, rows = [FIGURES[each].title for each in figures], {}
