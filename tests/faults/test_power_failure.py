@@ -38,7 +38,10 @@ def repair(server, page):
 
 @pytest.mark.parametrize(
     ("settings", "instructions"),
-    [("README.md", "docs/reference/guarantees-servers.md"), ("deploy/compose.yaml", "deploy/README.md")],
+    [
+        ("docs/production.md", "docs/reference/guarantees-servers.md"),
+        ("deploy/compose.yaml", "deploy/README.md"),
+    ],
 )
 def test_repeated_transfer_is_charged_once(start_server, settings, instructions):
     server = start_server(config=dict(find(SETTING, settings)))
