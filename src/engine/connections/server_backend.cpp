@@ -75,7 +75,7 @@ void server_backend::close_silent_connections() {
     }
 }
 
-void server_backend::on_left_topology() {
+void server_backend::on_left_topology() const {
     const auto open = endpoint_.open;  // a copy, because a connection that closes removes itself
     for (connection* each : open) each->on_left_topology();
 }

@@ -39,7 +39,7 @@ public:
     /// Call this if the server has no slots any more, for example because it was removed.
     void close_silent_connections();
     /// Call this if the server is not even a replica any more. Its subscriptions choose another server.
-    void on_left_topology();
+    void on_left_topology() const;
 
 private:
     engine::loop& loop_;

@@ -259,7 +259,8 @@ void poller::arm(nanos at) noexcept {
         const nanos remaining = at - monotonic_now();
         const std::intptr_t milliseconds =
             remaining > 0 ? static_cast<std::intptr_t>((remaining + millisecond - 1) / millisecond) : 0;
-        EV_SET(&event, 1, EVFILT_TIMER, EV_ADD | EV_ONESHOT, timer_flags, milliseconds, to_udata(timer_token));
+        EV_SET(&event, 1, EVFILT_TIMER, EV_ADD | EV_ONESHOT, timer_flags, milliseconds,
+               to_udata(timer_token));
     }
     kevent(native_->queue, &event, 1, nullptr, 0, nullptr);
 }

@@ -65,10 +65,10 @@ int count_open_files() {
 
 // macOS allows only 256 by default.
 void allow_open_files(rlim_t count) {
-    rlimit limit{};
-    ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &limit), 0);
-    limit.rlim_cur = std::max(limit.rlim_cur, count);
-    ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    rlimit files{};
+    ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &files), 0);
+    files.rlim_cur = std::max(files.rlim_cur, count);
+    ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &files), 0);
 }
 
 TEST(poller, events_distinguish_readable_and_writable) {

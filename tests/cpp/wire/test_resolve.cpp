@@ -60,8 +60,8 @@ TEST(resolve, lookup_can_be_dropped) {
 }
 
 #ifdef __GLIBC__
-// Requests a stack that is larger than the address space, so that no thread can be created. With a smaller size, qemu
-// would try to provide it, and use all memory.
+// Requests a stack that is larger than the address space, so that no thread can be created. With a smaller
+// size, qemu would try to provide it, and use all memory.
 class thread_creation_disabled {
 public:
     thread_creation_disabled() {
