@@ -8,7 +8,6 @@ import inspect
 import itertools
 import os
 import re
-import resource
 import signal
 
 import pytest
@@ -25,6 +24,7 @@ import redislock
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import TemporaryServer
 from redislock._servers.sentinel import TemporarySentinel
+from redislock.load.worker import _allow_open_files
 
 pytest.register_assert_rewrite("shared.models")
 
@@ -43,13 +43,6 @@ _USERS_VARIABLES = re.compile(
 def pytest_sessionstart():
     _remove_users_variables()
     _allow_open_files(4096)  # macOS allows only 256 by default, but some tests have a hundred clients
-
-
-def _allow_open_files(wanted):
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        possible = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (possible, hard))
 
 
 def _remove_users_variables():
