@@ -74,6 +74,12 @@ std::string options_of(const settings& settings, const request& request, const c
     return options;
 }
 
+bool is_refusal(const wire::reply& reply) {
+    const auto found = parse_status(field(reply.text, "status"));
+    return found == status::insufficient || found == status::missing || found == status::overflow ||
+           found == status::retry_later;
+}
+
 }  // namespace
 
 result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream,
@@ -141,6 +147,7 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
     std::span<const std::string_view> arguments = all;
     while (arguments.back().empty()) arguments = arguments.first(arguments.size() - 1);
     batch.policy = call.policy;
+    batch.shows_no_change = is_refusal;
     batch.evalsha(*call.script, keys_of_call(ctx, settings, request, call), arguments);
     if (client.uses_recovery() && !call.is_in_transaction) batch.require(client.open_guard, client.unchecked);
 }

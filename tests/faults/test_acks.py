@@ -1,4 +1,4 @@
-"""Acknowledged writes (`acks`) while the only replica is stopped."""
+"""Acknowledged writes (`acks`) while the only replica is stopped, and while the master refuses writes."""
 
 import contextlib
 import time
@@ -212,14 +212,94 @@ def test_error_of_lock_means_applied_although_its_commit_has_changed_nothing(ser
         assert direct.balance(name) == 91
 
 
+@contextlib.contextmanager
+def full_memory(server):
+    send_command(server.socket, "CONFIG SET maxmemory 1")
+    try:
+        yield
+    finally:
+        send_command(server.socket, "CONFIG SET maxmemory 0")
+
+
 def test_full_server_can_refuse_a_withdrawal_with_acks(servers, name):
     prepare(servers, [name])
-    send_command(servers[0].socket, "CONFIG SET maxmemory 1")
+    with full_memory(servers[0]), redislock.Client(servers[0].url, acks=1, acks_timeout=10) as client:
+        assert client.withdraw_watch(name, 101).status == "insufficient"
+
+
+def test_full_server_finishes_what_has_begun(servers, name):
+    prepare(servers, [name])
+    with redislock.Client(servers[0].url, acks=1, acks_timeout=10) as client:
+        client.withdraw(name, 10, **KEY)
+        kept, returned = (client.reserve(name, 10, order) for order in ("kept", "returned"))
+        with client.lock(name, lease=3) as held, full_memory(servers[0]):
+            for strategy in ("lua", "lock", "watch"):
+                assert client.withdraw(name, 10, strategy=strategy, **KEY).replayed
+            assert client.outcome(name, "key").status == "ok"
+            assert kept.confirm().status == returned.cancel().status == "ok"
+            wait_until(lambda: held.remaining < 2.5)
+            wait_until(lambda: held.remaining > 2.5, 5)  # it was renewed
+        assert client.balance(name) == 80
+
+
+def test_repetition_on_a_full_server_waits_for_the_replica(servers, name):
+    prepare(servers, [name])
+    with stopped_replica(servers):
+        with redislock.Client(servers[0].url) as first:
+            first.withdraw(name, 10, **KEY)
+        with (
+            full_memory(servers[0]),
+            redislock.Client(servers[0].url, acks=1, acks_timeout=0.05) as client,
+            pytest.raises(redislock.NotReplicatedError, match="only 0 of 1"),
+        ):
+            client.withdraw(name, 10, **KEY)
+
+
+@contextlib.contextmanager
+def as_replica(server):
+    """Let a master be the replica of a server that does not exist, so that it keeps its data."""
+    send_command(server.socket, "REPLICAOF 127.0.0.1 1")
     try:
-        with redislock.Client(servers[0].url, acks=1, acks_timeout=10) as client:
-            assert client.withdraw_watch(name, 101).status == "insufficient"
+        yield
     finally:
-        send_command(servers[0].socket, "CONFIG SET maxmemory 0")
+        send_command(server.socket, "REPLICAOF NO ONE")
+
+
+WRITE_NOTHING = {
+    "repetition": lambda client, name: client.withdraw(name, 10, **KEY),
+    "outcome": lambda client, name: client.outcome(name, "key"),
+    "refusal": lambda client, name: client.withdraw(name, 1000),
+}
+
+
+@pytest.mark.parametrize("call", WRITE_NOTHING.values(), ids=WRITE_NOTHING)
+def test_answer_of_a_replica_is_discarded(servers, name, call):
+    def count_connections():
+        return int(read_info(servers[0], "INFO stats")["total_connections_received"])
+
+    prepare(servers, [name])
+    with redislock.Client(servers[0].url, acks=1, acks_timeout=10, timeout=30) as client:
+        client.withdraw(name, 10, **KEY)
+        expected = call(client, name).status
+        with as_replica(servers[0]):
+            before = count_connections()
+            waiting = in_background(lambda: call(client, name))
+            time.sleep(0.5)
+            assert not waiting.done()
+            assert count_connections() - before < 20  # there are pauses between the attempts
+        assert waiting.result(30).status == expected
+        assert client.balance(name) == 90
+
+
+def test_process_with_renewed_locks_survives_on_a_replica(servers, name):
+    """Both locks are renewed in one request, which writes nothing after their keys were deleted."""
+    with redislock.Client(servers[0].url, acks=1, acks_timeout=10) as client:
+        locks = [client.lock(f"{name}:{number}", lease=2).acquire() for number in range(2)]
+        send_command(servers[0].socket, "FLUSHALL")
+        with as_replica(servers[0]):
+            wait_until(lambda: all(held.lost for held in locks), 10)
+        with client.lock(name) as held:
+            assert not held.lost
 
 
 def test_reads(servers, client, request):

@@ -22,7 +22,7 @@ constexpr nanos max_refusal_delay = 100 * millisecond;
 
 // A quarter of the time that the caller has, so that the request can be repeated if the connection is lost.
 nanos silence_before_check(const pending_request& request) noexcept {
-    if (request.options.may_take > 0) return request.options.may_take + min_silence_before_check;
+    if (request.is_wait()) return request.options.may_take + min_silence_before_check;
     return std::clamp((request.options.deadline - request.delivery.sent_at) / 4, min_silence_before_check,
                       max_silence_before_check);
 }
@@ -158,8 +158,7 @@ void connection::append(request_ptr request, nanos now) {
     else transport_->append(request->batch.commands.bytes());
     const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
     const nanos check_at =
-        now + (has_others && request->options.may_take == 0 ? min_silence_before_check
-                                                            : silence_before_check(*request));
+        now + (has_others && !request->is_wait() ? min_silence_before_check : silence_before_check(*request));
     if (!reply_timer_.timer_is_armed() || reply_timer_.timer_due_at() > check_at)
         loop_.timers().arm(reply_timer_, check_at);
     in_flight_.push_back(std::move(request));
@@ -244,7 +243,7 @@ void connection::check_silence() {
         next = now + liveness_check_interval;
     }
     const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
-    if (has_others && next != never && in_flight_.front()->options.may_take == 0) {
+    if (has_others && next != never && !in_flight_.front()->is_wait()) {
         // Another server may have taken over. Find out long before the callers' timeouts.
         if (now - std::max(last_active_at_, unanswered_since()) >= min_silence_before_check)
             endpoint_.router->on_unavailable(endpoint_);

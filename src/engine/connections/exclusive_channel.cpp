@@ -53,7 +53,7 @@ void exclusive_channel::on_replies(connection& connection, request_ptr request) 
         fail_unanswered(*request, "the server is no longer the master");
         return;
     }
-    endpoint_.outage->end(loop_, endpoint_.settings, request->batch.policy, true);
+    endpoint_.outage->end(loop_, endpoint_.settings, request->batch.policy != resend::read, true);
     request->finish();
 }
 

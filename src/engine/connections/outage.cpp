@@ -18,9 +18,9 @@ void outage::begin_rejected(engine::loop& loop, const wire::options& server, con
           server.redacted() + " rejected the request (" + error + "): reconnecting");
 }
 
-void outage::end_if_over(engine::loop& loop, const wire::options& server, resend policy, bool exclusive) {
+void outage::end_if_over(engine::loop& loop, const wire::options& server, bool is_master, bool exclusive) {
     auto current = current_.load();
-    if (current == failure::none || (current == failure::changes && policy == resend::read) ||
+    if (current == failure::none || (current == failure::changes && !is_master) ||
         (current == failure::exclusive && !exclusive))
         return;
     if (current_.compare_exchange_strong(current, failure::none))

@@ -9,7 +9,6 @@
 #include <utility>
 
 #include "engine/loop/loop.hpp"
-#include "engine/loop/pending_request.hpp"
 #include "wire/options.hpp"
 
 namespace redislock::engine {
@@ -42,14 +41,14 @@ public:
     void begin(engine::loop& loop, failure kind, std::string text);
     /// Call this if the server rejected a request with this error.
     void begin_rejected(engine::loop& loop, const wire::options& server, const std::string& error);
-    /// Call this if the server accepted a request.
-    void end(engine::loop& loop, const wire::options& server, resend policy, bool exclusive) {
+    /// Call this if the server accepted a request. `is_master`: a replica would have refused it.
+    void end(engine::loop& loop, const wire::options& server, bool is_master, bool exclusive) {
         if (current_.load(std::memory_order_relaxed) != failure::none)
-            end_if_over(loop, server, policy, exclusive);
+            end_if_over(loop, server, is_master, exclusive);
     }
 
 private:
-    void end_if_over(engine::loop& loop, const wire::options& server, resend policy, bool exclusive);
+    void end_if_over(engine::loop& loop, const wire::options& server, bool is_master, bool exclusive);
 
     std::atomic<failure> current_ = failure::none;
 };

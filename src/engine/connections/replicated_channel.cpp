@@ -6,9 +6,25 @@
 
 #include "engine/operations/acks.hpp"
 #include "engine/operations/router.hpp"
+#include "types/hash_slot.hpp"
 #include "wire/key_slot.hpp"
 
 namespace redislock::engine {
+namespace {
+
+std::uint16_t slot_of(const pending_request& request) {
+    return hash_slot(wire::first_key(request.batch.commands));
+}
+
+// Whether an answered request has applied something, and must not be applied again.
+bool has_written(const pending_request& request) {
+    const auto shows_no_change = request.batch.shows_no_change;
+    return request.batch.policy == resend::never &&
+           (shows_no_change == nullptr || !shows_no_change(request.replies.back()));
+}
+
+}  // namespace
+
 void replicated_channel::send(request_ptr request) {
     pending_.push_back(std::move(request));
     loop_.mark_dirty(*this);
@@ -53,39 +69,50 @@ void replicated_channel::on_complete(pending_request& request) {
 
 void replicated_channel::on_confirmed(const pending_request& wait) {
     if (!pending_.empty()) loop_.mark_dirty(*this);
-    const bool slot_moved = !wait.failure && wire::read_refusal(wait.replies.front());
-    const auto moved_slot = wire::key_slot(wait.batch.commands);
-    for (auto& each : std::exchange(answered_, {})) {
-        // A new connection may lead to another server, which lacks the change.
-        const bool lost = wait.failure || each.request->delivery.sent_on != wait.delivery.sent_on;
-        // If this connection has written the change itself, the reply to WAIT is enough.
-        const bool written = !lost && each.request->batch.policy == resend::never;
-        if (lost || (slot_moved && !written)) {
-            if (!lost && *wire::key_slot(each.request->batch.commands) != *moved_slot) {
-                answered_.push_back(std::move(each));  // needs another WAIT, with the SET in another slot
-                loop_.mark_dirty(*this);
-            } else if (auto again = reset(std::move(each.request))) {
-                send_again(std::move(again));
-            }
-            continue;
-        }
-        each.request->delivery.in_doubt = each.in_doubt;
-        const auto& first = written ? wait.replies.back() : wait.replies.front();
-        const auto confirmed = check_acks(first, wait.replies.back(), each.request->options.acks);
-        if (confirmed) each.request->finish();
-        else each.request->fail(confirmed.error());
+    for (auto& answered : std::exchange(answered_, {})) confirm(std::move(answered), wait);
+}
+
+// Ends a request according to the replies to SET and WAIT, or repeats it.
+void replicated_channel::confirm(answered_request answered, const pending_request& wait) {
+    pending_request& request = *answered.request;
+    // A new connection may lead to another server, which lacks the change.
+    if (wait.failure || request.delivery.sent_on != wait.delivery.sent_on) {
+        send_again(reset(std::move(answered)));
+        return;
+    }
+    const wire::reply& wait_reply = wait.replies.back();
+    const auto refusal = wire::read_refusal(wait.replies.front());
+    // If this connection has written the change itself, the reply to WAIT is enough.
+    if (!refusal || (has_written(request) && !wait_reply.is_failure())) {
+        request.delivery.in_doubt = answered.in_doubt;
+        const auto& first = request.batch.policy == resend::never ? wait_reply : wait.replies.front();
+        const auto confirmed = check_acks(first, wait_reply, request.options.acks);
+        if (confirmed) request.finish();
+        else request.fail(confirmed.error());
+    } else if (!wait_reply.is_failure() && endpoint_.router != nullptr && endpoint_.router->has_others() &&
+               slot_of(request) != slot_of(wait)) {
+        answered_.push_back(std::move(answered));  // needs another WAIT, with the SET in another slot
+        loop_.mark_dirty(*this);
+    } else {
+        send_again(reset(std::move(answered)));  // the slot has moved, or the server is a replica now
     }
 }
 
 // Prepares an answered request that must be sent again. If it must not, it fails, and the result is null.
-request_ptr replicated_channel::reset(request_ptr request) {
-    request->replies.clear();
-    if (request->batch.policy != resend::never) return request;
-    request->fail(outcome_unknown_error("before replicas had acknowledged the change"));
-    return {};
+request_ptr replicated_channel::reset(answered_request answered) {
+    pending_request& request = *answered.request;
+    const bool may_repeat = !has_written(request);
+    request.replies.clear();
+    if (!may_repeat) {
+        request.fail(outcome_unknown_error("before replicas had acknowledged the change"));
+        return {};
+    }
+    if (request.batch.policy == resend::never) request.delivery.in_doubt = false;
+    return std::move(answered.request);
 }
 
 void replicated_channel::send_again(request_ptr request) {
+    if (!request) return;
     if (endpoint_.router == nullptr || !endpoint_.router->resend(endpoint_, request, {}))
         send(std::move(request));
 }
@@ -118,7 +145,7 @@ std::deque<request_ptr> replicated_channel::take_queued() {
     // The connection was lost during the WAIT.
     connection_.abandon(*std::exchange(wait_, {}), false);
     for (auto& each : std::exchange(answered_, {})) {
-        if (auto again = reset(std::move(each.request))) taken.push_back(std::move(again));
+        if (auto again = reset(std::move(each))) taken.push_back(std::move(again));
     }
     return taken;
 }

@@ -45,7 +45,8 @@ private:
     void flush() override;
     void on_complete(pending_request& request) override;
     void on_confirmed(const pending_request& wait);
-    static request_ptr reset(request_ptr request);
+    void confirm(answered_request answered, const pending_request& wait);
+    static request_ptr reset(answered_request answered);
     void send_again(request_ptr request);
 
     engine::loop& loop_;

@@ -17,6 +17,12 @@ error unanswered_error(const error& reason) {
                                  reason.message + ")");
 }
 
+// A replica answers reads, and changes that write nothing. If WAIT follows a change, only its replies count.
+bool shows_master(const pending_request& answered, bool failed) {
+    if (answered.is_wait()) return !failed;
+    return answered.batch.policy != resend::read && answered.ack_listener == nullptr;
+}
+
 }  // namespace
 
 shared_channel::shared_channel(engine::loop& loop, endpoint& endpoint, bool needs_wait)
@@ -192,11 +198,11 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         endpoint_.router->on_unavailable(endpoint_);
         return;
     }
+    const bool is_master = shows_master(*request, failed);
     // Without a listener, the request was abandoned and may have been rejected, too.
-    if (request->listener != nullptr)
-        endpoint_.outage->end(loop_, endpoint_.settings, request->batch.policy, false);
+    if (request->listener != nullptr) endpoint_.outage->end(loop_, endpoint_.settings, is_master, false);
     losses_ = 0;
-    if (request->batch.policy != resend::read) failovers_ = 0;  // a replica answers reads, too
+    if (is_master) failovers_ = 0;
     request->finish();
 }
 
@@ -212,12 +218,15 @@ bool shared_channel::handle_failures(connection& connection, request_ptr& reques
             endpoint_.router->on_refusal(endpoint_, *refusal);
             if (endpoint_.router->resend(endpoint_, request, *refusal)) return true;
         }
-        last_error_ = refusal->text;
-        endpoint_.outage->begin_rejected(loop_, endpoint_.settings, last_error_);
         resend_queue_.push_back(std::move(request));
-        if (!connection.retired()) ++failovers_;
-        replace(connection);
+        look_for_master(connection, *refusal);
         return true;
+    }
+    // The replicated channel repeats the requests before this WAIT.
+    if (refusal && request->is_wait() && refusal->kind == wire::refusal::kind::unavailable) {
+        const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
+        if (has_others) endpoint_.router->on_refusal(endpoint_, *refusal);
+        else look_for_master(connection, *refusal);
     }
     const auto failed_with = [&](std::string_view code) {
         return std::any_of(replies.begin(), replies.end(),
@@ -240,6 +249,14 @@ bool shared_channel::handle_failures(connection& connection, request_ptr& reques
         return true;
     }
     return false;
+}
+
+// The next connection resolves the host name again. The pauses before it grow until a change is accepted.
+void shared_channel::look_for_master(connection& connection, const wire::refusal& refusal) {
+    last_error_ = refusal.text;
+    endpoint_.outage->begin_rejected(loop_, endpoint_.settings, last_error_);
+    if (!connection.retired()) ++failovers_;
+    replace(connection);
 }
 
 // The server has applied nothing, so this may be done whatever the resend policy is. Other requests can run

@@ -10,6 +10,7 @@
 #include "engine/connections/postponed_requests.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/operations/channel.hpp"
+#include "wire/topology.hpp"
 
 namespace redislock::engine {
 
@@ -50,6 +51,7 @@ private:
     void on_timer() override;
 
     bool handle_failures(connection& connection, request_ptr& request);
+    void look_for_master(connection& connection, const wire::refusal& refusal);
     void repeat(request_ptr request);
     bool has_nothing_to_send() const noexcept { return resend_queue_.empty() && pending_.empty(); }
     bool needs_connection() const noexcept { return keeps_trying_ || !has_nothing_to_send(); }

@@ -54,6 +54,7 @@ void batch::clear() noexcept {
     fallback = nullptr;
     script_at = 0;
     required.reset();
+    shows_no_change = nullptr;
 }
 
 request_ptr::request_ptr(pending_request* raw) noexcept : raw_(raw) {

@@ -35,6 +35,8 @@ struct batch {
     std::size_t script_at = 0;                     ///< where the call begins in `commands`
     std::shared_ptr<const precondition> required;  ///< see `require`
     std::size_t last_argument_size = 0;            ///< of its encoded form
+    /// Optional: whether this reply shows that nothing was applied, so that the batch may be sent again.
+    bool (*shows_no_change)(const wire::reply&) = nullptr;
 
     /// Appends EVALSHA. If the server replies NOSCRIPT, the batch is sent again, with the source of the
     /// script or behind another batch that contains it. `keys` is a list; the arguments are as in
@@ -137,6 +139,8 @@ public:
     bool is_change() const noexcept {
         return batch.policy == resend::never || batch.policy == resend::recorded;
     }
+    /// Whether it ends with WAIT, see `add_wait`.
+    bool is_wait() const noexcept { return options.may_take > 0; }
     /// Whether a script has replied `more`: it has only done a part of the work that must precede the
     /// request, and needs the same request again. This is a status reply, so no stored value looks like it.
     bool is_unfinished() const noexcept {

@@ -6,12 +6,19 @@
 #include "types/keys.hpp"
 
 namespace redislock::engine {
+namespace {
+
+// A full server refuses SET, except in a script that has already called a command that writes.
+constexpr std::string_view write_script =
+    "redis.call('DEL', KEYS[1]) return redis.call('SET', KEYS[1], '1', 'PX', '1000')";
+
+}  // namespace
 
 void add_wait(pending_request& request, std::string_view key, std::uint32_t acks, nanos timeout) {
     request.options.stays_on_server = true;
     request.options.may_take = std::max(timeout, millisecond);  // WAIT with 0 would wait forever
     request.batch.policy = resend::read;
-    if (!key.empty()) request.batch.commands.add("SET", side_key(key, "replicated"), 1, "PX", 1000);
+    if (!key.empty()) request.batch.commands.add("EVAL", write_script, 1, side_key(key, "replicated"));
     request.batch.commands.add("WAIT", acks, request.options.may_take / millisecond);
 }
 
