@@ -121,8 +121,8 @@ TEST(outage, event_loops_of_one_client_share_it) {
     const auto server = *wire::parse_url("redis://localhost:7000/1");
     shared.begin(first, outage::failure::all, "down");
     shared.begin(second, outage::failure::all, "down, too");
-    shared.end(second, server, resend::read, false);
-    shared.end(first, server, resend::read, false);
+    shared.end(second, server, false, false);
+    shared.end(first, server, false, false);
     const auto of_first = first.take_log();
     const auto of_second = second.take_log();
     ASSERT_EQ(of_first.size(), 1U);
