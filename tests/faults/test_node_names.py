@@ -1,6 +1,7 @@
-"""A host name with the addresses of all nodes of a cluster, as in Kubernetes and from managed services."""
+"""A host name with several addresses: those of all nodes of a cluster, or one that drops packets."""
 
 import contextlib
+import socket
 
 import pytest
 from shared.processes import programs
@@ -49,10 +50,40 @@ for strategy in ("lua", "watch", "lua"):  # "watch" opens other connections
 """
 
 
+@pytest.fixture(scope="module")
+def names(tmp_path_factory):
+    """The library for LD_PRELOAD."""
+    folder = tmp_path_factory.mktemp("names")
+    (folder / "names.c").write_text(SOURCE, encoding="ascii")
+    programs.run_tool("cc", "-shared", "-fPIC", "-o", "names.so", "names.c", "-ldl", cwd=folder)
+    return folder / "names.so"
+
+
+@contextlib.contextmanager
+def dropping_packets(host, port):
+    """Listen without accepting. Linux drops further attempts to connect when the backlog is full."""
+    with socket.create_server((host, port), backlog=0), socket.create_connection((host, port)):
+        with pytest.raises(TimeoutError):
+            socket.create_connection((host, port), timeout=0.1)
+        yield
+
+
 @pytest.mark.ci
-def test_name_with_several_addresses(tmp_path):
-    (tmp_path / "names.c").write_text(SOURCE, encoding="ascii")
-    programs.run_tool("cc", "-shared", "-fPIC", "-o", "names.so", "names.c", "-ldl", cwd=tmp_path)
+def test_one_address_drops_packets(names, start_server):
+    server = start_server(port=0, config={"bind": "127.0.0.3"})
+    program = """
+        import sys, redislock
+        for strategy in ("lua", "lua", "watch"):  # the order of the addresses changes with each connection
+            with redislock.Client(sys.argv[1]) as client, client.lock("report"):
+                client.init("alice", 1)
+                assert client.withdraw("alice", 1, strategy=strategy)
+    """
+    with dropping_packets("127.0.0.2", server.port):
+        programs.run_python(program, f"redis://nodes.test:{server.port}", LD_PRELOAD=names)
+
+
+@pytest.mark.ci
+def test_name_with_several_addresses(names):
     [port] = _find_free_ports(1)
     hosts = {"127.0.0.2": "0-8191", "127.0.0.3": "8192-16383"}
     layout = [
@@ -73,4 +104,4 @@ def test_name_with_several_addresses(tmp_path):
             for host in hosts
         ]
         wait_until(lambda: all(read_info(each, "CLUSTER INFO")["cluster_state"] == "ok" for each in nodes))
-        programs.run_python(PROGRAM, f"redis+cluster://nodes.test:{port}", LD_PRELOAD=tmp_path / "names.so")
+        programs.run_python(PROGRAM, f"redis+cluster://nodes.test:{port}", LD_PRELOAD=names)

@@ -64,20 +64,7 @@ connection::~connection() {
 }
 
 void connection::on_event(bool readable, bool writable) {
-    if (state_ == state::connecting || state_ == state::handshaking) renew_connect_timeout();
-    if (state_ == state::connecting) {
-        if (!writable) return;
-        auto connected = transport_->established(endpoint_.settings, endpoint_.tls.get());
-        if (connected) {
-            start_handshake();
-            return;
-        }
-        last_error_ = connected.error();
-        loop_.poller().remove(token_, transport_->fd());
-        transport_.reset();
-        try_next_address();
-        return;
-    }
+    if (state_ == state::handshaking) renew_connect_timeout();
     if (state_ == state::dead) return;
     // A full socket accepts more bytes only if the server receives them. A large request can take long.
     if (writable) last_active_at_ = loop_.now();
@@ -194,7 +181,7 @@ void connection::on_precondition(const pending_request& request) {
 }
 
 void connection::flush() {
-    if (!transport_ || state_ == state::connecting || state_ == state::dead) return;
+    if (!transport_) return;
     auto written = transport_->flush();
     if (!written) {
         // The server may have sent replies or an error before it closed the connection.
@@ -312,6 +299,7 @@ void connection::fail(const error& reason) {
     std::erase(endpoint_.open, this);
     cancel_timer();
     reply_timer_.cancel_timer();
+    connector_.stop();
     loop_.stop_listening(*this);
     if (transport_) {
         loop_.poller().remove(token_, transport_->fd());
@@ -363,8 +351,7 @@ void connection::resolve_host() {
     loop_.timers().arm(*this, loop_.now() + endpoint_.settings.effective_connect_timeout());
     state_ = state::resolving;
     if (endpoint_.settings.scheme == wire::scheme::unix_socket) {
-        addresses_.assign(1, {});
-        try_next_address();
+        connect({""});
         return;
     }
     last_error_.message = "the host name was not resolved in time";
@@ -391,26 +378,28 @@ void connection::on_wake() {
         fail(found.error());
         return;
     }
-    endpoint_.addresses = addresses_ = std::move(*found);
+    endpoint_.addresses = *found;
     last_error_.message = "no answer";
     renew_connect_timeout();
-    try_next_address();
+    connect(std::move(*found));
 }
 
-void connection::try_next_address() {
-    while (next_address_ < addresses_.size()) {
-        auto opened = wire::transport::open(endpoint_.settings, addresses_[next_address_++]);
-        if (!opened) {
-            last_error_ = opened.error();
-            continue;
-        }
-        transport_ = std::move(*opened);
-        state_ = state::connecting;
-        polls_for_write_ = true;
-        token_ = loop_.poller().add(transport_->fd(), *this, true);
-        return;
-    }
-    fail(last_error_);
+void connection::connect(wire::addresses addresses) {
+    state_ = state::connecting;
+    connector_.start(std::move(addresses));
+}
+
+void connection::on_address_failed(const error& reason, bool is_last) {
+    last_error_ = reason;
+    if (is_last) fail(reason);
+    else renew_connect_timeout();
+}
+
+void connection::on_connected(std::unique_ptr<wire::transport> transport) {
+    renew_connect_timeout();
+    token_ = loop_.poller().add(transport->fd(), *this, false);
+    transport_ = std::move(transport);
+    start_handshake();
 }
 
 // If the connection ends during the handshake, `reason` names neither the server nor the cause. The server

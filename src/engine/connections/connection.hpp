@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "engine/connections/authentication.hpp"
+#include "engine/connections/connector.hpp"
 #include "engine/connections/outage.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/loop/pending_request.hpp"
@@ -68,7 +69,11 @@ protected:
     ~connection_owner() = default;
 };
 
-class connection final : public disposable, private pollable, private timer, private wakeable {
+class connection final : public disposable,
+                         private pollable,
+                         private timer,
+                         private wakeable,
+                         private connector_owner {
 public:
     /// Starts connecting. The owner is notified by on_ready or on_lost, but never within this call.
     connection(engine::loop& loop, endpoint& endpoint, connection_owner& owner, bool exclusive);
@@ -178,8 +183,7 @@ private:
     bool polls_for_write_ = false;
     bool subscribed_ = false;  // carries commands that belong to no request
     std::shared_ptr<wire::lookup> lookup_;
-    wire::addresses addresses_;
-    std::size_t next_address_ = 0;
+    connector connector_{loop_, endpoint_, *this};
     error last_error_{errc::connection_failed, "no answer yet"};
     std::unique_ptr<wire::transport> transport_;
     poller::token token_ = 0;
