@@ -32,7 +32,7 @@ engine::task<result<bool>> ask_sentinels(engine::context& ctx, engine::routed_ba
         const wire::monitored_service& service = **answer;
         const bool agrees = !service.successor && servers.named_by(*sentinel, service.master) == master;
         if (agrees) ++votes;
-        voters = std::max(voters, service.sentinel_count);
+        voters = std::max(voters, service.listed_sentinels.size() + 1);
         if (newest && !service.is_newer_than(*newest)) continue;
         newest = service;
         newest_agrees = agrees;
@@ -73,6 +73,10 @@ engine::task<result<std::string>> call(engine::context& ctx, const std::vector<s
 engine::task<result<bool>> is_master(engine::context& ctx, const std::string& key) {
     auto* const servers = dynamic_cast<engine::routed_backend*>(&ctx.server());
     if (servers == nullptr || !servers->can_fail_over()) co_return true;
+    if (servers->server_of(key) == nullptr) {
+        auto found = co_await ctx.execute(engine::resend::read, "EXISTS", key);  // finds the server
+        if (!found) co_return std::move(found.error());
+    }
     const engine::backend* const master = servers->server_of(key);
     if (servers->has_slots()) co_return co_await ask_cluster(ctx, *servers, master, hash_slot(key));
     co_return co_await ask_sentinels(ctx, *servers, master);

@@ -26,13 +26,16 @@ std::optional<server_address> join_address(std::string_view host, std::string_vi
     return parse_address(std::string(host).append(":").append(port));
 }
 
-// Reads the reply to SENTINEL REPLICAS or SENTINEL SENTINELS. Omits servers that are down or lack the flag.
-std::vector<server_address> parse_servers(const reply& reply, std::string_view with_flag = {}) {
+bool is_any(std::string_view /*flags*/) noexcept { return true; }
+bool is_up(std::string_view flags) noexcept { return !has(flags, "s_down"); }
+bool is_promoted(std::string_view flags) noexcept { return is_up(flags) && has(flags, "promoted"); }
+
+// Reads the reply to SENTINEL REPLICAS or SENTINEL SENTINELS.
+std::vector<server_address> parse_servers(const reply& reply, bool (*is_wanted)(std::string_view flags)) {
     std::vector<server_address> servers;
-    for (const auto& each : reply.items) {
-        const auto flags = find_field(each, "flags");
-        auto address = join_address(find_field(each, "ip"), find_field(each, "port"));
-        if (address && !has(flags, "s_down") && has(flags, with_flag)) servers.push_back(std::move(*address));
+    for (const auto& fields : reply.items) {
+        auto address = join_address(find_field(fields, "ip"), find_field(fields, "port"));
+        if (address && is_wanted(find_field(fields, "flags"))) servers.push_back(std::move(*address));
     }
     return servers;
 }
@@ -55,11 +58,13 @@ result<std::optional<monitored_service>> parse_service(std::span<const reply> re
     auto master = join_address(address.items[0].text, address.items[1].text);
     if (!master) return unexpected_reply(address);
     // The ACL may forbid the other questions.
-    monitored_service service{std::move(*master), std::nullopt, parse_servers(replies[1]),
-                              parse_servers(replies[2]),
-                              parse_integer(find_field(replies[3], "config-epoch")).value_or(0)};
-    service.sentinel_count = replies[2].items.size() + 1;
-    const auto promoted = parse_servers(replies[1], "promoted");
+    monitored_service service{.master = std::move(*master),
+                              .successor = std::nullopt,
+                              .replicas = parse_servers(replies[1], is_up),
+                              .sentinels = parse_servers(replies[2], is_up),
+                              .epoch = parse_integer(find_field(replies[3], "config-epoch")).value_or(0),
+                              .listed_sentinels = parse_servers(replies[2], is_any)};
+    const auto promoted = parse_servers(replies[1], is_promoted);
     if (!promoted.empty()) {
         std::erase(service.replicas, promoted.front());
         if (promoted.front() != service.master) service.successor = promoted.front();

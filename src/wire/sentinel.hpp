@@ -15,15 +15,15 @@
 
 namespace redislock::wire {
 
-/// Without the servers that the Sentinel cannot reach.
+/// Except in `listed_sentinels`, without the servers that the Sentinel cannot reach.
 struct monitored_service {
     server_address master;
     /// The replica that a failover is about to promote. Only the Sentinel that leads the failover knows it.
     std::optional<server_address> successor;
     std::vector<server_address> replicas;
     std::vector<server_address> sentinels;  ///< the other ones
-    std::int64_t epoch = 0;          ///< grows with each failover; 0 if the ACL forbids SENTINEL MASTER
-    std::size_t sentinel_count = 1;  ///< all that this Sentinel knows, with itself and those that are down
+    std::int64_t epoch = 0;  ///< grows with each failover; 0 if the ACL forbids SENTINEL MASTER
+    std::vector<server_address> listed_sentinels;  ///< the other ones, with those that are down
 
     bool is_newer_than(const monitored_service& other) const noexcept;
 };

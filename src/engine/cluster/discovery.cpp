@@ -18,7 +18,7 @@ constexpr nanos max_time_for_roles = 5 * second;
 }  // namespace
 
 void discovery::start() {
-    if (!open_.empty() || newest_) {
+    if (!open_.empty() || !answers_.empty()) {
         asks_again_ = !service_.empty();  // the Sentinels' answers may be older than the reason for this call
         return;
     }
@@ -27,6 +27,15 @@ void discovery::start() {
     const nanos pause = std::min(longest_pause, shortest_pause << std::min(unchanged_, 10U));
     const nanos earliest = last_start_ + pause / 2 + static_cast<nanos>(loop_.random().below(pause));
     loop_.timers().arm(*this, next_readings_.empty() ? std::max(now, earliest) : now);
+}
+
+void discovery::start_again() {
+    for (const auto& question : std::exchange(open_, {})) {
+        question.request->listener = nullptr;
+        question.request->options.expires_at = loop_.now();
+    }
+    answers_.clear();
+    loop_.timers().arm(*this, loop_.now());
 }
 
 std::shared_ptr<const topology_reading> discovery::read_topology() {
@@ -40,9 +49,8 @@ std::shared_ptr<const topology_reading> discovery::read_topology() {
 void discovery::on_timer() {
     if (!open_.empty()) {
         give_up();
-    } else if (newest_) {
-        const auto service = *std::exchange(newest_, std::nullopt);
-        finish_round(listener_.on_service(*newest_source_, service));
+    } else if (!answers_.empty()) {
+        use_newest_answer();
     } else if (!sources_.empty()) {
         ask_next();
     } else {
@@ -104,7 +112,7 @@ void discovery::give_up() {
         condition = each.server->shared().condition(*each.request);
         each.request->listener = nullptr;
         // If another Sentinel has answered, this one may only be slower, and keeps its connection.
-        each.server->shared().abandon(*each.request, !newest_);
+        each.server->shared().abandon(*each.request, answers_.empty());
     }
     if (std::exchange(asks_role_, false)) start();
     else on_failure({errc::timed_out, condition});
@@ -160,21 +168,39 @@ void discovery::on_service(server_backend& source, std::span<const wire::reply> 
                                              service_ + "'; the name is the last part of the URL"});
         return;
     }
-    for (server_backend* each : listener_.on_sentinels(source, (*service)->sentinels)) ask_topology(*each);
-    if (!newest_ || (*service)->is_newer_than(*newest_)) {
-        newest_ = std::move(*service);
-        newest_source_ = &source;
+    answers_.push_back({&source, std::move(**service)});
+    // The list of a discovered Sentinel is used only when the others have shown that it is no former one.
+    if (sentinels_.is_from_url(source)) {
+        for (server_backend* added : sentinels_.add_missing(answers_.back())) ask_topology(*added);
     }
     nanos end = loop_.now();
-    if (!open_.empty()) end += std::clamp(2 * (end - last_start_), least_time_for_others, answer_timeout);
+    if (!open_.empty()) {
+        const nanos briefly = std::clamp(2 * (end - last_start_), least_time_for_others, answer_timeout);
+        end += sentinels_.are_all_named(answers_) ? briefly : answer_timeout;
+    }
     if (!timer_is_armed() || timer_due_at() > end) loop_.timers().arm(*this, end);
+}
+
+void discovery::use_newest_answer() {
+    auto answers = std::exchange(answers_, {});
+    sentinels_.forget_former(answers);
+    if (answers.empty()) {
+        on_failure({errc::connection_failed, "the Sentinels that have answered do not know each other"});
+        return;
+    }
+    const sentinel_answer* newest = &answers.front();
+    for (const auto& answer : answers) {
+        sentinels_.add_missing(answer);
+        if (answer.service.is_newer_than(newest->service)) newest = &answer;
+    }
+    finish_round(listener_.on_service(*newest->source, newest->service));
 }
 
 void discovery::on_failure(const error& reason) {
     last_error_ = reason.message;
     timed_out_ = timed_out_ || reason.code == errc::timed_out;
     if (!open_.empty()) return;
-    if (!sources_.empty() || newest_) {
+    if (!sources_.empty() || !answers_.empty()) {
         // In the next turn of the loop, because this can be called while a connection fails.
         loop_.timers().arm(*this, loop_.now());
         return;

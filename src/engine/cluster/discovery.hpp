@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "engine/cluster/sentinel_list.hpp"
 #include "engine/connections/server_backend.hpp"
 #include "engine/loop/async_queue.hpp"
 #include "engine/loop/loop.hpp"
@@ -48,9 +49,6 @@ public:
     /// The node `source` has answered.
     virtual topology_answer on_topology(server_backend& source,
                                         const std::vector<wire::slot_range>& ranges) = 0;
-    /// The Sentinel `source` has named other ones. Returns those that were not known before.
-    virtual std::vector<server_backend*> on_sentinels(server_backend& source,
-                                                      const std::vector<wire::server_address>& others) = 0;
     /// No Sentinel has a newer answer than `source`. Returns whether the master has changed.
     virtual bool on_service(server_backend& source, const wire::monitored_service& service) = 0;
     /// False if requests wait for a server that is not known yet.
@@ -65,12 +63,14 @@ protected:
 class discovery final : private reply_listener, private timer {
 public:
     /// Asks Sentinels if `service` is not empty.
-    discovery(engine::loop& loop, discovery_listener& listener, std::string service)
-        : loop_(loop), listener_(listener), service_(std::move(service)) {}
+    discovery(engine::loop& loop, discovery_listener& listener, sentinel_list& sentinels, std::string service)
+        : loop_(loop), listener_(listener), sentinels_(sentinels), service_(std::move(service)) {}
 
     /// Asks soon, unless that is planned or in progress. If Sentinels are being asked, asks them once more
     /// afterwards.
     void start();
+    /// Asks the Sentinels at once, and ignores their answers to earlier questions.
+    void start_again();
     /// Asks the nodes of a cluster at once. If they are being asked, asks them again afterwards, because that
     /// answer may be older than this call. It does not make the pauses of `start` longer.
     std::shared_ptr<const topology_reading> read_topology();
@@ -93,12 +93,14 @@ private:
     void on_role(server_backend& server, const pending_request& request);
     void on_slots(server_backend& source, const wire::reply& reply);
     void on_service(server_backend& source, std::span<const wire::reply> replies);
+    void use_newest_answer();
     void on_failure(const error& reason);
     void finish_round(bool has_changed);
     void finish_readings(const std::optional<error>& failure);
 
     engine::loop& loop_;
     discovery_listener& listener_;
+    sentinel_list& sentinels_;
     const std::string service_;
     std::vector<server_backend*> sources_;  // to be asked in this round, the next one last
     std::vector<open_question> open_;       // those without an answer
@@ -107,9 +109,8 @@ private:
     std::uint32_t unchanged_ = 0;           // answers in a row that changed nothing
     nanos last_start_ = -second;
     std::string last_error_;
-    bool timed_out_ = false;                         // a server in this round did not answer in time
-    std::optional<wire::monitored_service> newest_;  // of the Sentinels' answers in this round
-    server_backend* newest_source_ = nullptr;
+    bool timed_out_ = false;                // a server in this round did not answer in time
+    std::vector<sentinel_answer> answers_;  // of the Sentinels, in this round
     std::vector<std::shared_ptr<topology_reading>> readings_;       // they end with this round
     std::vector<std::shared_ptr<topology_reading>> next_readings_;  // they need a new round
 };

@@ -11,13 +11,14 @@ std::atomic<const failover*> last = nullptr;
 
 const failover* last_failover() noexcept { return last.load(std::memory_order_acquire); }
 
-void add_failover(const wire::server_address& old_master, const wire::server_address& successor,
+void add_failover(const wire::server_address& old_master, const wire::server_address& successor, nanos now,
                   const failover* known) {
     const failover* newest = last_failover();
     for (const auto* each = newest; each != known; each = each->previous) {
         if (each->old_master == old_master && each->successor == successor) return;
     }
-    auto* added = new failover{old_master, successor, newest};  // NOLINT(cppcoreguidelines-owning-memory)
+    auto* added =
+        new failover{old_master, successor, now, newest};  // NOLINT(cppcoreguidelines-owning-memory)
     while (!last.compare_exchange_weak(added->previous, added, std::memory_order_acq_rel)) {
     }
 }

@@ -5,6 +5,7 @@
 // and then discards them. So event loops tell each other.
 #pragma once
 
+#include "types/clock.hpp"
 #include "wire/topology.hpp"
 
 namespace redislock::engine {
@@ -12,6 +13,7 @@ namespace redislock::engine {
 struct failover {
     wire::server_address old_master;
     wire::server_address successor;
+    nanos noticed_at;
     const failover* previous;  ///< null for the first one
 };
 
@@ -19,7 +21,7 @@ struct failover {
 const failover* last_failover() noexcept;
 
 /// Adds a failover, unless another event loop has added it after `known`. Thread-safe.
-void add_failover(const wire::server_address& old_master, const wire::server_address& successor,
+void add_failover(const wire::server_address& old_master, const wire::server_address& successor, nanos now,
                   const failover* known);
 
 }  // namespace redislock::engine

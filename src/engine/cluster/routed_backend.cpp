@@ -31,7 +31,7 @@ result<std::unique_ptr<backend>> routed_backend::make(engine::loop& loop, wire::
             made->nodes_.at(address);
             continue;
         }
-        auto sentinel = made->sentinels_.add(address);
+        auto sentinel = made->sentinels_.add_from_url(address);
         if (!sentinel) return std::move(sentinel.error());
     }
     if (made->common_.settings.deployment == wire::deployment::cluster)
@@ -45,7 +45,7 @@ routed_backend::routed_backend(engine::loop& loop, endpoint common)
       common_(std::move(common)),
       nodes_(loop, common_, *this),
       sentinels_(loop, common_.settings, nodes_, *this),
-      discovery_(loop, *this, common_.settings.service) {}
+      discovery_(loop, *this, sentinels_, common_.settings.service) {}
 
 // ---- Servers
 
@@ -88,7 +88,7 @@ std::vector<backend*> routed_backend::replicas() {
 const backend* routed_backend::server_of(std::string_view key) {
     apply_failovers();
     const node* found = find(key);
-    return found == nullptr ? nullptr : &found->server;
+    return found == nullptr || doubts_master() ? nullptr : &found->server;
 }
 
 // If the server is not known yet, any of them will do: it refuses the request and names the right one.
@@ -134,12 +134,13 @@ void routed_backend::send(request_ptr request) {
     const auto target = choose(*request);
     if (!target) {
         request->fail(target.error());
-    } else if (*target != nullptr) {
+    } else if (*target != nullptr && !doubts_master()) {
         pass(std::move(request), **target);
     } else {
         request->routing.channel = nullptr;
         waiting_.push_back(std::move(request));
-        discovery_.start();
+        if (*target == nullptr) discovery_.start();
+        else wake_at(loop_.now());  // the loop reads the announcements before it runs timers
     }
 }
 
@@ -189,6 +190,7 @@ bool routed_backend::is_refused(const pending_request& request) const {
 // If the server of the request is not known, all those that could name it must be down.
 std::string_view routed_backend::connect_failure(const pending_request& request) {
     if (request.routing.channel != nullptr) return request.routing.channel->connect_failure(request);
+    if (master_ != nullptr) return {};
     std::vector<server_backend*> sources = sentinels();
     if (sources.empty()) {
         for (node& each : nodes_) sources.push_back(&each.server);
@@ -278,7 +280,8 @@ void routed_backend::ignore_replies_of(node& old_master, node& successor) {
 void routed_backend::record_failover(node& old_master, node& successor) {
     ++failovers_;
     failed_over_at_ = loop_.now();
-    add_failover(old_master.address, successor.address, known_failover_);
+    // The other event loops may know more than one that was idle.
+    if (!checks_master_) add_failover(old_master.address, successor.address, loop_.now(), known_failover_);
     loop_.log(log_level::info, successor.server.name() + " replaces the master " + old_master.server.name());
 }
 
@@ -297,6 +300,7 @@ void routed_backend::apply_failovers() {
         node& successor = nodes_.at(added.back()->successor);
         if (slots_.empty()) switch_master(successor);
         else replace_master(old_master, successor);
+        failed_over_at_ = added.back()->noticed_at;
     }
     known_failover_ = newest;
     send_queued_again();
@@ -315,6 +319,18 @@ void routed_backend::on_timer() {
             send(std::move(each.request));
         }
     }
+    send_waiting();
+}
+
+// Sends the requests that have waited because of `doubts_master`.
+void routed_backend::send_waiting() {
+    if (master_ == nullptr || doubts_master()) return;
+    for (auto& request : std::exchange(waiting_, {})) send(std::move(request));
+}
+
+void routed_backend::end_check() {
+    checks_master_ = false;
+    send_waiting();
 }
 
 void routed_backend::on_unavailable(endpoint& server) {
@@ -456,8 +472,14 @@ void routed_backend::send_queued_again() {
 }
 
 bool routed_backend::on_service(server_backend& source, const wire::monitored_service& service) {
+    const bool has_changed = follow(source, service);
+    end_check();
+    return has_changed;
+}
+
+bool routed_backend::follow(server_backend& source, const wire::monitored_service& service) {
     node& master = nodes_.named_by(source.endpoint(), service.master);
-    if (service.successor && master_ == nullptr) {
+    if (service.successor && (master_ == nullptr || checks_master_)) {
         // This client has missed the announcement. If the successor does not become the master in time, the
         // client uses the old one, which all others may use already. So they are not told.
         node& successor = nodes_.named_by(source.endpoint(), *service.successor);
@@ -467,14 +489,17 @@ bool routed_backend::on_service(server_backend& source, const wire::monitored_se
         failed_over_at_ = loop_.now();
         return true;
     }
-    if (&master == old_master_ && loop_.now() - failed_over_at_ < outdated_for) return false;
+    // During a check, the client knows less than the Sentinels: there may have been a failback.
+    if (!checks_master_ && &master == old_master_ && loop_.now() - failed_over_at_ < outdated_for)
+        return false;
     set_replicas(master, service.replicas, source.endpoint());
     return switch_master(master);
 }
 
 void routed_backend::on_no_answer(const error& reason) {
+    end_check();
+    if (master_ != nullptr) return;  // the client keeps it
     const bool connected_before =
-        master_ != nullptr ||
         std::any_of(nodes_.begin(), nodes_.end(), [](const node& each) { return each.is_master; });
     if (reason.code == errc::timed_out || (connected_before && reason.code == errc::connection_failed)) {
         std::erase_if(waiting_,
@@ -488,13 +513,22 @@ void routed_backend::on_no_answer(const error& reason) {
 }
 
 // From "+selected-slave" on, the client waits until the replica is the master. The old one would acknowledge
-// changes for about another second, and discard them later.
+// changes for about another second, and discard them later. If the loop was idle, the announcement may be
+// old, and another failover may have followed. Then the client asks the Sentinels.
 void routed_backend::on_message(std::string_view payload) {
     const auto message = wire::parse_failover(payload);
     if (!message || message->service != common_.settings.service) return;
-    const auto& source = (*sentinels_.begin())->endpoint();
+    if (loop_.was_idle()) {
+        checks_master_ = true;
+        discovery_.start_again();
+        send_queued_again();
+        return;
+    }
+    checks_master_ = false;  // the answers to the check may be older than this
+    const endpoint& source = sentinels_.first();
     if (master_ == nullptr) switch_master(nodes_.named_by(source, message->old_master));
     switch_master(nodes_.named_by(source, message->successor));
+    send_waiting();
 }
 
 }  // namespace redislock::engine

@@ -52,11 +52,7 @@ public:
     std::shared_ptr<const topology_reading> read_topology() { return discovery_.read_topology(); }
 
     // For callers that ask the Sentinels or the nodes themselves.
-    std::vector<server_backend*> sentinels() const {
-        std::vector<server_backend*> found;
-        for (const auto& each : sentinels_) found.push_back(each.get());
-        return found;
-    }
+    std::vector<server_backend*> sentinels() const { return sentinels_.servers(); }
     const std::string& service() const noexcept { return common_.settings.service; }
     /// The server that `source` calls by this address.
     const backend* named_by(server_backend& source, const wire::server_address& address) {
@@ -92,10 +88,6 @@ private:
     void on_promoted(server_backend& successor) override;
     bool claims_slots_of_others(server_backend& source, const std::vector<wire::slot_range>& ranges);
     topology_answer on_topology(server_backend& source, const std::vector<wire::slot_range>& ranges) override;
-    std::vector<server_backend*> on_sentinels(server_backend& source,
-                                              const std::vector<wire::server_address>& others) override {
-        return sentinels_.add_missing(source, others);
-    }
     bool on_service(server_backend& source, const wire::monitored_service& service) override;
     bool is_complete() const noexcept override { return waiting_.empty(); }
     void on_no_answer(const error& reason) override;
@@ -125,6 +117,13 @@ private:
     void set_replicas(node& master, const std::vector<wire::server_address>& replicas,
                       const endpoint& source);
     bool switch_master(node& successor);
+    bool follow(server_backend& source, const wire::monitored_service& service);
+    /// Whether requests must wait, because Sentinels may have announced a failover while the loop was idle.
+    bool doubts_master() const noexcept {
+        return checks_master_ || (!sentinels_.empty() && loop_.was_idle());
+    }
+    void end_check();
+    void send_waiting();
 
     engine::loop& loop_;
     endpoint common_;  // the settings that all servers share
@@ -135,6 +134,7 @@ private:
     std::vector<node*> slots_;          // of a cluster, by hash slot; null: unknown
     std::vector<std::uint16_t> moved_;  // slots that were redirected since the last refresh
     std::deque<request_ptr> waiting_;   // until their server is known
+    bool checks_master_ = false;        // from an old announcement until the Sentinels have answered
     std::uint32_t failovers_ = 0;
     const failover* known_failover_ = last_failover();  // the last one that `apply_failovers` has read
     nanos failed_over_at_ = -60 * second;               // the last time

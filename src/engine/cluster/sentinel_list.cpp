@@ -8,38 +8,139 @@ namespace redislock::engine {
 namespace {
 
 constexpr std::size_t max_subscriptions = 5;
+constexpr nanos poll_interval = 250 * millisecond;  // of an event loop that runs, but has nothing to do
+
+bool has_address(const endpoint& server, const wire::server_address& address) {
+    return server.settings.port == address.port &&
+           (server.settings.host == address.host || contains(server.addresses, address.host));
+}
 
 }  // namespace
 
-result<server_backend*> sentinel_list::add(const wire::server_address& address) {
+result<sentinel_list::sentinel*> sentinel_list::add(const wire::server_address& address) {
     auto made = server_backend::make(loop_, client_.for_sentinel(address));
     if (!made) return std::move(made.error());
-    return sentinels_.emplace_back(std::move(*made)).get();
+    sentinels_.push_back({.server = std::move(*made), .announcements = nullptr});
+    return &sentinels_.back();
 }
 
-std::vector<server_backend*> sentinel_list::add_missing(server_backend& source,
-                                                        const std::vector<wire::server_address>& named) {
+result<done> sentinel_list::add_from_url(const wire::server_address& address) {
+    auto added = add(address);
+    if (!added) return std::move(added.error());
+    return done{};
+}
+
+bool sentinel_list::is_from_url(const server_backend& server) const noexcept {
+    return std::any_of(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
+        return known.server.get() == &server && !known.is_discovered;
+    });
+}
+
+std::vector<server_backend*> sentinel_list::servers() const {
+    std::vector<server_backend*> found;
+    for (const sentinel& known : sentinels_) {
+        if (!known.is_forgotten) found.push_back(known.server.get());
+    }
+    return found;
+}
+
+std::vector<server_backend*> sentinel_list::add_missing(const sentinel_answer& answer) {
     std::vector<server_backend*> added;
-    for (const auto& each : named) {
-        const auto address = nodes_.resolve(source.endpoint(), each);
-        const bool known = std::any_of(begin(), end(), [&](const auto& sentinel) {
-            const auto& own = sentinel->endpoint();
-            return own.settings.port == address.port &&
-                   (own.settings.host == address.host || contains(own.addresses, address.host));
+    for (const auto& named : answer.service.sentinels) {
+        const auto address = nodes_.resolve(answer.source->endpoint(), named);
+        const auto found = std::find_if(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
+            return has_address(known.server->endpoint(), address);
         });
-        if (known) continue;
-        if (const auto sentinel = add(address)) added.push_back(*sentinel);
+        if (found != sentinels_.end()) {
+            if (std::exchange(found->is_forgotten, false)) added.push_back(found->server.get());
+        } else if (const auto discovered = add(address)) {
+            (*discovered)->is_discovered = true;
+            added.push_back((*discovered)->server.get());
+        }
     }
     subscribe();
     return added;
 }
 
-// Only the Sentinel that leads a failover announces that it has selected a replica.
-void sentinel_list::subscribe() {
-    while (subscriptions_.size() < std::min(sentinels_.size(), max_subscriptions)) {
-        subscriptions_.push_back(sentinels_[subscriptions_.size()]->subscribe(
-            std::vector<std::string>{"+selected-slave", "+switch-master"}, subscriber_));
+// ---- Former Sentinels
+
+bool sentinel_list::names(const sentinel_answer& answer, const sentinel& named) const {
+    const auto& listed = answer.service.listed_sentinels;
+    return answer.source != named.server.get() &&
+           std::any_of(listed.begin(), listed.end(), [&](const wire::server_address& address) {
+               return has_address(named.server->endpoint(),
+                                  nodes_.resolve(answer.source->endpoint(), address));
+           });
+}
+
+bool sentinel_list::is_named(const sentinel& named, std::span<const sentinel_answer> answers) const {
+    return std::any_of(answers.begin(), answers.end(),
+                       [&](const sentinel_answer& answer) { return names(answer, named); });
+}
+
+bool sentinel_list::are_all_named(std::span<const sentinel_answer> answers) const {
+    return std::all_of(sentinels_.begin(), sentinels_.end(), [&](const sentinel& known) {
+        return !known.is_discovered || known.is_forgotten || is_named(known, answers);
+    });
+}
+
+// Whether the answer comes from a Sentinel of the URL, or names a known one.
+bool sentinel_list::knows_others(const sentinel_answer& answer) const {
+    return is_from_url(*answer.source) ||
+           std::any_of(sentinels_.begin(), sentinels_.end(),
+                       [&](const sentinel& known) { return !known.is_forgotten && names(answer, known); });
+}
+
+// The list of another system's Sentinel lacks our Sentinels, too. So a list without any known Sentinel counts
+// only against a candidate that has answered with such a list itself.
+bool sentinel_list::is_former(const sentinel& candidate, std::span<const sentinel_answer> answers) const {
+    if (!candidate.is_discovered || candidate.is_forgotten || is_named(candidate, answers)) return false;
+    const auto is_own = [&](const sentinel_answer& answer) {
+        return answer.source == candidate.server.get();
+    };
+    const auto own = std::find_if(answers.begin(), answers.end(), is_own);
+    const bool any_list_counts = own != answers.end() && !knows_others(*own);
+    return std::any_of(answers.begin(), answers.end(), [&](const sentinel_answer& other) {
+        return !is_own(other) && !other.service.listed_sentinels.empty() &&
+               (any_list_counts || knows_others(other));
+    });
+}
+
+void sentinel_list::forget_former(std::vector<sentinel_answer>& answers) {
+    std::vector<sentinel*> former;
+    for (sentinel& known : sentinels_) {
+        if (is_former(known, answers)) former.push_back(&known);
+    }
+    for (sentinel* found : former) {
+        std::erase_if(answers, [&](const auto& answer) { return answer.source == found->server.get(); });
+        forget(*found);
     }
 }
+
+// The object remains, because an operation may be asking this Sentinel.
+void sentinel_list::forget(sentinel& former) {
+    loop_.log(log_level::info, "the other Sentinels no longer name " + former.server->name());
+    former.is_forgotten = true;
+    former.announcements.reset();
+    former.server->disconnect();
+}
+
+// ---- Announcements
+
+// Only the Sentinel that leads a failover announces that it has selected a replica.
+void sentinel_list::subscribe() {
+    std::size_t subscriptions = 0;
+    for (sentinel& known : sentinels_) {
+        if (known.is_forgotten) continue;
+        if (++subscriptions > max_subscriptions) break;
+        if (known.announcements) continue;
+        known.announcements = known.server->subscribe(
+            std::vector<std::string>{"+selected-slave", "+switch-master"}, subscriber_);
+    }
+    if (!timer_is_armed()) on_timer();
+}
+
+// asyncio and gevent let the loop poll only if it has events, so without this one it would seem idle.
+void sentinel_list::on_timer() { loop_.timers().arm(*this, loop_.now() + poll_interval); }
 
 }  // namespace redislock::engine

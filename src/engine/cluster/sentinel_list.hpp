@@ -1,41 +1,73 @@
 // The Sentinels of a service. They name each other, and announce failovers.
+//
+// Those of the URL stay in the list. A discovered one is forgotten when the others no longer name it, because
+// a Sentinel of another system may get its address.
 #pragma once
 
+#include <deque>
 #include <memory>
+#include <span>
 #include <vector>
 
 #include "engine/cluster/node_list.hpp"
 #include "engine/connections/server_backend.hpp"
+#include "wire/sentinel.hpp"
 #include "wire/topology.hpp"
 
 namespace redislock::engine {
 
-class sentinel_list {
+struct sentinel_answer {
+    server_backend* source;
+    wire::monitored_service service;
+};
+
+class sentinel_list final : private timer {
 public:
     /// `subscriber` receives the announcements. `client` has the settings of the user.
     sentinel_list(engine::loop& loop, const wire::options& client, node_list& nodes,
                   engine::subscriber& subscriber)
         : loop_(loop), client_(client), nodes_(nodes), subscriber_(subscriber) {}
 
-    /// Fails if TLS is required but cannot be set up. Does not connect.
-    result<server_backend*> add(const wire::server_address& address);
-    /// Adds those that `source` has named and that are missing. Returns them.
-    std::vector<server_backend*> add_missing(server_backend& source,
-                                             const std::vector<wire::server_address>& named);
+    /// Adds a Sentinel of the URL. Fails if TLS is required but cannot be set up. Does not connect.
+    result<done> add_from_url(const wire::server_address& address);
+    bool is_from_url(const server_backend& server) const noexcept;
+    /// Adds those that this answer names and that are missing. Returns them.
+    std::vector<server_backend*> add_missing(const sentinel_answer& answer);
+    /// Whether these answers name all discovered Sentinels, so that further answers cannot make one a former
+    /// one.
+    bool are_all_named(std::span<const sentinel_answer> answers) const;
+    /// Forgets the discovered Sentinels that the others no longer name, and removes their answers.
+    void forget_former(std::vector<sentinel_answer>& answers);
+
     /// Subscribes to the announcements of those that were added.
     void subscribe();
 
     bool empty() const noexcept { return sentinels_.empty(); }
-    auto begin() const noexcept { return sentinels_.begin(); }
-    auto end() const noexcept { return sentinels_.end(); }
+    /// Without the forgotten ones. The pointers stay valid.
+    std::vector<server_backend*> servers() const;
+    const endpoint& first() const noexcept { return sentinels_.front().server->endpoint(); }
 
 private:
+    struct sentinel {
+        std::unique_ptr<server_backend> server;
+        std::unique_ptr<subscription> announcements;
+        bool is_discovered = false;
+        bool is_forgotten = false;
+    };
+
+    void on_timer() override;
+    result<sentinel*> add(const wire::server_address& address);
+    bool names(const sentinel_answer& answer, const sentinel& named) const;
+    bool is_named(const sentinel& named, std::span<const sentinel_answer> answers) const;
+    bool knows_others(const sentinel_answer& answer) const;
+    bool is_former(const sentinel& candidate, std::span<const sentinel_answer> answers) const;
+    void forget(sentinel& former);
+
     engine::loop& loop_;
     const wire::options& client_;
     node_list& nodes_;
     engine::subscriber& subscriber_;
-    std::vector<std::unique_ptr<server_backend>> sentinels_;
-    std::vector<std::unique_ptr<subscription>> subscriptions_;  // to the first Sentinels
+    std::deque<sentinel> sentinels_;  // those of the URL first
 };
 
 }  // namespace redislock::engine

@@ -10,6 +10,7 @@ namespace redislock::engine {
 namespace {
 
 constexpr std::size_t max_lost_clients = 64;  // older ones are not killed
+constexpr int max_reads = 10'000;             // in one turn of the loop
 constexpr nanos idle_before_probe = 10 * millisecond;
 // Limits for the silence after which a connection may be lost. TCP repeats a lost packet after 200 ms.
 constexpr nanos min_silence_before_check = 250 * millisecond;
@@ -69,7 +70,7 @@ void connection::on_event(bool readable, bool writable) {
     // A full socket accepts more bytes only if the server receives them. A large request can take long.
     if (writable) last_active_at_ = loop_.now();
     if (readable) {
-        auto received = receive();
+        auto received = subscribed_ ? receive_all() : receive();
         if (state_ == state::dead) return;
         if (!received) {
             fail(add_server_name(received.error()));
@@ -79,13 +80,21 @@ void connection::on_event(bool readable, bool writable) {
     flush();
 }
 
-// Reads and handles what has arrived. An error means that the connection has ended.
-result<done> connection::receive() {
+// Reads and handles what has arrived. Returns the number of bytes, or an error if the connection has ended.
+result<std::size_t> connection::receive() {
     auto filled = transport_->fill();
     if (filled && *filled > 0) last_active_at_ = loop_.now();
     read_replies();
-    if (!filled) return std::move(filled.error());
-    return done{};
+    return filled;
+}
+
+// With TLS, one read returns one record. If the others stayed in the socket until later turns of the loop, a
+// subscriber would take their messages for new ones.
+result<std::size_t> connection::receive_all() {
+    for (int reads = 1;; ++reads) {
+        auto received = receive();
+        if (!received || *received == 0 || !endpoint_.tls || !ready() || reads == max_reads) return received;
+    }
 }
 
 void connection::read_replies() {

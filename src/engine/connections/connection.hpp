@@ -139,10 +139,13 @@ private:
     void on_wake() override;
     void resolve_host();
     void renew_connect_timeout();
-    void try_next_address();
+    void connect(wire::addresses addresses);
+    void on_connected(std::unique_ptr<wire::transport> transport) override;
+    void on_address_failed(const error& reason, bool is_last) override;
     void start_handshake();
     void finish_handshake();
-    result<done> receive();
+    result<std::size_t> receive();
+    result<std::size_t> receive_all();
     void read_replies();
     void handle_reply(wire::reply& reply);
     void append(request_ptr request, nanos now);

@@ -75,6 +75,15 @@ void server_backend::close_silent_connections() {
     }
 }
 
+void server_backend::disconnect() {
+    shared_.stop_trying();
+    const auto open = endpoint_.open;  // a copy, because a connection that closes removes itself
+    for (connection* unused : open) {
+        unused->retire(0);
+        unused->close({errc::connection_failed, "the server is no longer in use"});
+    }
+}
+
 void server_backend::on_left_topology() const {
     const auto open = endpoint_.open;  // a copy, because a connection that closes removes itself
     for (connection* each : open) each->on_left_topology();

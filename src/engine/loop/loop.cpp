@@ -51,7 +51,7 @@ void loop::flush() {
         const std::size_t remaining = dirty_.size() - i;
         if (remaining > 1)
             std::swap(dirty_[i], dirty_[i + static_cast<std::size_t>(random_.below(remaining))]);
-        if (flushable* next = dirty_[i]) {
+        if (flushable* next = std::exchange(dirty_[i], nullptr)) {  // so none remains after an exception
             next->dirty = false;
             next->flush();
         }
@@ -74,14 +74,23 @@ void loop::wait(nanos timeout) noexcept {
     poller_.wait_exactly(timeout);
 }
 
+void loop::dispatch() {
+    if (!poller_.dispatch()) return;
+    const auto listening = wakeable_;  // a copy, because on_wake may remove listeners
+    for (wakeable* listener : listening) listener->on_wake();
+}
+
 bool loop::turn() {
-    if (poller_.dispatch()) {
-        const auto listening = wakeable_;  // a copy, because on_wake may remove listeners
-        for (wakeable* each : listening) each->on_wake();
-    }
+    dispatch();
     const nanos current_time = now();
-    if (current_time >= timer_armed_for_) timer_armed_for_ = never;
-    timers_.run(current_time);
+    // If the process was stopped, the last wait has not collected the events of that time.
+    if (current_time - polled_at_ > idle_after) {
+        poller_.wait(0);
+        dispatch();
+    }
+    polled_at_ = current_time;
+    if (polled_at_ >= timer_armed_for_) timer_armed_for_ = never;
+    timers_.run(polled_at_);
     ready_.run_batch();
     return !ready_.empty();
 }

@@ -53,10 +53,13 @@ public:
 class loop {
 public:
     explicit loop(clock_source clock = monotonic_now, std::uint64_t seed = random_seed())
-        : clock_(clock), random_(seed) {}
+        : clock_(clock), random_(seed), polled_at_(clock()) {}
     ~loop();
 
     nanos now() const noexcept { return clock_(); }
+    /// Whether the loop has not polled for more than a second. Stays true until `turn` has handled the events
+    /// of that time.
+    bool was_idle() const noexcept { return now() - polled_at_ > idle_after; }
     random_source& random() noexcept { return random_; }
     engine::poller& poller() noexcept { return poller_; }
     timer_queue& timers() noexcept { return timers_; }
@@ -107,8 +110,13 @@ public:
     void delete_disposed() noexcept { disposed_.clear(); }
 
 private:
+    static constexpr nanos idle_after = second;
+
+    void dispatch();
+
     clock_source clock_;
     random_source random_;
+    nanos polled_at_;
     request_pool requests_;
     engine::poller poller_;
     timer_queue timers_;

@@ -124,7 +124,8 @@ TEST_F(cluster_of_two, moved_request_is_sent_to_the_new_node_and_so_are_later_on
 // Otherwise, an idle client would use a master that was paused and does not know yet that it was replaced.
 TEST_F(cluster_of_two, failover_that_another_event_loop_has_noticed_is_applied) {
     connect();
-    add_failover(*wire::parse_address(address(1)), *wire::parse_address(address(0)), last_failover());
+    add_failover(*wire::parse_address(address(1)), *wire::parse_address(address(0)), fake_time,
+                 last_failover());
     set("a");
     EXPECT_EQ(connections[1]->commands(), "");
     EXPECT_EQ(connections[0]->commands(), "SET a 1");
@@ -249,7 +250,7 @@ struct two_sentinels : testing::Test {
         const auto settings = *wire::parse_url("redis+sentinel://" + sentinels[0].address() + "," +
                                                sentinels[1].address() + "/shop");
         clients.push_back(std::move(
-            *reactor::make([&](loop& loop) { return routed_backend::make(loop, settings); }, fake_now)));
+            *reactor::make([=](loop& loop) { return routed_backend::make(loop, settings); }, fake_now)));
     }
     /// A Sentinel's replies to the questions about its service.
     static std::string service(const server& master, char epoch, const server* promoted = nullptr) {
@@ -332,6 +333,86 @@ TEST_F(two_sentinels, announcement_is_newer_than_the_answers) {
     pass(0);
     for (int i = 0; i < 10; ++i) pass(100 * millisecond);
     EXPECT_EQ(master.changes, 0);
+}
+
+struct idle_client : two_sentinels {
+    idle_client() {
+        sentinels[0].service = sentinels[1].service = service(master, '1');
+        set();
+        pass(500 * millisecond);
+    }
+    void announce(const server& old_master, const server& successor) {
+        sentinels[0].subscriber->reply(
+            ">3\r\n+message\r\n++switch-master\r\n" +
+            bulk_bytes("shop 127.0.0.1 " + old_master.port() + " 127.0.0.1 " + successor.port()));
+    }
+};
+
+TEST_F(idle_client, asks_no_sentinel_without_an_announcement) {
+    sentinels[0].hangs = sentinels[1].hangs = true;
+    fake_time += 2 * second;
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+}
+
+TEST_F(idle_client, neither_obeys_nor_passes_on_an_old_announcement) {
+    const failover* const before = last_failover();
+    announce(master, replica);
+    fake_time += 2 * second;
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+    EXPECT_EQ(master.changes, 2);
+    EXPECT_EQ(last_failover(), before);
+}
+
+TEST_F(idle_client, asks_the_sentinels_before_it_sends_and_follows_a_selected_successor) {
+    sentinels[1].service = service(master, '1', &replica);
+    announce(master, replica);
+    fake_time += 2 * second;
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+    EXPECT_EQ(master.changes, 1);
+    EXPECT_EQ(replica.changes, 1);
+}
+
+TEST_F(idle_client, follows_a_failback_soon_after_its_last_check) {
+    sentinels[0].service = sentinels[1].service = service(replica, '2');
+    announce(master, replica);
+    fake_time += 2 * second;
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+    EXPECT_EQ(replica.changes, 1);
+    sentinels[0].service = service(master, '3');
+    announce(replica, master);
+    fake_time += 1500 * millisecond;
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+    EXPECT_EQ(master.changes, 2);
+}
+
+TEST_F(idle_client, knows_that_an_announcement_is_old_if_the_process_was_stopped_after_a_wait) {
+    clients[0]->wait(0);
+    announce(master, replica);
+    fake_time += 2 * second;
+    clients[0]->turn();
+    pass(0);
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+    EXPECT_EQ(master.changes, 2);
+}
+
+TEST_F(idle_client, keeps_its_master_if_no_sentinel_answers) {
+    sentinels[0].hangs = sentinels[1].hangs = true;
+    announce(master, replica);
+    fake_time += 2 * second;
+    const auto operation = set();
+    pass(499 * millisecond);
+    EXPECT_EQ(master.changes, 1);
+    pass(millisecond);
+    EXPECT_EQ(outcome_of(*operation), "+OK");
+    EXPECT_EQ(master.changes, 2);
+}
+
+TEST_F(idle_client, obeys_a_fresh_announcement_at_once) {
+    sentinels[0].hangs = sentinels[1].hangs = true;
+    announce(master, replica);
+    pass(second);
+    EXPECT_EQ(outcome_of(*set()), "+OK");
+    EXPECT_EQ(replica.changes, 1);
 }
 
 TEST_F(two_sentinels, sentinel_that_hangs_delays_the_first_request_only_briefly) {

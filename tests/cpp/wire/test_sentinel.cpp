@@ -28,6 +28,7 @@ TEST(sentinel, service_is_parsed_without_unreachable_servers) {
     EXPECT_EQ((*service)->successor, (server_address{"d", 7003}));
     EXPECT_EQ((*service)->replicas, (std::vector<server_address>{{"a", 7001}}));
     EXPECT_EQ((*service)->sentinels, (std::vector<server_address>{{"f", 7004}}));
+    EXPECT_EQ((*service)->listed_sentinels, (std::vector<server_address>{{"f", 7004}, {"g", 7005}}));
     EXPECT_EQ((*service)->epoch, 7);
 }
 
