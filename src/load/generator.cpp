@@ -96,6 +96,10 @@ generator::generator(load::settings settings, std::unique_ptr<engine::reactor> r
       seeds_(settings_.seed),
       reactor_(std::move(reactor)) {
     reactor_->loop().disable_descriptor_timer();
+    reactor_->on_restart = [this](const error& reason) {  // all users have ended
+        fatal_ = reason;
+        abort();
+    };
     counts_.money.resize(settings_.accounts.size());
 }
 

@@ -10,6 +10,7 @@ namespace redislock::locks {
 namespace {
 
 constexpr nanos min_retry_delay = 5 * millisecond;
+constexpr nanos restart_delay = 50 * millisecond;
 
 // A lease is renewed after a third of its duration, so that two renewals can fail without losing the lock.
 nanos next_renewal(const held_lock& lock) noexcept {
@@ -194,6 +195,13 @@ void lease_registry::on_timer() {
     arm_timer();
 }
 
+bool lease_registry::end_request(lease_record& record) {
+    record.reply_pending = false;
+    for (const auto& queue : std::exchange(record.reply_queues, {})) queue->post("settled");
+    if (record.remove_queue) record.remove_queue->post("ended");
+    return !record.remove_queue;
+}
+
 bool lease_registry::handle_reply(lease_request& request, std::size_t index) {
     const nanos now = reactor_.loop().now();
     const auto& lock = request.locks()[index];
@@ -202,14 +210,11 @@ bool lease_registry::handle_reply(lease_request& request, std::size_t index) {
     const auto found = records_.find(lock.get());
     if (found == records_.end()) return false;
     auto& record = found->second;
-    record.reply_pending = false;
     // If the reply arrived after the deadline, the owner may already know that the lock is lost: it stays
     // lost.
     const bool lost = granted && (!*granted || now >= lock->deadline());
     if (granted && !lost) request.extend(index);
-    for (const auto& each : std::exchange(record.reply_queues, {})) each->post("settled");
-    if (record.remove_queue) {
-        record.remove_queue->post("ended");
+    if (!end_request(record)) {
         records_.erase(found);
         return false;
     }
@@ -229,6 +234,19 @@ void lease_registry::on_replies(lease_request& request) {
     for (std::size_t index = 0; index < request.locks().size(); ++index) {
         const auto& lock = request.locks()[index];
         if (handle_reply(request, index) && lock->lose() && lock->reports_loss) push_loss(lock);
+    }
+    arm_timer();
+}
+
+void lease_registry::on_restart() {
+    {
+        const std::scoped_lock guard(mutex_);
+        to_inspect_.clear();
+        due_.clear();
+        for (auto entry = records_.begin(); entry != records_.end();)
+            entry = end_request(entry->second) ? std::next(entry) : records_.erase(entry);
+        const nanos retry = reactor_.loop().now() + restart_delay;
+        for (auto& [lock, record] : records_) schedule(record, std::max(record.due_at, retry));
     }
     arm_timer();
 }

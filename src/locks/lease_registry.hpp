@@ -45,6 +45,8 @@ public:
 
     void on_wake();
     void on_replies(lease_request& request);
+    /// No request will be answered, see `engine::reactor::on_restart`.
+    void on_restart();
 
 private:
     struct lease_record {
@@ -67,6 +69,8 @@ private:
     bool schedule_lease(lease_record& record, const held_lock& lock);
     void collect_due(std::vector<std::shared_ptr<held_lock>>& to_renew,
                      std::vector<std::shared_ptr<held_lock>>& ended);
+    /// Notifies those who wait for the request of this record. False if the record has to be erased.
+    static bool end_request(lease_record& record);
     /// Handles the reply for one lock. True if the lock is lost.
     bool handle_reply(lease_request& request, std::size_t index);
     void arm_timer();

@@ -7,6 +7,7 @@ namespace redislock::locks {
 lock_service::lock_service(std::unique_ptr<engine::reactor> reactor, const key_space& space)
     : reactor_(std::move(reactor)), waiters_(*reactor_, space) {
     reactor_->loop().listen_for_wake(*this);
+    reactor_->on_restart = [this](const error& /*reason*/) { on_restart(); };
 }
 
 lock_service::~lock_service() { reactor_->loop().stop_listening(*this); }
@@ -14,10 +15,10 @@ lock_service::~lock_service() { reactor_->loop().stop_listening(*this); }
 // ---- from any thread
 
 void lock_service::run_unattended(std::shared_ptr<engine::operation> operation) {
-    ++unattended_;
     {
         const std::scoped_lock lock(mutex_);
         waiting_.push_back(std::move(operation));
+        ++unattended_;
     }
     poller().wake_handle()->wake();
 }
@@ -86,10 +87,22 @@ void lock_service::on_finished(engine::operation& operation) {
     }
 }
 
+// The exception may have interrupted `on_finished` or a timer. So this assumes only that no operation runs.
+void lock_service::on_restart() {
+    [[maybe_unused]] const auto failed = reactor_->take_finished();
+    leases_.on_restart();
+    waiters_.on_restart();
+    connecting_ = reached_ = false;
+    const std::scoped_lock lock(mutex_);
+    unattended_ = waiting_.size();
+}
+
 void lock_service::run() {
     do {
         reactor_->pump(0);
-        for (const auto& each : reactor_->take_finished()) on_finished(*each);
+        reactor_->guard([this] {
+            for (const auto& finished : reactor_->take_finished()) on_finished(*finished);
+        });
         [[maybe_unused]] const auto unread = reactor_->loop().take_log();  // the clients log the same events
         reactor_->flush();
     } while (reactor_->has_work());

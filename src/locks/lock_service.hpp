@@ -48,6 +48,7 @@ public:
 private:
     void on_wake() override;
     void on_finished(engine::operation& operation);
+    void on_restart();
     void start_unattended();
 
     std::unique_ptr<engine::reactor> reactor_;

@@ -84,9 +84,19 @@ void waiter_registry::on_wake() {
         waiting = !waiters_.empty();
         refreshing_ = refreshing_ || waiting;
     }
-    if (!waiting) return;
+    if (waiting && !timer_is_armed()) keep_listening();
+}
+
+void waiter_registry::keep_listening() {
     if (!subscription_) subscription_ = reactor_.server().subscribe(channel_, *this);
-    if (!timer_is_armed()) arm_timer();
+    arm_timer();
+}
+
+void waiter_registry::on_restart() {
+    subscription_.reset();
+    refreshes_pending_ = 0;
+    arm_timer();
+    on_unsubscribed({});
 }
 
 void waiter_registry::arm_timer() {
@@ -142,7 +152,7 @@ void waiter_registry::on_timer() {
         const std::uint32_t failovers = reactor_.server().failovers();
         if (std::exchange(failovers_, failovers) != failovers) ask_again();
     }
-    arm_timer();
+    keep_listening();
     if (refreshes_pending_ > 0) return;  // the server is slow: do not add to its load
     check_silence();
     const std::string process = access == key_access::only_declared ? "" : process_;  // see refresh.lua

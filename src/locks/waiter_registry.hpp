@@ -51,6 +51,8 @@ public:
 
     void on_wake();
     void on_refreshed(refresh_request& request);
+    /// Ends the subscription until the next refresh, see `engine::reactor::on_restart`.
+    void on_restart();
 
 private:
     struct waiter {
@@ -69,6 +71,7 @@ private:
     /// Sends a refresh.
     void on_timer() override;
     void arm_timer();
+    void keep_listening();
     void check_silence();
     void deliver(std::string_view payload);
     void notify(std::uint64_t number, std::string message);

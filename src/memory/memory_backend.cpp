@@ -24,6 +24,7 @@ void memory_channel::abandon(engine::pending_request& request, bool /*timed_out*
 }
 
 void memory_channel::flush() {
+    running_.clear();  // after an exception, it has requests that must not run again
     running_.swap(pending_);
     {
         locked_server server(session_.server());
@@ -41,6 +42,7 @@ void memory_channel::flush() {
 }
 
 void memory_channel::run(locked_server& server, engine::pending_request& request) {
+    request.delivery.sent_on = 1;  // any id: this channel never loses its session
     server.execute(session_, request.batch.commands.bytes(), request.replies);
     if (request.batch.fallback == nullptr) return;
     const bool unknown_script =

@@ -31,8 +31,9 @@ void exclusive_channel::flush() {
     if (!connection_->ready() || connection_->congested()) return;
     const nanos now = loop_.now();
     while (!pending_.empty()) {
-        connection_->enqueue(std::move(pending_.front()), now);
+        request_ptr next = std::move(pending_.front());
         pending_.pop_front();
+        connection_->enqueue(std::move(next), now);
     }
     connection_->flush();
 }

@@ -80,8 +80,9 @@ void shared_channel::flush() {
     const nanos now = loop_.now();
     for (auto* queue : {&resend_queue_, &pending_}) {
         while (!queue->empty()) {
-            connection_->enqueue(std::move(queue->front()), now);
+            request_ptr next = std::move(queue->front());
             queue->pop_front();
+            connection_->enqueue(std::move(next), now);
         }
     }
     connection_->flush();

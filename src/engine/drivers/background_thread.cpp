@@ -35,6 +35,15 @@ private:
     sigset_t before_{};
 };
 
+// An exception would end the process. Reactors handle their own, so that only a lack of memory remains.
+template <class Step>
+void ignore_exceptions(Step step) noexcept {
+    try {
+        step();
+    } catch (...) {  // NOLINT(bugprone-empty-catch): the next turn tries again
+    }
+}
+
 class background_thread {
 public:
     background_thread() {
@@ -149,9 +158,9 @@ void background_thread::run() {
     while (const nanos timeout = time_left()) {
         poller_.wait(timeout);
         poller_.dispatch();
-        take_new();
-        for (const auto& each : running_) each->work->run();
-        delete_ended();
+        ignore_exceptions([this] { take_new(); });
+        for (const auto& running : running_) ignore_exceptions([&] { running->work->run(); });
+        ignore_exceptions([this] { delete_ended(); });
     }
 }
 

@@ -5,19 +5,40 @@
 #include "wire/transport.hpp"
 
 namespace redislock::engine {
+namespace {
+
+std::string describe(const std::exception_ptr& exception) {
+    try {
+        std::rethrow_exception(exception);
+    } catch (const std::exception& known) {
+        return known.what();
+    } catch (...) {
+        return "an unknown exception";
+    }
+}
+
+}  // namespace
 
 result<std::unique_ptr<reactor>> reactor::make(const backend_factory& factory, clock_source clock) {
     std::unique_ptr<reactor> created;
     try {
-        created.reset(new reactor(clock));
+        created.reset(new reactor(factory, clock));
     } catch (const std::system_error& failure) {  // from the poller
         return wire::connection_error(std::string("no connection can be opened: ") + failure.what());
     }
-    auto backend = factory(created->loop_);
-    if (!backend) return backend.error();
-    created->backend_ = std::move(*backend);
-    created->connections_ = std::make_unique<connection_pool>(*created->backend_);
+    if (auto made = created->make_backend(); !made) return std::move(made.error());
     return created;
+}
+
+// Replaces the present backend, if there is one. After an error, that one remains.
+result<done> reactor::make_backend() {
+    auto backend = factory_(loop_);
+    if (!backend) return std::move(backend.error());
+    connections_ = std::make_unique<connection_pool>(**backend);
+    backend_ = std::move(*backend);
+    loop_.delete_disposed();
+    loop_.reconnecting = 0;
+    return done{};
 }
 
 // Destroys the coroutines before the connections that they use. Nothing is resumed.
@@ -48,8 +69,14 @@ void reactor::submit(std::shared_ptr<operation> operation) {
                &op});
 }
 
-void reactor::finish(operation& operation) {
-    operation.collect();
+void reactor::finish_completed() {
+    for (operation* completed : std::exchange(completed_, {})) {
+        completed->collect();
+        move_to_finished(*completed);
+    }
+}
+
+void reactor::move_to_finished(operation& operation) {
     operation.context_->end();
     operation.finished_ = true;
     auto& entry = running_[operation.position_];
@@ -60,21 +87,25 @@ void reactor::finish(operation& operation) {
 }
 
 void reactor::cancel(operation& operation, errc reason) {
-    if (operation.started() && !operation.finished_) operation.context_->interrupt(reason);
+    if (operation.started() && !operation.finished_) guard([&] { operation.context_->interrupt(reason); });
 }
 
 void reactor::cancel_all(errc reason) {
-    for (const auto& each : running_) each->context_->interrupt(reason);
+    guard([&] {
+        for (const auto& running : running_) running->context_->interrupt(reason);
+    });
 }
 
 void reactor::flush() {
-    if (std::exchange(loop_.has_failed_to_connect, false)) {
-        for (const auto& each : running_) each->context_->fail_if_down();
-    }
-    loop_.ready().run_batch();
-    loop_.flush();
-    for (operation* each : std::exchange(completed_, {})) finish(*each);
-    loop_.delete_disposed();
+    guard([this] {
+        if (std::exchange(loop_.has_failed_to_connect, false)) {
+            for (const auto& running : running_) running->context_->fail_if_down();
+        }
+        loop_.ready().run_batch();
+        loop_.flush();
+        finish_completed();
+        loop_.delete_disposed();
+    });
 }
 
 void reactor::drain() {
@@ -84,8 +115,10 @@ void reactor::drain() {
 }
 
 void reactor::turn() {
-    loop_.turn();
-    for (operation* each : std::exchange(completed_, {})) finish(*each);
+    guard([this] {
+        loop_.turn();
+        finish_completed();
+    });
 }
 
 void reactor::pump(nanos timeout) {
@@ -93,6 +126,40 @@ void reactor::pump(nanos timeout) {
     wait(timeout);
     turn();
     flush();
+}
+
+// ---- After an exception
+
+void reactor::restart(const std::exception_ptr& exception) noexcept try {
+    loop_.poller().wake_handle()->wake();  // the loop may have dropped events, and callers may wait for them
+    const error reason{errc::connection_failed, "an internal error (" + describe(exception) +
+                                                    ") has closed the connections to " + backend_->name()};
+    loop_.log(log_level::warning, reason.message);
+    fail_all(reason);
+    if (on_restart) on_restart(reason);
+    try {
+        loop_.flush();  // the requests that undo those of the operations
+    } catch (...) {     // NOLINT(bugprone-empty-catch): their locks end with their leases
+    }
+    if (auto made = make_backend(); !made) loop_.log(log_level::warning, made.error().message);
+} catch (...) {  // NOLINT(bugprone-empty-catch): without memory; what still runs ends at its timeout
+}
+
+// Like the destructor, this resumes no coroutine.
+void reactor::fail_all(const error& reason) {
+    finish_completed();
+    // First, so that the requests that are still queued can no longer be sent.
+    for (const auto& running : running_) running->context_->interrupt(errc::closed);
+    for (const auto& running : running_) running->destroy_frame();
+    loop_.ready().clear();
+    while (!running_.empty()) {
+        operation& failed = *running_.back();
+        if (failed.context_->has_sent_change())
+            failed.fail(
+                {errc::outcome_unknown, reason.message + "; the request may or may not have been applied"});
+        else failed.fail({reason.code, reason.message + "; nothing was applied"});
+        move_to_finished(failed);
+    }
 }
 
 }  // namespace redislock::engine

@@ -1,7 +1,11 @@
 // Runs operations on one server in the thread of its caller. Starts no thread and blocks only in `wait`. Not
 // thread-safe; see thread_driver.hpp.
+//
+// An exception in a callback, a timer or a flush means a bug or a lack of memory, and may leave the backend
+// in any state. So the reactor restarts: all operations fail, and later ones use a new backend.
 #pragma once
 
+#include <exception>
 #include <functional>
 #include <memory>
 #include <vector>
@@ -18,6 +22,7 @@ using backend_factory = std::function<result<std::unique_ptr<backend>>(loop&)>;
 
 class reactor {
 public:
+    /// Keeps a copy of `factory`, for restarts.
     static result<std::unique_ptr<reactor>> make(const backend_factory& factory,
                                                  clock_source clock = monotonic_now);
     ~reactor();
@@ -50,6 +55,19 @@ public:
     /// Whether a cleanup request, e.g. the release of a lock, is still unanswered.
     bool has_pending_cleanup() const noexcept { return loop_.requests().cleanups() > 0; }
 
+    /// Calls `step`, and restarts if it throws. For code that keeps state about operations, outside the loop.
+    template <class Step>
+    void guard(Step step) noexcept {
+        try {
+            step();
+        } catch (...) {
+            restart(std::current_exception());
+        }
+    }
+    /// Called during a restart, when all operations have failed. It must drop everything that refers to the
+    /// backend, such as subscriptions.
+    std::function<void(const error&)> on_restart;
+
     engine::loop& loop() noexcept { return loop_; }
     backend& server() noexcept { return *backend_; }
     connection_pool& connections() noexcept { return *connections_; }
@@ -57,14 +75,19 @@ public:
     void abandon_after_fork() noexcept { loop_.poller().abandon_after_fork(); }
 
 private:
-    explicit reactor(clock_source clock) : loop_(clock) {}
-    void finish(operation& operation);
+    reactor(backend_factory factory, clock_source clock) : factory_(std::move(factory)), loop_(clock) {}
+    result<done> make_backend();
+    void finish_completed();
+    void move_to_finished(operation& operation);
+    void restart(const std::exception_ptr& exception) noexcept;
+    void fail_all(const error& reason);
 
+    const backend_factory factory_;
     mutable engine::loop loop_;
     std::unique_ptr<backend> backend_;
     std::unique_ptr<connection_pool> connections_;
     std::vector<std::shared_ptr<operation>> running_;
-    std::vector<operation*> completed_;  // have ended; `finish` is called as soon as no coroutine runs
+    std::vector<operation*> completed_;  // have ended; they finish as soon as no coroutine runs
     std::vector<std::shared_ptr<operation>> finished_;  // for take_finished
 };
 

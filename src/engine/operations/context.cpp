@@ -35,6 +35,11 @@ const wire::reply* batch_replies::failure() const noexcept {
 
 request_wait::~request_wait() {
     if (waiting_for_reply_) request_->listener = nullptr;  // the request outlives this listener
+    if (request_) note_delivery();
+}
+
+void request_wait::note_delivery() noexcept {
+    if (request_->delivery.sent_on != 0 && request_->batch.policy != resend::read) ctx_.sent_change_ = true;
 }
 
 void request_wait::await_suspend(std::coroutine_handle<> handle) {
@@ -86,6 +91,7 @@ void request_wait::interrupt(errc reason) {
 
 void request_wait::give_up(error reason, bool timed_out) {
     waiting_for_reply_ = false;
+    note_delivery();
     channel_.abandon(*request_, timed_out);
     request_ = ctx_.make_request();  // the channel still owns the old request
     request_->failure = std::move(reason);
@@ -93,6 +99,7 @@ void request_wait::give_up(error reason, bool timed_out) {
 }
 
 result<batch_replies> request_wait::take_replies() {
+    note_delivery();
     if (request_->delivery.in_doubt && request_->is_change()) ctx_.in_doubt = true;
     if (request_->delivery.sent_on != 0) ctx_.keeps_waiting = true;
     if (request_->failure) return std::move(*request_->failure);
@@ -198,7 +205,7 @@ void context::begin(nanos timeout, std::uint32_t acks) {
     begun_at_ = loop_.now();
     timeout_ = timeout;
     interrupted_.reset();
-    in_doubt = keeps_waiting = false;
+    in_doubt = keeps_waiting = sent_change_ = false;
     unkilled_at_begin_ = loop_.unkilled_connections;
     stats_ = {};
     if (timeout != never) loop_.timers().arm(*this, begun_at_ + timeout);

@@ -79,6 +79,7 @@ private:
     void interrupt(errc reason) override;
     void fail_if_down() override;
     void give_up(error reason, bool timed_out);
+    void note_delivery() noexcept;
 
     channel& channel_;
     request_ptr request_;
@@ -251,6 +252,9 @@ public:
         if (current_ != nullptr) current_->fail_if_down();
     }
 
+    /// Whether a request that is no read has been sent. A request counts when its wait has ended.
+    bool has_sent_change() const noexcept { return sent_change_; }
+
     /// Ends the current wait with an error. All later ones fail immediately.
     void interrupt(errc reason);
     /// The error of an interrupted wait. `condition` says what it waited for.
@@ -282,6 +286,7 @@ private:
     std::uint32_t acks_ = 0;
     request_stats stats_;
     bool sent_cleanup_ = false;
+    bool sent_change_ = false;
 };
 
 }  // namespace redislock::engine

@@ -37,6 +37,8 @@ private:
     /// Stores the result and destroys the coroutine.
     virtual void collect() = 0;
     virtual void destroy_frame() noexcept = 0;
+    /// Stores an error as the result, after `destroy_frame`.
+    virtual void fail(error reason) = 0;
 
     nanos timeout_;
     reactor* reactor_ = nullptr;
@@ -73,6 +75,7 @@ private:
         task_ = {};
     }
     void destroy_frame() noexcept final { task_ = {}; }
+    void fail(error reason) final { outcome_.emplace(std::move(reason)); }
 
     task<result<T>> task_;
     std::optional<result<T>> outcome_;

@@ -102,6 +102,41 @@ TEST(reactor, exception_fails_only_its_own_operation) {
     EXPECT_EQ(harness.core->in_flight(), 0U);
 }
 
+class throwing_step final : public timer, public flushable, public wakeable {
+    void on_timer() override { throw std::bad_alloc(); }
+    void flush() override { throw std::bad_alloc(); }
+    void on_wake() override { throw 1; }  // NOLINT(bugprone-std-exception-baseclass): any type must be caught
+};
+
+TEST(reactor, exception_of_the_loop_fails_all_operations_and_later_ones_work) {
+    for (const std::string_view place : {"timer", "flush", "callback"}) {
+        const fake_reactor harness;
+        auto& loop = harness.core->loop();
+        std::vector<std::string> events;
+        const auto sent = harness.submit<echo_name>("sent", 1, &events);
+        harness.shared().write();
+        const auto unsent = harness.submit<echo_name>("unsent", 1, &events);
+        throwing_step step;
+        harness.core->on_restart = [&](const error& /*reason*/) {
+            loop.stop_listening(step);
+            EXPECT_EQ(harness.shared().sent.size(), 1U);  // the other request can no longer be sent
+        };
+        if (place == "timer") loop.timers().arm(step, loop.now());
+        else if (place == "flush") loop.mark_dirty(step);
+        else loop.listen_for_wake(step);
+        loop.poller().wake_handle()->wake();
+        harness.settle();
+        EXPECT_EQ(code_of(outcome_of(*sent)), "outcome_unknown") << place;
+        EXPECT_EQ(code_of(outcome_of(*unsent)), "connection_failed") << place;
+        EXPECT_EQ(events, (std::vector<std::string>{"sent destroyed", "unsent destroyed"}));
+
+        const auto later = harness.submit<echo_name>("later", 1);
+        harness.shared().answer(wire::simple());
+        harness.settle();
+        EXPECT_EQ(outcome_of(*later), "later") << place;
+    }
+}
+
 TEST(reactor, finished_operations_are_returned_in_order) {
     const fake_reactor harness;
     std::vector<std::shared_ptr<echo_name>> operations;
