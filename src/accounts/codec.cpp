@@ -94,7 +94,8 @@ constexpr std::array<refusal, 10> refusals{{
 
 error wrong_type_error(std::string_view key) {
     return {errc::wrong_type, "key '" + std::string(key) +
-                                  "' holds another type or format than it should; nothing was changed"};
+                                  "' holds another type or format than it should, perhaps from another "
+                                  "program or a later version of redislock; nothing was changed"};
 }
 
 error mismatch_error(std::string_view id) {

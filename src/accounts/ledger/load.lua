@@ -133,18 +133,26 @@ local function load_time(request)
   request.now = tonumber(request.now_text)
 end
 
+-- A later version may store other values. This one cannot tell what they mean for the money, so it must not use the record.
+local function is_known(record)
+  local operations = {change = true, move = true, rule = true, reserve = true, quota = true, init = true}
+  local statuses = {ok = true, insufficient = true, missing = true, overflow = true, partial = true, refunded = true}
+  local states = {reserved = true, confirmed = true, cancelled = true, expired = true, refunded = true}
+  return operations[record.operation] and statuses[record.status] and (not record.state or states[record.state])
+end
+
 -- Each budget has the same record, at its last account. `has_two_records`: different requests have used this id.
 local function load_record(request)
   local text
   for _, budget in ipairs(request.budgets) do
     local found = call('GET', budget.last.record_key)
-    if found then
-      request.has_two_records = request.has_two_records or text and text ~= found
-      text, budget.last.record_text, request.record_key = found, found, budget.last.record_key
+    if found and found ~= text then
+      request.record, request.has_two_records = decode(found), text ~= nil
+      if not is_known(request.record) then stop_at_key('wrong_type', budget.last.record_key) end
+      text = found
     end
+    budget.last.record_text = found or nil
   end
-  request.record = text and decode(text)
-  if text and not request.record.operation then stop_at_key('wrong_type', request.record_key) end
 end
 
 local function load_balance(account)
