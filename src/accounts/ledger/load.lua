@@ -183,7 +183,7 @@ end
 -- which it expires. Adds the expired ones to the balance, and lists them in `account.removed`.
 local function load_expired(request, account)
   local key = account.reservations_key
-  local found = call('ZRANGEBYSCORE', key, '-inf', request.now_text, 'WITHSCORES', 'LIMIT', 0, request.may_return + 1)
+  local found = call('ZRANGEBYSCORE', key, '-inf', request.now_text, 'WITHSCORES', 'LIMIT', '0', digits(request.may_return + 1))
   account.removed = {}
   for i = 1, #found, 2 do
     local member, score = found[i], found[i + 1]

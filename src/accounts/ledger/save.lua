@@ -33,7 +33,7 @@ local function run_undo(undo)
     redis.pcall('LPOP', key)
     return true  -- an entry that stays in the history moves no money
   end
-  return command == 'DEL' and succeeds('PEXPIREAT', key, 1)
+  return command == 'DEL' and succeeds('PEXPIREAT', key, '1')
 end
 
 -- Returns whether all writes were undone.
@@ -89,7 +89,7 @@ end
 -- For `expire`. The reservations remain until the last one has ended.
 local function save_expiry(request, account)
   local set, time = account.reservations_key, account.expires_at
-  local _, last = unpack(call('ZRANGE', set, -1, -1, 'WITHSCORES'))
+  local _, last = unpack(call('ZRANGE', set, '-1', '-1', 'WITHSCORES'))
   local old = last and expiry_of(request, set)
   save_value(request, account)
   if last then
@@ -139,7 +139,7 @@ end
 local function save_history(request, account)
   local key, limit = account.history_key, request.history_limit
   local length = write(request, {'LPUSH', key, history_entry(request, account.added, account.balance)}, {'LTRIM', key, 1, -1})
-  if length > 1.1 * limit then write_last(request, {'LTRIM', key, 0, limit - 1}, {'LTRIM', key, 0, -1}) end
+  if length > 1.1 * limit then write_last(request, {'LTRIM', key, '0', digits(limit - 1)}, {'LTRIM', key, '0', '-1'}) end
   -- A relay restores no history. The new one must expire with its account, like the one that `init` has created.
   local left = request.guard and length == 1 and call('PTTL', account.balance_key) or -1
   if left > 0 then write_last(request, {'PEXPIREAT', key, digits(request.now + left)}, {'PTTL', key}) end

@@ -45,7 +45,7 @@ end
 -- Trims only if the history is a tenth too long, which saves most calls of LTRIM.
 local function trim_history(history_key, length, max_entries)
   if length <= 1.1 * max_entries then return true end
-  return not redis.pcall('LTRIM', history_key, 0, max_entries - 1).err
+  return not redis.pcall('LTRIM', history_key, '0', string.format('%.0f', max_entries - 1)).err
 end
 
 -- If the request is repeated with the same idempotency key, the ledger returns this result, and changes nothing.

@@ -8,7 +8,7 @@ end
 -- write: if it could not be deleted again, it would tell a repeated request that the money has moved.
 -- Returns nil, or the script's error reply if the balance stays changed.
 local function undo_write(command, key, value)
-  if command == 'LPUSH' and is_refused(redis.pcall('LTRIM', key, 1, -1)) then redis.pcall('LPOP', key) end
+  if command == 'LPUSH' and is_refused(redis.pcall('LTRIM', key, '1', '-1')) then redis.pcall('LPOP', key) end
   if command ~= 'INCRBY' and command ~= 'DECRBY' then return nil end
   local reply = redis.pcall(command, key, string.format('%.0f', -value))
   if is_refused(reply) then return {err = "PARTLYAPPLIED '" .. key .. "' (" .. reply.err .. ')'} end

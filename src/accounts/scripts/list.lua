@@ -44,7 +44,7 @@ end
 local function load_items(request)
   local account = request.accounts[1]
   if request.action == 'history' then
-    request.items = call('LRANGE', account.history_key, 0, request.history_limit - 1)
+    request.items = call('LRANGE', account.history_key, '0', digits(request.history_limit - 1))
   else
     request.items = load_page(request, account.reservations_key)
   end

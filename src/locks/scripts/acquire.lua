@@ -53,7 +53,7 @@ end
 local function reads_already(lock)
   local owner = owner_of(args.token)
   if args.kind ~= READER or not owner or not is_free(lock, READER) then return false end
-  for _, holder in ipairs(redis.call('ZRANGE', lock.name, 0, -1)) do
+  for _, holder in ipairs(redis.call('ZRANGE', lock.name, '0', '-1')) do
     if owner_of(holder) == owner then return true end
   end
   return false

@@ -9,23 +9,24 @@
 local name_key, queue_key, waiters_key, fence_key = KEYS[1], KEYS[2], KEYS[3], KEYS[5]  -- of the first lock
 local args = {
   token = ARGV[1],
-  lease = tonumber(ARGV[2]),  -- ms
+  lease = ARGV[2],         -- ms, as text
   kind = ARGV[3],
-  channel = ARGV[4],          -- where the caller's process listens
-  final_token = ARGV[5],      -- for a mutex: the text to store from now on instead of the token, or ''
-  waits_prefix = ARGV[6],     -- see shared/owner.lua
+  channel = ARGV[4],       -- where the caller's process listens
+  final_token = ARGV[5],   -- for a mutex: the text to store from now on instead of the token, or ''
+  waits_prefix = ARGV[6],  -- see shared/owner.lua
 }
+local wanted_lease = tonumber(args.lease)
 -- include shared/owner
 
 -- Fast path for one mutex, without the definitions below. It does the same as `set_lease` and `dequeue`.
 local is_one_mutex = args.kind == MUTEX and #KEYS == KEYS_PER_LOCK
 if is_one_mutex and args.final_token == '' and redis.pcall('GET', name_key) == args.token then
-  if args.lease == NO_LEASE then
+  if wanted_lease == NO_LEASE then
     redis.call('PERSIST', name_key)
     redis.call('PERSIST', fence_key)
   else
     redis.call('PEXPIRE', name_key, args.lease)
-    redis.call('PEXPIRE', fence_key, args.lease + FENCE_AFTER_LEASE)
+    redis.call('PEXPIRE', fence_key, string.format('%.0f', wanted_lease + FENCE_AFTER_LEASE))
   end
   if redis.call('ZREM', queue_key, args.token) == 1 then
     local kind, detects = string.match(redis.call('HGET', waiters_key, args.token) or '', '^(%a) %d+ %d+ %d (%d) ')
@@ -61,8 +62,8 @@ local function claim(locks)
     return 'lost'
   end
   for _, lock in ipairs(locks) do
-    set_lease(lock, args.kind, args.token, args.lease)
-    if args.final_token ~= '' then store_mutex(lock, args.final_token, args.lease) end
+    set_lease(lock, args.kind, args.token, wanted_lease)
+    if args.final_token ~= '' then store_mutex(lock, args.final_token, wanted_lease) end
     dequeue(lock, args.token)
   end
   return 'held ' .. fences

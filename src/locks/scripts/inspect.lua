@@ -32,7 +32,7 @@ local function add_holders(reply, lock)
     add(reply, 'holder', token, kind_and_fence .. ' ' .. integer(score == 'inf' and -1 or lease_end - NOW))
   end
   local count = args.max_holders == 0 and 1 or args.max_holders  -- counting needs the first holder
-  local held = redis.pcall('ZRANGEBYSCORE', lock.name, '(' .. integer(NOW), 'inf', 'WITHSCORES', 'LIMIT', 0, count)
+  local held = redis.pcall('ZRANGEBYSCORE', lock.name, '(' .. integer(NOW), 'inf', 'WITHSCORES', 'LIMIT', '0', integer(count))
   if held.err or #held == 0 then return 0 end
   for i = 1, args.max_holders == 0 and 0 or #held, 2 do add_holder(held[i], held[i + 1]) end
   for _, token in ipairs(args.tokens) do
@@ -54,7 +54,8 @@ end
 
 -- Adds the first waiters. Returns the number of all waiters.
 local function add_waiters(reply, lock)
-  local queued = args.max_waiters > 0 and redis.pcall('ZRANGE', lock.queue, 0, args.max_waiters - 1, 'WITHSCORES') or {}
+  local last = integer(args.max_waiters - 1)
+  local queued = args.max_waiters > 0 and redis.pcall('ZRANGE', lock.queue, '0', last, 'WITHSCORES') or {}
   for i = 1, queued.err and 0 or #queued, 2 do
     local token, ticket = queued[i], queued[i + 1]
     local request = redis.pcall('HGET', lock.waiters, token)

@@ -19,7 +19,7 @@ local MAX_TOKENS = 200
 local function candidates(lock)
   if redis.call('TYPE', lock.name).ok == 'string' then return {redis.call('GET', lock.name)} end
   local too_many = redis.call('ZCARD', lock.name) > MAX_TOKENS
-  return redis.call('ZRANGE', too_many and lock.queue or lock.name, 0, MAX_TOKENS - 1)
+  return redis.call('ZRANGE', too_many and lock.queue or lock.name, '0', integer(MAX_TOKENS - 1))
 end
 
 local function refresh(lock)
@@ -36,7 +36,7 @@ local function refresh(lock)
   return reply
 end
 
-if args.process ~= '' then redis.pcall('PEXPIRE', waits_key(args.process), WAITS_LIFETIME) end
+if args.process ~= '' then redis.pcall('PEXPIRE', waits_key(args.process), integer(WAITS_LIFETIME)) end
 local replies = {}
 for i, lock in ipairs(declared_locks()) do
   -- A lock with corrupt keys must not affect the others. Its waiters get the error when they repeat their requests.

@@ -22,10 +22,10 @@ if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
   -- Another caller may have acquired the mutex since, with the same token but a new fencing token: keep its lock.
   if args.fence ~= '' and (redis.call('GET', fence_key) or args.fence) ~= args.fence then return 0 end
   local is_held = redis.pcall('GET', name_key) == args.token  -- an error if it is held as another kind of lock
-  local waiter = redis.call('ZRANGE', queue_key, 0, 0)[1]
+  local waiter = redis.call('ZRANGE', queue_key, '0', '0')[1]
   if not waiter then
     if not is_held then return 0 end
-    redis.call('PEXPIRE', fence_key, FENCE_AFTER_LEASE)
+    redis.call('PEXPIRE', fence_key, string.format('%d', FENCE_AFTER_LEASE))
     return redis.call('DEL', name_key)
   end
   if is_held and not redis.call('ZSCORE', queue_key, args.token) then
@@ -36,9 +36,10 @@ if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
     local now_us = time[1] * 1000000 + time[2]
     if refreshed_at and math.floor(now_us / 1000) - refreshed_at <= ALIVE_WITHIN then
       local last = tonumber(redis.call('GET', fence_key) or 0) or 0
+      local fence = string.format('%.0f', math.max(last + 1, now_us))
       redis.call('DEL', name_key)
-      redis.call('SET', fence_key, string.format('%.0f', math.max(last + 1, now_us)), 'PX', HANDED_LEASE + FENCE_AFTER_LEASE)
-      redis.call('SET', name_key, waiter, 'PX', HANDED_LEASE)
+      redis.call('SET', fence_key, fence, 'PX', string.format('%d', HANDED_LEASE + FENCE_AFTER_LEASE))
+      redis.call('SET', name_key, waiter, 'PX', string.format('%d', HANDED_LEASE))
       redis.call('HSET', waiters_key, waiter, table.concat({MUTEX, limit, id, '1', detects, channel, ''}, ' '))
       redis.pcall('PUBLISH', channel, id .. ' handed')
       return 1
@@ -53,7 +54,7 @@ local function release_one(lock)
   if not holds(lock, args.kind, args.token) then return false end
   remove_holder(lock, args.kind, args.token)
   local keep_fence = args.keep_fence == '0' and FENCE_AFTER_LEASE or math.min(args.keep_fence, FENCE_LIFETIME)
-  if not held_kind(lock) then redis.call('PEXPIRE', lock.fence, keep_fence) end
+  if not held_kind(lock) then redis.call('PEXPIRE', lock.fence, integer(keep_fence)) end
   return true
 end
 

@@ -3,5 +3,5 @@ local TIME = redis.call('TIME')
 local NOW_US = TIME[1] * 1000000 + TIME[2]
 local NOW = math.floor(NOW_US / 1000)  -- ms
 
--- Lua would write a large number with an exponent.
+-- Lua, and some versions of Redis, would write a large number with an exponent.
 local function integer(number) return string.format('%.0f', number) end

@@ -27,7 +27,7 @@ local function remember_wait(locks, token, ticket)
   waits[#waits + 1] = #wait .. ':' .. wait
   if #waits > MAX_WAITS then table.remove(waits, 1) end
   if type(redis.pcall('HSET', key, task, table.concat(waits))) ~= 'table' then
-    redis.pcall('PEXPIRE', key, WAITS_LIFETIME)
+    redis.pcall('PEXPIRE', key, integer(WAITS_LIFETIME))
   end
 end
 
@@ -65,7 +65,7 @@ local function holders_of(lock, most)
   local kind = redis.pcall('TYPE', lock.name).ok
   if kind == 'string' then return {redis.call('GET', lock.name)}, 1 end
   if kind ~= 'zset' then return {}, 0 end
-  local holders = redis.call('ZRANGEBYSCORE', lock.name, '(' .. integer(NOW), 'inf', 'LIMIT', 0, most)
+  local holders = redis.call('ZRANGEBYSCORE', lock.name, '(' .. integer(NOW), 'inf', 'LIMIT', '0', integer(most))
   if #holders < most then return holders, #holders end
   local expired = redis.call('ZRANK', lock.name, holders[1])
   return holders, redis.call('ZCARD', lock.name) - expired
@@ -87,7 +87,7 @@ end
 local function writer_before(lock, position)
   if held_kind(lock) == WRITER then return true end
   if position == 0 then return false end
-  for _, token in ipairs(redis.call('ZRANGE', lock.queue, 0, math.min(position, MAX_WRITER_SEARCH) - 1)) do
+  for _, token in ipairs(redis.call('ZRANGE', lock.queue, '0', integer(math.min(position, MAX_WRITER_SEARCH) - 1))) do
     local request = request_of(lock, token)
     if request and request.kind == WRITER then return true end
   end

@@ -24,7 +24,7 @@ end
 local function is_next(lock, token)
   local earlier = math.min(redis.call('ZRANK', lock.queue, token) or 0, MAX_EARLIER_WAITERS)
   if earlier == 0 then return true end
-  for _, other in ipairs(redis.call('ZRANGE', lock.queue, 0, earlier - 1)) do
+  for _, other in ipairs(redis.call('ZRANGE', lock.queue, '0', integer(earlier - 1))) do
     local request = request_of(lock, other)
     local is_alive = request and not request.handed and silence_of(lock, request.channel) <= ALIVE_WITHIN
     if is_alive and not holds(lock, request.kind, other) and (request.names == '' or reserves(lock, other)) then
@@ -98,7 +98,7 @@ end
 -- slow when its turn came. That waiter gets its turn when those before it have left the queue.
 local function skip_unclaimed(lock, offset)
   local function holds_at(position)
-    local token = redis.call('ZRANGE', lock.queue, position, position)[1]
+    local token = redis.call('ZRANGE', lock.queue, integer(position), integer(position))[1]
     return token and find_lease_end(lock, token)
   end
   local step = 1
@@ -112,7 +112,7 @@ end
 
 -- Whether no waiting process can get the lock now, but it is too early to remove all waiters.
 local function are_all_silent(lock)
-  local silence = NOW - tonumber(redis.call('ZRANGE', lock.alive, -1, -1, 'WITHSCORES')[2] or 0)
+  local silence = NOW - tonumber(redis.call('ZRANGE', lock.alive, '-1', '-1', 'WITHSCORES')[2] or 0)
   return silence > ALIVE_WITHIN and silence <= FORGOTTEN_AFTER
 end
 
@@ -128,7 +128,7 @@ local function hand_over(lock, caller)
       if are_all_silent(lock) then return caller_fences, false end
       offset = skip_unclaimed(lock, offset)
     end
-    local tokens = redis.call('ZRANGE', lock.queue, offset, offset + WAITERS_PER_PAGE - 1)
+    local tokens = redis.call('ZRANGE', lock.queue, integer(offset), integer(offset + WAITERS_PER_PAGE - 1))
     if #tokens == 0 then return caller_fences, false end
     for _, token in ipairs(tokens) do
       local action, request = check_waiter(lock, token)

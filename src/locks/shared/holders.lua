@@ -3,9 +3,9 @@
 -- include shared/leases
 
 local function remove_expired_holders(lock)
-  local expired = redis.call('ZRANGEBYSCORE', lock.name, '-inf', NOW)
+  local expired = redis.call('ZRANGEBYSCORE', lock.name, '-inf', integer(NOW))
   for _, token in ipairs(expired) do redis.call('HDEL', lock.holders, token) end
-  if #expired > 0 then redis.call('ZREMRANGEBYSCORE', lock.name, '-inf', NOW) end
+  if #expired > 0 then redis.call('ZREMRANGEBYSCORE', lock.name, '-inf', integer(NOW)) end
 end
 
 -- The kind of a lock that is held, or nil. If the key belongs to other data: its type, such as 'list'.
@@ -16,7 +16,7 @@ local function held_kind(lock)
   -- A sorted set without `holders` is no lock: nothing may be removed from it.
   if stored_as ~= 'zset' or redis.call('EXISTS', lock.holders) == 0 then return stored_as end
   remove_expired_holders(lock)
-  local first = redis.call('ZRANGE', lock.name, 0, 0)[1]
+  local first = redis.call('ZRANGE', lock.name, '0', '0')[1]
   return first and string.sub(redis.call('HGET', lock.holders, first) or PERMIT, 1, 1)
 end
 
@@ -50,8 +50,8 @@ local function add_holder(lock, kind, token, lease, fence)
   redis.call('ZADD', lock.name, lease_score(lease), token)
   redis.call('HSET', lock.holders, token, kind .. ' ' .. fence)
   if is_first and lease ~= NO_LEASE then
-    redis.call('PEXPIRE', lock.name, lease)
-    redis.call('PEXPIRE', lock.holders, lease)
+    redis.call('PEXPIRE', lock.name, integer(lease))
+    redis.call('PEXPIRE', lock.holders, integer(lease))
   else
     keep_keys_for(lock, lease)
   end
@@ -92,15 +92,15 @@ end
 local function remove_holder(lock, kind, token)
   if kind == MUTEX then
     redis.call('DEL', lock.name)
-    redis.call('PEXPIRE', lock.fence, FENCE_AFTER_LEASE)
+    redis.call('PEXPIRE', lock.fence, integer(FENCE_AFTER_LEASE))
     return
   end
   redis.call('ZREM', lock.name, token)
   redis.call('HDEL', lock.holders, token)
-  local last_end = redis.call('ZRANGE', lock.name, -1, -1, 'WITHSCORES')[2]
+  local last_end = redis.call('ZRANGE', lock.name, '-1', '-1', 'WITHSCORES')[2]
   if last_end and last_end ~= 'inf' and redis.call('PTTL', lock.name) == -1 then
     -- No holder without a lease is left, so the keys may expire again.
     for _, key in ipairs({lock.name, lock.holders}) do redis.call('PEXPIRE', key, integer(last_end - NOW)) end
   end
-  if redis.call('PTTL', lock.fence) == -1 then redis.call('PEXPIRE', lock.fence, FENCE_LIFETIME) end
+  if redis.call('PTTL', lock.fence) == -1 then redis.call('PEXPIRE', lock.fence, integer(FENCE_LIFETIME)) end
 end

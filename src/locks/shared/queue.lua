@@ -32,13 +32,13 @@ local function requested_locks(lock, request)
 end
 
 local function extend_queue(lock)
-  for _, key in ipairs({lock.alive, lock.queue, lock.waiters}) do redis.call('PEXPIRE', key, QUEUE_LIFETIME) end
+  for _, key in ipairs({lock.alive, lock.queue, lock.waiters}) do redis.call('PEXPIRE', key, integer(QUEUE_LIFETIME)) end
 end
 
 -- Begins with a write that Redis allows even if it is out of memory, so that waiters keep their positions.
 local function record_refresh(lock, channel)
   redis.call('ZREMRANGEBYSCORE', lock.alive, '-inf', integer(NOW - FORGOTTEN_AFTER - 1))
-  redis.call('ZADD', lock.alive, NOW, channel)
+  redis.call('ZADD', lock.alive, integer(NOW), channel)
   extend_queue(lock)
 end
 
@@ -51,7 +51,7 @@ end
 local function next_ticket(locks)
   local ticket = NOW_US
   for _, lock in ipairs(locks) do
-    local last = redis.call('ZRANGE', lock.queue, -1, -1, 'WITHSCORES')[2]
+    local last = redis.call('ZRANGE', lock.queue, '-1', '-1', 'WITHSCORES')[2]
     if last then ticket = math.max(ticket, tonumber(last) + 1) end
   end
   return ticket

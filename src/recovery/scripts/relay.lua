@@ -14,6 +14,8 @@ local MAX_BYTES = 2000000  -- of the entries in one reply
 local MAX_WRITES = 5000    -- in one entry of the first copy
 local STATUS_TTL = 5000    -- ms
 
+local function integer(number) return string.format('%.0f', number) end
+
 local function now()
   local seconds, microseconds = unpack(redis.call('TIME'))
   return seconds * 1000 + math.floor(microseconds / 1000)
@@ -42,7 +44,7 @@ end
 local function read_entries(start, count)
   local entries, bytes = {}, 0
   while #entries < count do
-    local found = redis.call('XRANGE', stream, start, '+', 'COUNT', math.min(100, count - #entries))
+    local found = redis.call('XRANGE', stream, start, '+', 'COUNT', integer(math.min(100, count - #entries)))
     if #found == 0 then break end
     for _, entry in ipairs(found) do
       local id, fields = unpack(entry)
@@ -79,7 +81,7 @@ local function describe_key(writes, key, cursor)
   if kind ~= 'zset' then return nil end
   local expires = expiry_of(key)
   if cursor == '' then table.insert(writes, {'delete', key, expires}) end
-  local next_cursor, found = unpack(redis.call('ZSCAN', key, cursor == '' and '0' or cursor, 'COUNT', 1000))
+  local next_cursor, found = unpack(redis.call('ZSCAN', key, cursor == '' and '0' or cursor, 'COUNT', '1000'))
   for i = 1, #found, 2 do table.insert(writes, {'add', key, expires, found[i], found[i + 1]}) end
   return next_cursor ~= '0' and next_cursor or nil
 end
@@ -150,7 +152,7 @@ end
 -- `id`: the first id of the epoch; `copied`, `layout` and `guard`.
 function operations.open()
   redis.call('DEL', stream)
-  redis.call('XADD', stream, 'MAXLEN', 0, request.id, 'begin', '')
+  redis.call('XADD', stream, 'MAXLEN', '0', request.id, 'begin', '')
   redis.call('HSET', hash, 'copied', request.copied, 'layout', request.layout, 'guard', request.guard)
   redis.call('HDEL', hash, 'cursor', 'restoring')
   return true
@@ -160,7 +162,7 @@ end
 
 -- `cursor` and `pattern` of SCAN. In a script, it runs on the server that has the stream.
 function operations.scan()
-  local cursor, found = unpack(redis.call('SCAN', request.cursor, 'MATCH', request.pattern, 'COUNT', 1000))
+  local cursor, found = unpack(redis.call('SCAN', request.cursor, 'MATCH', request.pattern, 'COUNT', '1000'))
   return {cursor = cursor, keys = found}
 end
 
@@ -173,7 +175,7 @@ function operations.describe()
     if #writes < MAX_WRITES then cursors[key] = describe_key(writes, key, cursors[key]) end
   end
   if not request.append or #writes == 0 then return {writes = writes, cursors = cursors} end
-  redis.call('XADD', stream, '*', 'at', string.format('%.0f', now()), 'writes', cjson.encode(writes))
+  redis.call('XADD', stream, '*', 'at', integer(now()), 'writes', cjson.encode(writes))
   return {writes = {}, cursors = cursors}
 end
 
@@ -210,7 +212,7 @@ function operations.report()
   redis.call('HSET', status, request.relay, cjson.encode(request.report))
   local _, ended = read_reports()  -- after HSET, so that HDEL never deletes the key
   for _, relay in ipairs(ended) do redis.call('HDEL', status, relay) end
-  return redis.call('PEXPIRE', status, STATUS_TTL)
+  return redis.call('PEXPIRE', status, integer(STATUS_TTL))
 end
 
 -- Returns false if recovery is off and no relay runs.

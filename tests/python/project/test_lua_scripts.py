@@ -4,13 +4,11 @@ import os
 import re
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
 import redis
+from shared.servers.checked_scripts import SCRIPTS, SOURCES
 
-SOURCES = Path(__file__).parents[3] / "src"
-SCRIPTS = sorted([*SOURCES.glob("*/scripts/*.lua"), *SOURCES.glob("*/strategies/*.lua")])
 SHARED = sorted(set(SOURCES.rglob("*.lua")) - set(SCRIPTS))
 OF_LOCKS = [
     each for each in SCRIPTS + SHARED if each.relative_to(SOURCES).parts[0] in ("locks", "coordination")
@@ -151,6 +149,32 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         "accounts/ledger/load.lua",
         "accounts/scripts/unlock.lua",
     }
+
+
+def arguments_of_commands(path):
+    """Yield the arguments of each command, without texts, comments, and what is in inner brackets."""
+    code = re.sub(r"'[^'\n]*'|\"[^\"\n]*\"|--.*", "", path.read_text(encoding="utf-8"))
+    for call in re.finditer(r"(redis\.p?call|(?<![\w.])call)\(", code):
+        depth, arguments = 1, ""
+        for character in code[call.end() :]:
+            depth += (character in "([") - (character in ")]")
+            if depth == 0:
+                break
+            if depth == 1:
+                arguments += character
+        yield arguments
+
+
+def test_no_command_gets_an_argument_that_is_visibly_a_number():
+    """This covers every line. test_formatted_numbers.py runs the scripts, and also finds variables."""
+    number = re.compile(r"\b\d|[-+*/#]|\bmath\.|\btonumber\b|\b(?!KEYS|ARGV)[A-Z_]{2,}\b")
+    found = [
+        (name_of(path), arguments)
+        for path in SCRIPTS + SHARED
+        for arguments in arguments_of_commands(path)
+        if number.search(arguments)
+    ]
+    assert found == []
 
 
 REFUSE_ALL_AFTER_THE_BALANCE = """

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from unittest import mock
 
-from redislock import _core
+from shared.servers.checked_scripts import read_embedded, refusing_numbers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -67,11 +67,8 @@ TIMES = (
 
 @functools.cache
 def read_script(name: str) -> str:
-    """Return a script as the installed module contains it. It is found by its first line."""
-    first_line = (SOURCES / f"{name}.lua").read_bytes().partition(b"\n")[0]
-    module = Path(_core.__file__).read_bytes()
-    start = module.index(first_line)
-    return module[start : module.index(b"\0", start)].decode()
+    """Return a script as the installed module contains it."""
+    return read_embedded(SOURCES / f"{name}.lua")
 
 
 def slow_down(script: str) -> str:
@@ -124,7 +121,9 @@ class LockScripts:
         missing = [each for each in TIMES if each not in read_script("acquire")]
         assert not missing, f"slow_down replaces text that the scripts do not contain: {missing}"
         self._inspect = client.register_script(INSPECT)
-        self._scripts = {name: client.register_script(slow_down(read_script(name))) for name in names}
+        self._scripts = {
+            name: client.register_script(refusing_numbers(slow_down(read_script(name)))) for name in names
+        }
 
     def run(self, script: str, names: Sequence[bytes], *arguments: Any) -> Any:
         """Run a script with all keys of some locks."""

@@ -246,6 +246,10 @@ class Proxy:
 
     # --- the thread
 
+    def rewrite(self, request: bytes) -> bytes:
+        """Return what to forward for these bytes of requests. A subclass may change them."""
+        return request
+
     def _set_cut(self, cut: Cut) -> None:
         def change() -> None:
             self._cuts.clear()
@@ -336,6 +340,7 @@ class Proxy:
         self.received[direction] += len(data)
         if direction == "request":
             self.last_requests += data
+            data = self.rewrite(data)
         if direction in pair.dropped or pair.severed:
             return
         cut = self._cuts[0] if self._cuts else None
