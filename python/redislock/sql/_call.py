@@ -137,7 +137,13 @@ class Call(Generic[T]):
     def attempt(self, connection: sa.Connection) -> T:
         """Do the work in a transaction of its own."""
         self.database.was_reached = self._is_connected = True
-        return self._run(OwnTransaction(connection, self._limits(), self.isolation))
+        try:
+            return self._run(OwnTransaction(connection, self._limits(), self.isolation))
+        except sa.exc.DBAPIError as error:
+            # After a switchover, only a new connection reaches the primary.
+            if _errors.is_read_only(error) and not connection.invalidated:
+                self.database.discard(connection)
+            raise
 
     def give_up(self) -> Exception:
         """Prevent a commit from now on, and return the error for a call whose time is over."""
@@ -161,6 +167,8 @@ class Call(Generic[T]):
             raise _unknown(_errors.reason_of(error)) from None
         if state in CONFLICTS:
             return self._after_conflict()
+        if _errors.is_read_only(error):
+            return self._reconnect(_errors.to_server_error(error))
         if error.connection_invalidated and state != IDLE_TIMEOUT:
             reason = _errors.reason_of(error)
             return self._reconnect(ConnectionError(f"the connection was lost: {reason}; nothing was applied"))

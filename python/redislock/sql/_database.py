@@ -84,6 +84,13 @@ class Database:
                 "create it with client.migrate()"
             )
 
+    def discard(self, connection: sa.Connection) -> None:
+        """Close this connection. If the engine is our own, replace all others before their next use, too."""
+        if self.is_own:
+            # As SQLAlchemy does after a lost connection. `dispose` would not close those that are in use now.
+            self.engine.pool._invalidate(connection.connection, _checkin=False)  # noqa: SLF001
+        connection.invalidate()
+
     def _close_after_last_call(self, _connection: object, pooled: ConnectionPoolEntry) -> None:
         """Close a connection that was in use when the client was closed."""
         if self.is_closed:

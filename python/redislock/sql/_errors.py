@@ -24,6 +24,7 @@ LOCK_TIMEOUT: Final = "55P03"
 STATEMENT_TIMEOUT: Final = "57014"
 IDLE_TIMEOUT: Final = "25P03"
 CONFLICTS: Final = ("40001", "40P01")  # serialization failure, deadlock
+_READ_ONLY: Final = "25006"
 _UNDEFINED_TABLE: Final = "42P01"
 _INSUFFICIENT_PRIVILEGE: Final = "42501"
 
@@ -62,6 +63,12 @@ def state_of(error: DBAPIError) -> str:
 def is_temporary(error: DBAPIError) -> bool:
     """Return whether a database that has refused a connection will probably accept one soon."""
     return _TEMPORARY.search(reason_of(error)) is not None
+
+
+def is_read_only(error: DBAPIError) -> bool:
+    """Return whether the server has refused a statement because it is not the primary."""
+    # The SQLSTATE of the second refusal only says "feature not supported".
+    return state_of(error) == _READ_ONLY or "serializable mode in a hot standby" in reason_of(error)
 
 
 def to_connection_error(error: DBAPIError, url: str) -> Error:

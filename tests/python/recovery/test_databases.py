@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 import time
 
@@ -15,6 +14,7 @@ from shared.processes.programs import finish as finish_program
 from shared.processes.programs import redislock_command, start, start_python
 from shared.recovery.relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
 from shared.servers.sql_query import query
+from shared.servers.standby import start_primary_and_standby, wait_for_standby
 from shared.timing.waiting import wait_until
 
 import redislock
@@ -155,21 +155,8 @@ def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
 @pytest.fixture
 def primary_and_standby():
     """Two PostgreSQL servers with streaming replication, and a URL of the one that accepts writes."""
-    with TemporaryPostgres(config={"synchronous_commit": "on"}) as primary, TemporaryPostgres() as standby:
-        standby.kill()
-        for each in standby.data.iterdir():
-            (shutil.rmtree if each.is_dir() else os.unlink)(each)
-        options = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
-        assert standby._run("pg_basebackup", "-d", primary.url, "-D", str(standby.data), *options) == 0
-        (standby.data / ".s.PGSQL.5432.lock").unlink()  # that of the primary's socket
-        standby.start()
-        both = primary.url.replace("&port=5432", f",{standby.data}&port=5432,5432")
-        yield primary, standby, both
-
-
-def wait_for_standby(primary, standby):
-    [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
-    wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
+    with start_primary_and_standby() as servers:
+        yield servers
 
 
 @pytest.mark.ci
