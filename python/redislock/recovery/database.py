@@ -204,13 +204,17 @@ def _to_json(table: sa.Table, rows: Sequence[Sequence[Any]]) -> str:
 
 
 def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> str:
-    """Copy rows to an empty temporary table, and return its name. COPY itself cannot update rows."""
-    name = f"{table.name}_batch"
+    """Copy rows to an empty temporary table, and return its name. COPY itself cannot update rows.
+
+    It has only the relay's columns, because a column that the user has added may refuse NULL.
+    """
+    name, columns = f"{table.name}_batch", ", ".join(table.c.keys())
     connection.exec_driver_sql(
-        f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} (LIKE {table.name}); TRUNCATE pg_temp.{name}"
+        f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} AS SELECT {columns} FROM {table.name} WITH NO DATA; "  # noqa: S608 - our names
+        f"TRUNCATE pg_temp.{name}"
     )
     driver: Any = connection.connection.driver_connection
-    statement = f"COPY pg_temp.{name} ({', '.join(table.c.keys())}) FROM STDIN (FORMAT binary)"
+    statement = f"COPY pg_temp.{name} FROM STDIN (FORMAT binary)"
     for first in range(0, len(rows), _ROWS_PER_COPY):
         with driver.cursor() as cursor, cursor.copy(statement) as copy:
             copy.set_types([_COPY_TYPES[column.type.python_type] for column in table.c])

@@ -203,6 +203,22 @@ def test_relay_follows_a_planned_switchover(primary_and_standby, make_relay, own
     assert query(standby.url, "SELECT balance FROM redislock_account_changes") == [(100,)]
 
 
+@on_postgres
+@pytest.mark.parametrize("rows", [1, _ROWS_FOR_COPY])
+def test_table_of_changes_may_have_further_columns_that_fill_themselves(bank, relay, database, rows):
+    execute(
+        database,
+        "ALTER TABLE redislock_account_changes ADD exported boolean NOT NULL DEFAULT false, "
+        "ADD number bigint GENERATED ALWAYS AS IDENTITY, "
+        "ADD size bigint NOT NULL GENERATED ALWAYS AS (abs(amount)) STORED",
+    )
+    for number in range(rows):
+        bank.init(f"user-{number}", 7)
+    finish(relay)
+    added = "SELECT exported, number, size FROM redislock_account_changes ORDER BY number"
+    assert query(database, added) == [(False, number + 1, 7) for number in range(rows)]
+
+
 @on_both_databases
 def test_no_step_reads_a_whole_table(bank, relay, raw, own_server, database):
     """So a million stored results make neither copying nor a small restore slower."""
