@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 import time
 
@@ -15,6 +14,7 @@ from shared.processes.programs import finish as finish_program
 from shared.processes.programs import redislock_command, start, start_python
 from shared.recovery.relay_steps import STREAM, crash, execute, finish, on_both_databases, on_postgres
 from shared.servers.sql_query import query
+from shared.servers.standby import start_primary_and_standby, wait_for_standby
 from shared.timing.waiting import wait_until
 
 import redislock
@@ -155,21 +155,8 @@ def test_relay_waits_for_postgres_at_the_start_and_later(own_server, raw):
 @pytest.fixture
 def primary_and_standby():
     """Two PostgreSQL servers with streaming replication, and a URL of the one that accepts writes."""
-    with TemporaryPostgres(config={"synchronous_commit": "on"}) as primary, TemporaryPostgres() as standby:
-        standby.kill()
-        for each in standby.data.iterdir():
-            (shutil.rmtree if each.is_dir() else os.unlink)(each)
-        options = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
-        assert standby._run("pg_basebackup", "-d", primary.url, "-D", str(standby.data), *options) == 0
-        (standby.data / ".s.PGSQL.5432.lock").unlink()  # that of the primary's socket
-        standby.start()
-        both = primary.url.replace("&port=5432", f",{standby.data}&port=5432,5432")
-        yield primary, standby, both
-
-
-def wait_for_standby(primary, standby):
-    [[position]] = query(primary.url, "SELECT pg_current_wal_flush_lsn()")
-    wait_until(lambda: query(standby.url, f"SELECT pg_last_wal_replay_lsn() >= '{position}'")[0][0])
+    with start_primary_and_standby() as servers:
+        yield servers
 
 
 @pytest.mark.ci
@@ -214,6 +201,22 @@ def test_relay_follows_a_planned_switchover(primary_and_standby, make_relay, own
         bank.init("ann", 100)
     assert relay.drain(10), relay.error
     assert query(standby.url, "SELECT balance FROM redislock_account_changes") == [(100,)]
+
+
+@on_postgres
+@pytest.mark.parametrize("rows", [1, _ROWS_FOR_COPY])
+def test_table_of_changes_may_have_further_columns_that_fill_themselves(bank, relay, database, rows):
+    execute(
+        database,
+        "ALTER TABLE redislock_account_changes ADD exported boolean NOT NULL DEFAULT false, "
+        "ADD number bigint GENERATED ALWAYS AS IDENTITY, "
+        "ADD size bigint NOT NULL GENERATED ALWAYS AS (abs(amount)) STORED",
+    )
+    for number in range(rows):
+        bank.init(f"user-{number}", 7)
+    finish(relay)
+    added = "SELECT exported, number, size FROM redislock_account_changes ORDER BY number"
+    assert query(database, added) == [(False, number + 1, 7) for number in range(rows)]
 
 
 @on_both_databases
