@@ -75,6 +75,7 @@ from redislock._coordination.generated_rate_limit import RateLimit
 from redislock._coordination.once_base import OnceResult, OnceTurn
 from redislock._coordination.rate_limit_base import RateLimitResult
 from redislock._core import Health, HistoryEntry, build_info
+from redislock._core import find_result_classes as _find_result_classes
 from redislock._locks.generated_drop_in import Lock
 from redislock._locks.generated_held import HeldLock
 from redislock._locks.generated_mutex import MultiLock, Mutex, ReadLock, RWLock, Semaphore, WriteLock
@@ -158,6 +159,9 @@ __all__ = [
 ]
 
 __version__: str = build_info()["version"]
+
+# The native module is initialized only once, but tools such as coverage.py import the other modules again.
+_find_result_classes()
 
 # Tracebacks, reprs and pickles show the public name of a class.
 for _public in [globals()[_name] for _name in __all__]:

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 
 #include "bindings/budgets.hpp"
 #include "bindings/value_type.hpp"
@@ -45,6 +46,14 @@ private:
     py::handle descriptor_;
 };
 
+std::array<py::handle, status_count> find_status_members() {
+    const py::object type = py::module_::import("redislock._base.status").attr("Status");
+    std::array<py::handle, status_count> members;
+    for (std::size_t i = 0; i < status_count; ++i)
+        members[i] = type(std::string(to_string(static_cast<status>(i)))).release();
+    return members;
+}
+
 // The class in _base/result.py. Its constructor would make a withdrawal a fifth slower.
 struct result_class {
     py::handle type = py::object(py::module_::import("redislock._base.result").attr("Result")).release();
@@ -53,11 +62,13 @@ struct result_class {
         amounts{type, "amounts"}, shortfalls{type, "shortfalls"}, paid{type, "paid"},
         refunded{type, "refunded"}, expires_in{type, "expires_in"}, created{type, "created"},
         attempts{type, "attempts"}, elapsed{type, "elapsed"}, replayed{type, "replayed"};
+    std::array<py::handle, status_count> status_members = find_status_members();
 };
 
-// Set during the import, and never destroyed.
-const result_class* result_fields = nullptr;
-std::array<py::handle, status_count> status_members;
+// Replaced by each import of the package. Never destroyed, because another thread may still use the old one.
+std::atomic<const result_class*> result_fields = nullptr;
+
+void find_result_classes() { result_fields = new result_class; }
 
 // {budget: number}; empty if one of them is not known.
 py::dict dict_of(py::handle budget, const py::object& number) {
@@ -95,8 +106,7 @@ py::object amount_of_budget(const py::dict& amounts, const py::object& budget) {
 }
 
 // A result with the fields that do not depend on the kind of request. The caller must set all others.
-py::object begin_result(const receipt& receipt) {
-    const result_class& fields = *result_fields;
+py::object begin_result(const result_class& fields, const receipt& receipt) {
     auto result = py::reinterpret_steal<py::object>(
         PyType_GenericAlloc(reinterpret_cast<PyTypeObject*>(fields.type.ptr()), 0));
     if (!result) throw py::error_already_set();
@@ -192,11 +202,13 @@ void register_health(py::module_& m) {
 
 }  // namespace
 
-py::handle status_member(status value) { return status_members[static_cast<std::size_t>(value)].inc_ref(); }
+py::handle status_member(status value) {
+    return result_fields.load()->status_members[static_cast<std::size_t>(value)].inc_ref();
+}
 
 py::object result_as_object(const receipt& receipt, py::handle budget) {
     const result_class& fields = *result_fields;
-    auto result = begin_result(receipt);
+    auto result = begin_result(fields, receipt);
     const py::object balance = py::cast(receipt.balance);
     const py::object amount = py::cast(receipt.amount);
     const bool has_refused = receipt.status == status::insufficient || receipt.status == status::missing ||
@@ -218,7 +230,7 @@ py::object result_as_object(const receipt& receipt, py::handle budget) {
 py::object budget_result_as_object(const accounts::budget_receipt& receipt, const py::object& budgets,
                                    const py::object& sources, const py::object& only) {
     const result_class& fields = *result_fields;
-    auto result = begin_result(receipt);
+    auto result = begin_result(fields, receipt);
     const py::object none = py::none();
     const py::dict balances = numbers_by_budget(budgets, receipt.balances);
     const py::dict amounts = numbers_by_budget(sources, receipt.amounts);
@@ -250,10 +262,9 @@ std::string repr_of(const char* name, const py::dict& fields) {
 }
 
 void register_results(py::module_& m) {
-    result_fields = new result_class;
-    const py::object status_type = py::module_::import("redislock._base.status").attr("Status");
-    for (std::size_t i = 0; i < status_count; ++i)
-        status_members[i] = status_type(std::string(to_string(static_cast<status>(i)))).release();
+    find_result_classes();
+    m.def("find_result_classes", &find_result_classes,
+          "Use the classes `Result` and `Status` of the modules that are imported now.");
     register_entry(m);
     register_health(m);
 }
