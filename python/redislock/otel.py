@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 import threading
 import time
 import weakref
@@ -23,6 +22,7 @@ from opentelemetry.metrics import Observation
 
 import redislock
 import redislock.asyncio
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.statistics import read_statistics
 
 if TYPE_CHECKING:
@@ -207,12 +207,14 @@ class _Figures:
 
     def add(self, waiter: object, options: Options, place: dict[str, Any]) -> None:
         """Include a client."""
+        notice_fork()
         with self._lock:
             self._remove_deleted()
             self._clients[weakref.ref(waiter, self._deleted.append)] = options, tuple(place.items())
 
     def read(self) -> Counter[_Series]:
         """Return the value of each metric for each set of attributes."""
+        notice_fork()
         with self._lock:
             self._remove_deleted()
             totals = self._of_deleted.copy()
@@ -249,7 +251,7 @@ def _after_fork_in_child() -> None:
         each.figures.reset_after_fork()
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)
 
 
 def _to_text(subject: Any) -> str:

@@ -32,14 +32,14 @@ public:
     }
 
     void pump() {
-        if (!reactor_) return;
+        if (!is_open()) return;
         reactor_->pump(0);
         continue_tasks();
     }
 
     void flush() {
         scheduled_ = false;
-        if (!reactor_) return;
+        if (!is_open()) return;
         reactor_->flush();
         continue_tasks();
     }
@@ -78,7 +78,7 @@ public:
     }
 
     void close() {
-        if (!reactor_) return;
+        if (!is_open()) return;
         cancel_all();
         const bool loop_is_closed = py::cast<bool>(loop_.attr("is_closed")());
         while (const auto finished = take_outcome()) {
@@ -115,7 +115,7 @@ private:
             !py::cast<bool>(loop_.attr("get_debug")()) && !py::hasattr(loop_, "_nest_patched");
         const auto send_requests = [this] {
             continuing_ = false;
-            if (reactor_) reactor_->flush();
+            if (is_open()) reactor_->flush();
             end_turn();
         };
         continuing_ = true;

@@ -193,6 +193,7 @@ py::class_<T> define_class(py::module_& m, const char* name, const char* doc) {
     return type;
 }
 
+void register_fork_detector(py::module_& m);
 void register_options(py::module_& m);
 void register_results(py::module_& m);
 void register_operation(py::module_& m);

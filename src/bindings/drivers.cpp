@@ -25,6 +25,7 @@ void check_not_started(const python_operation& operation) {
 }
 
 event_loop_driver::~event_loop_driver() {
+    if (fork_.has_forked()) abandon_after_fork();
     if (!reactor_) return;
     cancel_all();
     collect_finished();
@@ -37,14 +38,14 @@ event_loop_driver::~event_loop_driver() {
 
 void event_loop_driver::submit(const operation_ptr& operation, py::object waiter) {
     check_not_started(*operation);
-    if (!reactor_) raise_closed();
+    if (!is_open()) raise_closed();
     operation->waiter = waiter.release().ptr();
     reactor_->submit(operation);
 }
 
 void event_loop_driver::cancel(const operation_ptr& operation) {
     if (take_waiter(*operation)) operation->count_cancelled();
-    if (reactor_) reactor_->cancel(*operation);
+    if (is_open()) reactor_->cancel(*operation);
 }
 
 void event_loop_driver::abandon_after_fork() {
@@ -53,7 +54,9 @@ void event_loop_driver::abandon_after_fork() {
     [[maybe_unused]] auto* leaked = reactor_.release();
 }
 
-void event_loop_driver::disconnect() { engine::finish_in_background(std::move(reactor_)); }
+void event_loop_driver::disconnect() {
+    if (is_open()) engine::finish_in_background(std::move(reactor_));
+}
 
 void event_loop_driver::cancel_all() {
     reactor_->cancel_all(errc::closed);
@@ -61,7 +64,7 @@ void event_loop_driver::cancel_all() {
 }
 
 void event_loop_driver::collect_finished() {
-    if (!reactor_) return;
+    if (!is_open()) return;
     for (const auto& each : reactor_->take_finished())
         finished_.push_back(std::static_pointer_cast<python_operation>(each));
 }
@@ -88,7 +91,7 @@ std::optional<event_loop_driver::finished_operation> event_loop_driver::next_fin
 }
 
 void event_loop_driver::end_turn() {
-    if (!reactor_) return;  // closed by code of the user
+    if (!is_open()) return;  // closed by code of the user
     // Have the event loop call `pump` again if operations can continue without an event.
     if (reactor_->has_work() || !finished_.empty()) reactor_->loop().poller().wake_handle()->wake();
     if (reactor_->loop().has_log()) emit_log(reactor_->loop().take_log());

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "bindings/bindings.hpp"
+#include "bindings/fork_detector.hpp"
 #include "engine/drivers/reactor.hpp"
 
 namespace redislock::bindings {
@@ -22,8 +23,8 @@ public:
     event_loop_driver(const event_loop_driver&) = delete;
     event_loop_driver& operator=(const event_loop_driver&) = delete;
 
-    int fileno() const { return reactor_ ? reactor_->fileno() : -1; }
-    std::size_t in_flight() const { return reactor_ ? reactor_->in_flight() : 0; }
+    int fileno() const { return is_open() ? reactor_->fileno() : -1; }
+    std::size_t in_flight() const { return is_open() ? reactor_->in_flight() : 0; }
     /// Starts an operation. `next_finished` returns `waiter` together with the outcome.
     void submit(const operation_ptr& operation, py::object waiter);
     /// Nobody waits for the operation any more.
@@ -39,6 +40,8 @@ protected:
 
     /// Drops all operations, because the interpreter may be shutting down, and imports would fail.
     ~event_loop_driver();
+    /// False after `close`, and in a forked child, whose event loop may still call the driver of the parent.
+    bool is_open() const noexcept { return reactor_ && !fork_.has_forked(); }
     void cancel_all();
     /// Deletes the reactor, after its cleanup requests were sent.
     void disconnect();
@@ -54,6 +57,7 @@ private:
     void collect_finished();
 
     std::deque<operation_ptr> finished_;  // not returned yet
+    fork_detector fork_;
 };
 
 /// Defines the methods of event_loop_driver that Python uses.
@@ -61,7 +65,8 @@ template <class Driver>
 py::class_<Driver> define_loop_driver(py::module_& m, const char* name, const char* doc) {
     auto type = define_class<Driver>(m, name, doc);
     type.def("fileno", &Driver::fileno,
-             "Return the descriptor to watch: if it is readable, call `pump`. -1 if the driver is closed.")
+             "Return the descriptor to watch: if it is readable, call `pump`. -1 if the driver is closed, or "
+             "belongs to a parent process.")
         .def_property_readonly("in_flight", &Driver::in_flight, "The number of running operations.")
         .def("abandon_after_fork", &Driver::abandon_after_fork,
              "Close the descriptors in a forked child, without using the connections.");

@@ -9,17 +9,17 @@ public:
     using event_loop_driver::event_loop_driver;
 
     py::list pump() {
-        if (reactor_) reactor_->pump(0);
+        if (is_open()) reactor_->pump(0);
         return take_results();
     }
 
     py::list flush() {
-        if (reactor_) reactor_->flush();
+        if (is_open()) reactor_->flush();
         return take_results();
     }
 
     py::list close() {
-        if (reactor_) cancel_all();
+        if (is_open()) cancel_all();
         py::list results = take_results();
         disconnect();
         return results;

@@ -13,15 +13,15 @@ namespace {
 constexpr nanos signal_check_interval = 50 * millisecond;
 constexpr nanos log_interval = 1 * second;  // of calls that wait for long
 
-// NOLINTNEXTLINE(bugprone-throwing-static-initialization): only without memory
-auto& leaked_drivers = *new std::vector<std::shared_ptr<engine::thread_driver>>;  // see `abandon_after_fork`
-
 // Thread-safe.
 class thread_driver {
 public:
     explicit thread_driver(const client_options& options)
         : driver_(std::make_shared<engine::thread_driver>(make_reactor(options))) {}
-    ~thread_driver() { close(); }
+    ~thread_driver() {
+        if (fork_.has_forked()) abandon_after_fork();
+        else close();
+    }
 
     /// `interruptible`: the caller is the main thread, which must check for signals regularly.
     py::object run(const operation_ptr& operation, bool interruptible) {
@@ -72,16 +72,19 @@ public:
     void abandon_after_fork() {
         if (!driver_) return;
         driver_->abandon_after_fork();
-        leaked_drivers.push_back(std::exchange(driver_, nullptr));
+        auto owner = std::make_unique<decltype(driver_)>(std::exchange(driver_, nullptr));
+        [[maybe_unused]] const auto* leaked = owner.release();
     }
 
 private:
-    // Without a GIL, run() and close() can be called at the same time.
+    // Without a GIL, run() and close() can be called at the same time. A forked child gets no driver.
     std::shared_ptr<engine::thread_driver> shared_driver() {
+        if (fork_.has_forked()) return nullptr;
         const std::scoped_lock lock(mutex_);
         return driver_;
     }
     std::shared_ptr<engine::thread_driver> take_driver() {
+        if (fork_.has_forked()) return nullptr;
         const std::scoped_lock lock(mutex_);
         return std::exchange(driver_, nullptr);
     }
@@ -112,6 +115,7 @@ private:
 
     std::mutex mutex_;
     std::shared_ptr<engine::thread_driver> driver_;
+    fork_detector fork_;
 };
 
 }  // namespace

@@ -99,9 +99,13 @@ GEVENT = """
 """
 
 
+@pytest.mark.parametrize("fork", ["os.fork", "fork_in_c"])
 @pytest.mark.parametrize("source", [THREADS, ASYNCIO, GEVENT], ids=["threads", "asyncio", "gevent"])
-def test_child_opens_new_connections_and_parent_keeps_its_own(source, proxy, server, connect, raw, user):
+def test_child_opens_new_connections_and_parent_keeps_its_own(
+    source, fork, proxy, server, connect, raw, user
+):
     connect(server.url).init(user, 1000)
+    source = "\n    from shared.processes.forks import fork_in_c" + source.replace("os.fork", fork)
     program = programs.start_python(source, proxy.url, user)
     lines = iter(program.stdout.readline, "")
 

@@ -1,13 +1,15 @@
-"""docs/how-to/environments.md: gunicorn's workers, frozen or copied Lambda functions, Jupyter kernels."""
+"""docs/how-to/environments.md: workers of web servers, frozen or copied Lambda functions, Jupyter kernels."""
 
 import ctypes
 import json
 import os
 import re
 import signal
+import sysconfig
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import redis
@@ -108,6 +110,55 @@ def test_locks_of_requests_that_take_too_long(serve, raw, restart, released):
         wait_until(lambda: not raw.exists("invoice:acme"))
     else:
         assert 0 < raw.pttl("invoice:acme") <= 10_000
+
+
+# --- uWSGI ------------------------------------------------------------------------------------------
+
+# Each account has another balance, so a reply for another worker is noticed.
+CALL_AT_IMPORT = """
+import os
+from redislock import Client
+
+client = Client()
+with client.lock("import"):
+    client.init("rich", 1_000_000)
+
+def application(environ, start_response):
+    user = environ["QUERY_STRING"]
+    client.init(user, int(user))
+    with client.lock(user):
+        for _ in range(20):
+            assert client.withdraw("rich", 1).status == "ok"
+            refused = client.withdraw(user, 1000)
+            assert (refused.status, refused.balance) == ("insufficient", int(user))
+    start_response("200 OK", [])
+    return [str(os.getpid()).encode()]
+"""
+
+
+@pytest.mark.parametrize("threads", [(), ("--threads", "4")], ids=["without threads", "with threads"])
+def test_workers_of_uwsgi_get_their_own_replies(start_in_project, project, bank, threads):
+    if not Path(sysconfig.get_path("scripts"), "uwsgi").exists():
+        pytest.skip("uWSGI is not installed: pip install --group guides")
+    (project / "shop.py").write_text(CALL_AT_IMPORT)
+    options = "--http-socket", "127.0.0.1:0", "--wsgi-file", "shop.py", "--processes", "4"
+    start_in_project("uwsgi", *options, *threads)
+    log = project / "output.txt"
+    wait_until(lambda: "spawned uWSGI worker 4" in log.read_text())
+    url = "http://" + re.search(r"bound to TCP address (\S+)", log.read_text())[1]
+
+    workers, users = set(), []
+
+    def several_workers_have_answered():
+        batch = range(len(users), len(users) + 64)
+        users.extend(batch)
+        with httpx.Client(timeout=20, headers={"Connection": "close"}) as web, ThreadPoolExecutor(16) as pool:
+            responses = pool.map(lambda user: web.get(f"{url}/?{user % 1000}"), batch)
+            workers.update(response.raise_for_status().text for response in responses)
+        return len(workers) > 1
+
+    wait_until(several_workers_have_answered)
+    assert bank.balance("rich") == 1_000_000 - 20 * len(users)
 
 
 # --- AWS Lambda -------------------------------------------------------------------------------------

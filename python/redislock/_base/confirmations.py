@@ -9,13 +9,13 @@ from __future__ import annotations
 import atexit
 import collections
 import contextlib
-import os
 import time
 import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redislock import _core
 from redislock._base import errors
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.log import logger
 from redislock._base.process_end import at_end_of_child
 from redislock._base.state_lock import state_lock
@@ -61,6 +61,7 @@ class BackgroundConfirmations:
 
     def add(self, confirmation: Confirmation) -> None:
         """Finish a confirmation in the background. If no thread can do this any more, finish it now."""
+        notice_fork()
         start_thread = find_unpatched("start_new_thread")
         with state_lock:
             _in_use.add(self)
@@ -180,6 +181,7 @@ _is_exiting = False
 
 def _at_exit() -> None:
     global _is_exiting
+    notice_fork()
     with state_lock:
         _is_exiting, unfinished = True, list(_in_use)
     for each in unfinished:
@@ -193,4 +195,4 @@ def _after_fork_in_child() -> None:
 
 atexit.register(_at_exit)
 at_end_of_child(_at_exit)
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

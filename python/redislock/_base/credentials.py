@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 from redislock import _core
 from redislock._base.arguments import check_seconds
 from redislock._base.errors import ConfigurationError
+from redislock._base.fork import reset_in_child
 from redislock._base.log import logger
 from redislock._base.waiters import find_unpatched
 
@@ -60,7 +61,7 @@ class CredentialsThread:
             if self._is_running:
                 return
             # The thread must not refer to this object, nor to the function, which may refer to a client.
-            weakref.finalize(self, self.native.stop).atexit = False
+            weakref.finalize(self, _stop, self.native, _core.ForkDetector()).atexit = False
             find_unpatched("start_new_thread")(_run, (self.native, weakref.ref(self)))
             self._is_running = True
 
@@ -68,6 +69,11 @@ class CredentialsThread:
         """Let the next connection start a new thread in a forked child."""
         self._is_running = False
         self.native.reset_after_fork()
+
+
+def _stop(native: _core.Credentials, is_inherited: _core.ForkDetector) -> None:
+    if not is_inherited:  # the parent's thread may have held the mutex
+        native.stop()
 
 
 _threads: MutableMapping[Any, CredentialsThread] = weakref.WeakValueDictionary()
@@ -229,4 +235,4 @@ def _after_fork_in_child() -> None:
         each.abandon_after_fork()
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

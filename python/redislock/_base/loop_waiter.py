@@ -12,6 +12,7 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from redislock import _core
+from redislock._base.fork import needs_reset, notice_fork
 from redislock._base.waiters import Anchor, Closer, closed_error, find_unpatched, on_ready, require_acks
 
 if TYPE_CHECKING:
@@ -57,7 +58,6 @@ class LoopWaiter:
 
     def abandon_after_fork(self) -> None:
         # The loop and its registrations belong to the parent, and must not be changed here.
-        self._closer.refuse_all()
         self._core.abandon_after_fork()
 
 
@@ -73,6 +73,8 @@ class AsyncWaiter:
         self.credentials: Any = None  # as in `BlockingWaiter`
 
     def run(self, operation: Operation, acks: Acks | None = None) -> Awaitable[Any]:
+        if needs_reset:
+            notice_fork()
         if acks is not None:
             require_acks(operation, acks, self._options)
         loop = asyncio.get_running_loop()
@@ -108,6 +110,7 @@ class AsyncWaiter:
 
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine until it ends or the client is closed."""
+        notice_fork()
         task = start_task(coroutine)
         self._tasks.setdefault(task, True)
         task.add_done_callback(lambda _: self._tasks.pop(task, None))
@@ -119,6 +122,7 @@ class AsyncWaiter:
 
     async def cancel_tasks(self) -> None:
         """Cancel what `start_task` has started. Wait for those of this event loop, but at most a second."""
+        notice_fork()
         self._closed = True
         if not self._tasks:
             return
@@ -137,6 +141,7 @@ class AsyncWaiter:
 
     def close(self) -> None:
         """End all operations in progress. Later calls raise `ClosedError`."""
+        notice_fork()
         self._closed = True
         for waiter in self._take_all():
             waiter.close()
@@ -169,6 +174,8 @@ def _close_driver(
     loop: asyncio.AbstractEventLoop, thread: weakref.ref[Anchor], driver: _core.AsyncioDriver, closer: Closer
 ) -> None:
     """Close a driver, from any thread. `thread` is the one in which it was created."""
+    if closer.is_inherited:  # the loop belongs to the parent
+        return
     if loop.is_closed():
         if closer.claim():
             driver.close()

@@ -11,6 +11,8 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any
 
+from redislock._base.fork import reset_in_child
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -63,4 +65,4 @@ def _prepare_child() -> None:
 
 
 _prepare_child()
-os.register_at_fork(after_in_child=_prepare_child)
+reset_in_child(_prepare_child)

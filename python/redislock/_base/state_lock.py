@@ -2,16 +2,13 @@
 
 It blocks the whole thread, so never wait or call the user's code while you hold it. It is reentrant, because
 finalizers and signal handlers can run at any time. A fork waits for it, so that it is free in the child.
+A fork by C code does not, so `notice_fork` must have been called before.
 """
 
 from __future__ import annotations
 
-import _thread
-import os
 from typing import Final
 
-state_lock: Final = _thread.RLock()  # gevent replaces the class in `threading`
+from redislock._base.fork import make_fork_safe_lock
 
-os.register_at_fork(
-    before=state_lock.acquire, after_in_parent=state_lock.release, after_in_child=state_lock.release
-)
+state_lock: Final = make_fork_safe_lock()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from redislock._base.fork import notice_fork
+
 if TYPE_CHECKING:
     from redislock import _core
 
@@ -47,6 +49,7 @@ class Statistics(NamedTuple):
 
 def read_statistics(options: _core.Options) -> Statistics:
     """Return the statistics of the client with these options."""
+    notice_fork()
     found: dict[str, Any] = options.statistics()
     for name in ("lock_waits", "lock_holds"):
         found[name] = Durations(*found[name])

@@ -15,6 +15,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from redislock import _core
+from redislock._base.fork import needs_reset, notice_fork
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -108,14 +109,17 @@ class Closer(dict[str, int | None]):
     thread, this thread can try again.
     """
 
+    def __init__(self) -> None:
+        super().__init__()
+        self.is_inherited = _core.ForkDetector()
+        """True in a forked child, which must not close the driver of its parent."""
+
     def claim(self) -> bool:
         """Return whether the current thread is the first one that has called this."""
+        if self.is_inherited:
+            return False
         thread = find_unpatched("get_ident")()
         return bool(self.setdefault("thread", thread) == thread)
-
-    def refuse_all(self) -> None:
-        """Let no thread close the driver."""
-        self["thread"] = None
 
 
 class GeventWaiter:
@@ -176,6 +180,8 @@ class GeventWaiter:
         _deliver(self.hub, finished)
         if self._core.fileno() >= 0:
             self._io.ref = self._core.in_flight > 0
+        else:
+            notice_fork()  # otherwise the hub of a child would report the parent's replies again and again
 
     def close(self) -> None:
         """End all operations in progress.
@@ -186,11 +192,7 @@ class GeventWaiter:
         _close_driver(self.hub, self._io, self._core, self._closer)
 
     def abandon_after_fork(self) -> None:
-        self._closer.refuse_all()
-        if self.hub.loop is not None:
-            self._io.stop()  # before gevent recreates its loop, which would use a closed descriptor
-            self._io.close()
-        self._core.abandon_after_fork()
+        self.close()  # sends nothing in a child
 
 
 def on_ready(reference: weakref.ref[Any], _anchor: object = None) -> None:
@@ -215,7 +217,12 @@ def _deliver(hub: Any, finished: list[tuple[list[Any], Any, bool]]) -> None:
 
 def _close_driver(hub: Any, io: Any, driver: _core.LoopDriver, closer: Closer) -> None:
     loop = hub.loop
-    if loop is None or hub.dead:
+    if closer.is_inherited:
+        if loop is not None and io.active:
+            io.stop()  # before gevent recreates its loop, which would use a closed descriptor
+            io.close()
+        driver.abandon_after_fork()
+    elif loop is None or hub.dead:
         if closer.claim():
             driver.close()
     elif hub_of_this_thread() is hub:
@@ -274,6 +281,8 @@ class BlockingWaiter:
             return waiter
 
     def run(self, operation: _core.Operation, acks: Acks | None = None) -> Any:
+        if needs_reset:
+            notice_fork()
         if acks is not None:
             require_acks(operation, acks, self._options)
         if "gevent" in _modules and (waiter := self._waiter_of_hub()) is not None:
@@ -284,6 +293,7 @@ class BlockingWaiter:
 
     def run_anywhere(self, operation: _core.Operation) -> Any:
         """Run a short operation, also in an event loop or in a callback of a gevent hub, which it blocks."""
+        notice_fork()
         waiter = self._waiter_of_hub() if "gevent" in _modules else None
         if waiter is None or waiter.in_callback():
             return self._run_in_thread(operation)
@@ -307,6 +317,7 @@ class BlockingWaiter:
 
     def close(self) -> None:
         """End all operations in progress. Later calls raise `ClosedError`."""
+        notice_fork()
         with self._lock:
             self._closed = True
             threads, hubs, self._hubs = self._threads, self._hubs, {}
@@ -318,7 +329,8 @@ class BlockingWaiter:
     def abandon_after_fork(self) -> None:
         """Forget the parent's connections in a forked child, without sending anything on them."""
         self._lock = threading.RLock()
-        self._main = _get_ident()
+        if threading.get_ident() == threading.main_thread().ident:  # any thread may notice a fork by C code
+            self._main = _get_ident()
         threads, self._threads = self._threads, None
         if threads is not None:
             threads.abandon_after_fork()

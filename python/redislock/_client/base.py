@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import weakref
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +9,7 @@ from redislock import _core
 from redislock._base.client_parts import ClientParts
 from redislock._base.confirmations import BackgroundConfirmations
 from redislock._base.credentials import thread_for
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.options import add_account_defaults, make_options, split_options
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.redis_py import encoding_from_redis, url_from_redis
@@ -34,6 +34,7 @@ class BaseClient(OnlyCopyable, ClientParts):
     _instead_of_pickling = "pass the URL, and create a client in the other process"
 
     def __init__(self, url: str | None = None, **options: Unpack[ClientOptions]) -> None:
+        notice_fork()
         connection_options, account_options = split_options(options)
         self._credentials = thread_for(
             connection_options.pop("credentials", None), connection_options.pop("credentials_interval", None)
@@ -119,4 +120,4 @@ def _after_fork_in_child() -> None:
         options.reset_statistics()
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

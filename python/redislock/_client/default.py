@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import functools
 import inspect
-import os
 import threading
 from typing import TYPE_CHECKING, Concatenate, ParamSpec, TypeVar
 
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.options import url_in_environment
 from redislock._client.generated_client import Client
 
@@ -33,6 +33,7 @@ def default_client() -> Client:
     """
     global _client  # noqa: PLW0603  # one client per process
     if _client is None:
+        notice_fork()
         with _lock:
             if _client is None:
                 _client = Client()
@@ -47,6 +48,7 @@ def default_server(url: str) -> Iterator[None]:
     The block's default client stays open until it is garbage collected, because callers may have kept it.
     """
     global _client  # noqa: PLW0603  # one client per process
+    notice_fork()
     previous = _client
     try:
         with url_in_environment(url):
@@ -63,7 +65,7 @@ def _after_fork_in_child() -> None:
     _lock = threading.RLock()
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)
 
 
 def _on_default(method: Callable[Concatenate[Client, P], R]) -> Callable[P, R]:

@@ -9,6 +9,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, get_args
 
 from redislock._base.durations import to_milliseconds
+from redislock._base.fork import notice_fork
 from redislock._base.import_lock import import_lock
 from redislock._base.limits import MAX_AMOUNT
 from redislock._base.pickling import OnlyCopyable
@@ -118,6 +119,7 @@ def find_zone(tz: str) -> tzinfo:
         raise TypeError(f"tz must be a name like 'Europe/Berlin', not {type(tz).__name__}")
     if tz == "UTC":
         return UTC
+    notice_fork()
     try:
         with import_lock:  # `ZoneInfo` can import tzdata
             from zoneinfo import ZoneInfo

@@ -16,6 +16,7 @@ from redislock._base.errors import (
     TimeoutError,  # noqa: A004
     WrongTypeError,
 )
+from redislock._base.fork import notice_fork
 from redislock._base.import_lock import import_lock
 from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
@@ -40,6 +41,7 @@ _DAY = 86_400.0  # seconds; the server stores no fencing token for longer
 @functools.cache
 def _result_codec() -> ModuleType:
     """Import `result_codec` at its first use, because the import is slow."""
+    notice_fork()
     with import_lock:
         from redislock._coordination import result_codec
     return result_codec

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from redislock import _core
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.log import log_loss, logger
 from redislock._base.process_end import at_end_of_child
 from redislock._base.state_lock import state_lock
@@ -207,6 +208,7 @@ def _at_exit() -> None:
     global _stopping  # noqa: PLW0603
     if _stopping:
         return
+    notice_fork()
     _stopping = True
     _core.end_locks()
     if _thread_running is not None:
@@ -223,4 +225,4 @@ def _after_fork_in_child() -> None:
 # Exit functions run in reverse order: this one runs after those of the program, which may use locks.
 atexit.register(_at_exit)
 at_end_of_child(_at_exit)
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

@@ -10,6 +10,7 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import Error, as_of_redis_py
+from redislock._base.fork import notice_fork
 from redislock._base.state_lock import state_lock
 
 if TYPE_CHECKING:
@@ -39,6 +40,7 @@ def _client_of_url(api: str, url: str) -> ClientParts:
 
 def client_for(api: str, given: Any) -> ClientParts:
     """Return the client for a lock of this API; `given` is the lock's argument `redis`."""
+    notice_fork()
     client_class = _classes[api]
     if isinstance(given, client_class):
         return given  # type: ignore[no-any-return]  # mypy does not know the registered classes

@@ -10,13 +10,13 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import itertools
-import os
 import sys
 import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from redislock import _core
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.waiters import Anchor, hub_of_this_thread, in_ipython
 
 if TYPE_CHECKING:
@@ -129,11 +129,13 @@ _party: contextvars.ContextVar[Party | None] = contextvars.ContextVar("redislock
 
 def whole_process() -> Owner:
     """Return the owner that stands for the whole process."""
+    notice_fork()
     return _process
 
 
 def owner_here() -> Owner:
     """Return the current greenlet if its thread has a gevent hub, else the thread."""
+    notice_fork()
     if "gevent" in _modules and hub_of_this_thread() is not None:
         greenlet = _modules["greenlet"].getcurrent()
         if greenlet.parent is None:  # the main greenlet: the thread may own locks from before it had a hub
@@ -170,6 +172,7 @@ def running_task() -> Owner:
 
     All cells of a notebook are one owner, which ends with their event loop.
     """
+    notice_fork()
     asyncio = _modules["asyncio"]
     loop = asyncio._get_running_loop()  # the public get_running_loop() raises if no loop runs
     task = None if loop is None else asyncio.current_task()
@@ -264,4 +267,4 @@ def _after_fork_in_child() -> None:
     _process = Owner("")
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

@@ -11,6 +11,7 @@ import sys
 import weakref
 from typing import TYPE_CHECKING, Any
 
+from redislock._base.fork import notice_fork
 from redislock._base.state_lock import state_lock
 
 if TYPE_CHECKING:
@@ -131,5 +132,6 @@ def states_for(client: ClientParts, identity: Hashable, *, reentrant: bool) -> S
     states = registry.get(identity)
     if states is not None:
         return states
+    notice_fork()
     with state_lock:  # `setdefault` of this class is not atomic
         return registry.setdefault(identity, States())

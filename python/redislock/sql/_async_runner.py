@@ -12,6 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, a
 from sqlalchemy.util import greenlet_spawn
 
 from redislock._base.errors import ConfigurationError
+from redislock._base.fork import notice_fork
 from redislock.sql._call import FAILURES, ConnectionInUseError, wait_until_unused
 from redislock.sql._database import for_call
 
@@ -43,6 +44,7 @@ class Runner:
 
     async def run(self, call: Call[T], connection: Connection | None) -> T:
         """Return the result of the call's work."""
+        notice_fork()
         replaced = self._use_running_loop()
         try:
             return await (self._run_alone(call) if connection is None else _run_in(call, connection))
@@ -68,6 +70,7 @@ class Runner:
 
     async def aclose(self) -> None:
         """Refuse further calls, and wait for the others. Close an engine that the client has created."""
+        notice_fork()
         self._database.is_closed = True
         if self._tasks:
             await asyncio.wait(self._tasks)

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any, Final
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
+from redislock import _core
 from redislock._base.errors import ConfigurationError, ConnectionError  # noqa: A004
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 
 if TYPE_CHECKING:
@@ -30,6 +32,9 @@ _PROCESS: Final = "redislock_process"  # in the `info` of a connection: the id o
 
 _own_databases: weakref.WeakSet[Database] = weakref.WeakSet()
 _engines_of_application: weakref.WeakSet[sa.Engine] = weakref.WeakSet()
+_used_pools: weakref.WeakKeyDictionary[sa.Pool, _core.ForkDetector] = weakref.WeakKeyDictionary()
+"""Pools of these engines, and whether a parent process has opened their first connection."""
+_connections_of_parent: list[object] = []  # never deleted, like the pools
 _pools_of_parent: list[sa.Pool] = []  # never deleted, because this would close the parent's connections
 _is_for_call = contextvars.ContextVar("redislock_sql_is_for_call", default=False)
 
@@ -46,6 +51,7 @@ class Database:
         path: str | None = None,
         max_connections: int = sys.maxsize,
     ) -> None:
+        notice_fork()
         self.engine = engine
         """An `Engine` or an `AsyncEngine`."""
         self.url = url
@@ -65,8 +71,9 @@ class Database:
             _own_databases.add(self)
             sa.event.listen(_sync_engine(engine), "checkin", self._close_after_last_call)
             sa.event.listen(_sync_engine(engine), "connect", _note_process)
+            sa.event.listen(_sync_engine(engine), "checkout", _replace_if_inherited, insert=True)
         else:
-            _engines_of_application.add(_sync_engine(engine))
+            _watch_engine(_sync_engine(engine))
 
     def check_process(self) -> None:
         """Raise an error if the engine has connections of the parent process."""
@@ -160,10 +167,12 @@ def open_url(
 
 def check_process_of(connection: sa.Connection) -> None:
     """Raise an error if this connection is known to belong to another process."""
-    _engines_of_application.add(connection.engine)  # for later forks: it need not be the client's engine
+    _watch_engine(connection.engine)  # for later forks: it need not be the client's engine
     pooled: Any = connection.connection
     pool = pooled._pool  # noqa: SLF001 - after `dispose`, no public attribute has the old pool
-    if pool in _pools_of_parent or connection.info.setdefault(_PROCESS, os.getpid()) != os.getpid():
+    if pool not in _pools_of_parent:
+        connection.info.setdefault(_PROCESS, os.getpid())
+    if connection.info.get(_PROCESS) != os.getpid():
         raise ConfigurationError(
             "connection was opened before this process was forked, so two processes would share it; open a "
             "new one in the child, and if the engine is your own, first call engine.dispose(close=False)"
@@ -172,6 +181,33 @@ def check_process_of(connection: sa.Connection) -> None:
 
 def _note_process(_connection: object, pooled: ConnectionPoolEntry) -> None:
     pooled.info[_PROCESS] = os.getpid()
+
+
+def _replace_if_inherited(connection: object, pooled: Any, proxy: Any) -> None:
+    """After a fork by C code, the application may use `Client.engine` before it makes a call."""
+    if pooled.info[_PROCESS] != os.getpid():
+        _connections_of_parent.append(connection)
+        pooled.dbapi_connection = proxy.dbapi_connection = None  # otherwise the pool would close it
+        raise sa.exc.DisconnectionError("the connection belongs to the parent process")
+
+
+def _watch_engine(engine: sa.Engine) -> None:
+    """Note which process opens the connections of each pool of the engine.
+
+    After a fork by C code, the application may open connections before the fork is noticed.
+    """
+    if engine in _engines_of_application:
+        return
+    _engines_of_application.add(engine)
+    reference = weakref.ref(engine)
+
+    def note_pool(*_: object) -> None:
+        if (found := reference()) is not None:
+            _used_pools.setdefault(found.pool, _core.ForkDetector())
+
+    sa.event.listen(engine, "first_connect", note_pool)
+    if _has_connections(engine.pool):
+        note_pool()
 
 
 @contextlib.contextmanager
@@ -230,7 +266,8 @@ def _after_fork_in_child() -> None:
         engine = _sync_engine(database.engine)
         _pools_of_parent.append(engine.pool)
         engine.dispose(close=False)
-    _pools_of_parent.extend(each.pool for each in _engines_of_application if _has_connections(each.pool))
+    pools = {*_used_pools, *(engine.pool for engine in _engines_of_application)}
+    _pools_of_parent.extend(pool for pool in pools if _has_connections(pool) and _used_pools.get(pool, True))
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
 import time
 import weakref
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
+from redislock._base.fork import notice_fork, reset_in_child
 from redislock.sql._call import FAILURES
 from redislock.sql._database import for_call
 
@@ -35,6 +35,7 @@ class Runner:
 
     def run(self, call: Call[T], connection: Connection | None) -> T:
         """Return the result of the call's work."""
+        notice_fork()
         if connection is not None:
             return call.run_in(connection)
         while True:
@@ -49,6 +50,7 @@ class Runner:
 
     def close(self) -> None:
         """Refuse further calls. Close the connections, unless the engine belongs to the application."""
+        notice_fork()
         self._database.is_closed = True
         if self._database.is_own:
             self._database.engine.dispose()
@@ -90,4 +92,4 @@ def _after_fork_in_child() -> None:
 
 
 _queues: weakref.WeakSet[_Queue] = weakref.WeakSet()
-os.register_at_fork(after_in_child=_after_fork_in_child)
+reset_in_child(_after_fork_in_child)

@@ -5,15 +5,14 @@ Keyword arguments in capitals are environment variables; None removes one. All o
 
 import importlib.util
 import os
-import signal
 import subprocess
 import sys
-import traceback
 import warnings
 from pathlib import Path
 from textwrap import dedent
 
 import pytest
+from shared.processes.forks import run_after_fork
 
 # These variables configure redislock. Programs do not inherit them, because the developer may have set them.
 VARIABLES = ("REDISLOCK_URL", "REDIS_CONN", "REDIS_URL", "REDISLOCK_PREFIX", "REDISLOCK_MAX_RETRIES")
@@ -107,17 +106,12 @@ def run_tool(*command, cwd=None):
 
 def run_in_child(function):
     """Call a function in a forked child of this process. Fail if it raises or hangs."""
+    run_after_fork(function, _fork_without_warning)
+
+
+def _fork_without_warning():
     with warnings.catch_warnings(action="ignore"):  # the process has threads
-        child = os.fork()
-    if child == 0:
-        try:
-            signal.alarm(60)
-            function()
-            os._exit(0)
-        finally:
-            traceback.print_exc()
-            os._exit(1)
-    assert os.waitpid(child, 0)[1] == 0
+        return os.fork()
 
 
 def skip_without(package):
