@@ -13,12 +13,8 @@ namespace {
 
 class asyncio_driver final : public event_loop_driver {
 public:
-    asyncio_driver(const client_options& options, py::object loop)
-        : event_loop_driver(options),
-          loop_(std::move(loop)),
-          finished_future_(loop_.attr("create_future")()) {
-        finished_future_.attr("set_result")(py::none());
-    }
+    asyncio_driver(const client_options& options, const py::object& loop, py::object finished_future)
+        : event_loop_driver(options), loop_(py::handle(loop)), finished_future_(std::move(finished_future)) {}
 
     /// Returns the operation, for the task that awaits it now.
     static py::object start(const py::object& self, py::object operation) {
@@ -26,7 +22,7 @@ public:
         auto& wait = task_wait_of(operation);
         driver.submit(*unwrap_operation(operation), operation);
         wait.driver = self;
-        wait.loop = driver.loop_;
+        wait.loop = driver.event_loop();
         driver.schedule_flush(self);
         return operation;
     }
@@ -64,7 +60,8 @@ public:
     static void abandon(const py::object& self, const py::object& operation) {
         auto& driver = py::cast<asyncio_driver&>(self);
         // The garbage collector closes coroutines that were never finished, perhaps in another thread.
-        if (!py::module_::import("asyncio").attr("_get_running_loop")().is(driver.loop_)) return;
+        if (!py::module_::import("asyncio").attr("_get_running_loop")().is(task_wait_of(operation).loop))
+            return;
         driver.cancel(*unwrap_operation(operation));
         driver.schedule_flush(self);
     }
@@ -74,13 +71,14 @@ public:
         auto& wait = task_wait_of(operation);
         const auto callback = std::exchange(wait.callback, {});
         const auto context = std::exchange(wait.context, {});
-        if (callback) loop_.attr("call_soon")(callback, finished_future_, "context"_a = context);
+        if (callback) wait.loop.attr("call_soon")(callback, finished_future_, "context"_a = context);
     }
 
     void close() {
         if (!is_open()) return;
         cancel_all();
-        const bool loop_is_closed = py::cast<bool>(loop_.attr("is_closed")());
+        const py::object loop = event_loop();
+        const bool loop_is_closed = loop.is_none() || py::cast<bool>(loop.attr("is_closed")());
         while (const auto finished = take_outcome()) {
             // The operation refers to the task, and the task to the operation.
             if (loop_is_closed) task_wait_of(*finished).callback = {};
@@ -91,9 +89,20 @@ public:
     }
 
 private:
+    // None if the loop was deleted.
+    py::object event_loop() const {
+#if PY_VERSION_HEX >= 0x030D0000
+        PyObject* loop = nullptr;
+        if (PyWeakref_GetRef(loop_.ptr(), &loop) != 1) return py::none();
+        return py::reinterpret_steal<py::object>(loop);
+#else
+        return py::reinterpret_borrow<py::object>(PyWeakref_GetObject(loop_.ptr()));
+#endif
+    }
+
     void schedule_flush(const py::object& self) {
         if (scheduled_ || continuing_) return;
-        loop_.attr("call_soon")(self.attr("flush"));
+        event_loop().attr("call_soon")(self.attr("flush"));
         scheduled_ = true;
     }
 
@@ -111,8 +120,8 @@ private:
     void continue_tasks() {
         // In debug mode, asyncio reports slow callbacks, so each task gets its own. With nest_asyncio, a task
         // can run the loop, which must not happen within a callback of the loop that is called repeatedly.
-        const bool at_once =
-            !py::cast<bool>(loop_.attr("get_debug")()) && !py::hasattr(loop_, "_nest_patched");
+        const py::object loop = event_loop();
+        const bool at_once = !py::cast<bool>(loop.attr("get_debug")()) && !py::hasattr(loop, "_nest_patched");
         const auto send_requests = [this] {
             continuing_ = false;
             if (is_open()) reactor_->flush();
@@ -143,7 +152,7 @@ private:
         if (PyContext_Exit(context.ptr()) != 0 || !returned) throw py::error_already_set();
     }
 
-    py::object loop_;
+    py::weakref loop_;  // a program may drop a loop without closing it
     py::object finished_future_;
     bool scheduled_ = false;   // the loop will call `flush`
     bool continuing_ = false;  // `continue_tasks` is running, and will send new requests
@@ -154,7 +163,9 @@ private:
 void register_asyncio_driver(py::module_& m) {
     define_loop_driver<asyncio_driver>(
         m, "AsyncioDriver", "Runs operations for the tasks of one asyncio event loop. Not thread-safe.")
-        .def(py::init<const client_options&, py::object>(), "options"_a, "loop"_a)
+        .def(py::init<const client_options&, const py::object&, py::object>(), "options"_a, "loop"_a,
+             "finished_future"_a,
+             "`finished_future` is a future with a result. It must not refer to the loop.")
         .def("start", &asyncio_driver::start, "operation"_a,
              "Start an operation and return it. A task must await it at once.")
         .def("pump", &asyncio_driver::pump,

@@ -21,32 +21,48 @@ if TYPE_CHECKING:
     from redislock._base.acks import Acks
     from redislock._core import Operation
 
+    LoopReference = weakref.ref[asyncio.AbstractEventLoop]
+
 _this_thread = find_unpatched("_local")()
 """Its attribute `anchor` is an object that lives as long as the current thread."""
+
+
+class _NoLoop:
+    """What a future without callbacks needs of its event loop."""
+
+    def get_debug(self) -> bool:
+        return False
+
+
+def _make_finished_future() -> asyncio.Future[None]:
+    future: asyncio.Future[None] = asyncio.Future(loop=_NoLoop())  # type: ignore[arg-type]
+    future.set_result(None)
+    return future
 
 
 class LoopWaiter:
     """Runs operations for one event loop. Requests of the same loop iteration are sent in one write.
 
-    The waiter closes its connections when it is garbage-collected.
+    The waiter closes its connections when it is garbage-collected. It does not keep the loop alive, because a
+    program may drop a loop without closing it.
     """
 
     def __init__(self, options: _core.Options, loop: asyncio.AbstractEventLoop) -> None:
-        self.loop = loop
-        self._core = _core.AsyncioDriver(options, loop)
+        self.loop = weakref.ref(loop)
+        self._core = _core.AsyncioDriver(options, loop, _make_finished_future())
         # Starts an operation and returns it; the caller awaits it at once.
         self.start: Callable[[Operation], Awaitable[Any]] = self._core.start
         self.lifetime = _core.Lifetime()
         # A loop that closes notifies nobody, but it deletes its readers with their arguments.
         anchor = Anchor()
-        references = weakref.ref(loop), weakref.ref(self)
-        weakref.finalize(anchor, _end_if_closed, *references, self.lifetime).atexit = False
+        weakref.finalize(anchor, _end_if_closed, self.loop, weakref.ref(self), self.lifetime).atexit = False
         # The loop must not keep the waiter of a deleted client alive, nor the context of its first caller.
         context = contextvars.Context()
         context.run(loop.add_reader, self._core.fileno(), on_ready, weakref.ref(self), anchor)
         self._closer = Closer()
         self._thread = weakref.ref(vars(_this_thread).setdefault("anchor", Anchor()))
-        weakref.finalize(self, _close_driver, loop, self._thread, self._core, self._closer).atexit = False
+        finalizer = weakref.finalize(self, _close_driver, self.loop, self._thread, self._core, self._closer)
+        finalizer.atexit = False
 
     def pump(self) -> None:
         """Read the replies that have arrived, and continue the tasks that wait for them."""
@@ -66,7 +82,7 @@ class AsyncWaiter:
 
     def __init__(self, options: _core.Options) -> None:
         self._options = options
-        self._loops: dict[asyncio.AbstractEventLoop, LoopWaiter] = {}
+        self._loops: dict[LoopReference, LoopWaiter] = {}
         self._latest: LoopWaiter | None = None
         self._tasks: dict[asyncio.Task[Any], bool] = {}  # and whether `cancel_tasks` cancels them
         self._closed = False
@@ -79,23 +95,25 @@ class AsyncWaiter:
             require_acks(operation, acks, self._options)
         loop = asyncio.get_running_loop()
         latest = self._latest
-        if latest is None or latest.loop is not loop:
+        if latest is None or latest.loop() is not loop:
             latest = self._waiter_for(loop)
         return latest.start(operation)
 
     def _waiter_for(self, loop: asyncio.AbstractEventLoop) -> LoopWaiter:
         if self._closed:
             raise closed_error()
-        for other in list(self._loops):  # a copy: another loop's thread may change the dict
-            if other.is_closed() and (unused := self._loops.pop(other, None)) is not None:
+        for reference in list(self._loops):  # a copy: another loop's thread may change the dict
+            other = reference()
+            has_ended = other is None or other.is_closed()
+            if has_ended and (unused := self._loops.pop(reference, None)) is not None:
                 unused.close()
                 for task in [each for each in list(self._tasks) if each.get_loop() is other]:
                     self._tasks.pop(task, None)
-        waiter = self._loops.get(loop)
+        waiter = self._loops.get(weakref.ref(loop))
         if waiter is None:
             if self.credentials is not None:
                 self.credentials.start()
-            waiter = self._loops[loop] = LoopWaiter(self._options, loop)
+            waiter = self._loops[weakref.ref(loop)] = LoopWaiter(self._options, loop)
         self._latest = waiter
         if self._closed:  # by another thread, which may have missed this waiter
             self.close()  # type: ignore[unreachable]
@@ -105,7 +123,8 @@ class AsyncWaiter:
     @property
     def lifetime(self) -> _core.Lifetime | None:
         """The lifetime of the running event loop; None if this client has not been used in it."""
-        waiter = self._loops.get(asyncio._get_running_loop())  # type: ignore[arg-type]  # noqa: SLF001
+        loop = asyncio._get_running_loop()  # noqa: SLF001
+        waiter = None if loop is None else self._loops.get(weakref.ref(loop))
         return None if waiter is None else waiter.lifetime
 
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -158,7 +177,7 @@ class AsyncWaiter:
 
 
 def _end_if_closed(
-    loop_reference: weakref.ref[asyncio.AbstractEventLoop],
+    loop_reference: LoopReference,
     waiter_reference: weakref.ref[LoopWaiter],
     lifetime: _core.Lifetime,
 ) -> None:
@@ -171,12 +190,13 @@ def _end_if_closed(
 
 
 def _close_driver(
-    loop: asyncio.AbstractEventLoop, thread: weakref.ref[Anchor], driver: _core.AsyncioDriver, closer: Closer
+    loop_reference: LoopReference, thread: weakref.ref[Anchor], driver: _core.AsyncioDriver, closer: Closer
 ) -> None:
     """Close a driver, from any thread. `thread` is the one in which it was created."""
     if closer.is_inherited:  # the loop belongs to the parent
         return
-    if loop.is_closed():
+    loop = loop_reference()
+    if loop is None or loop.is_closed():
         if closer.claim():
             driver.close()
     elif asyncio._get_running_loop() is loop or not (loop.is_running() or _is_other_thread(thread)):  # noqa: SLF001

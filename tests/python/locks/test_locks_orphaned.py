@@ -1,6 +1,7 @@
 """Renewal ends with the owner of a lock, unless somebody else may still release it."""
 
 import asyncio
+import gc
 import time
 
 import pytest
@@ -61,6 +62,17 @@ def test_renewal_ends_when_the_event_loop_closes(server, shared, name, blocking_
     loop.run_until_complete(acquire())
     loop.close()
     assert blocking_client.lock(name).acquire(wait=10)
+
+
+def test_stopped_loop_keeps_its_locks_while_other_loops_are_used(server, name):
+    client = redislock.asyncio.Client(server.url)
+    with asyncio.Runner() as stopped:
+        held = stopped.run(client.lock(name, lease=LEASE, thread_local=False).acquire())
+        asyncio.run(client.balance(name))
+        gc.collect()
+        time.sleep(2 * LEASE)
+        stopped.run(held.release())
+        stopped.run(client.aclose())
 
 
 def test_asyncio_lock_of_a_thread_does_not_end_the_renewal_of_blocking_locks(server, name, blocking_client):
