@@ -22,6 +22,7 @@
 #include "types/defaults.hpp"
 #include "types/result.hpp"
 #include "wire/options.hpp"
+#include "wire/tls.hpp"
 
 namespace redislock::load {
 class histogram;
@@ -38,6 +39,7 @@ struct client_options {
     std::shared_ptr<bindings::statistics> statistics = std::make_shared<bindings::statistics>();
     std::shared_ptr<memory::server> memory_server;  ///< null unless the URL is memory://
     std::shared_ptr<engine::outage> outage = std::make_shared<engine::outage>();
+    std::shared_ptr<wire::tls_context> tls = std::make_shared<wire::tls_context>();
 };
 
 /// An operation whose outcome can be converted to Python.

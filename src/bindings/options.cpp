@@ -112,7 +112,9 @@ void register_credentials(py::module_& m) {
 }  // namespace
 
 engine::backend_factory make_backend_factory(const client_options& options) {
-    return redislock::make_backend_factory(options.server, options.memory_server, options.outage);
+    wire::options server = options.server;
+    server.shared_tls = options.tls;
+    return redislock::make_backend_factory(server, options.memory_server, options.outage);
 }
 
 void register_options(py::module_& m) {

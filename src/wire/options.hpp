@@ -16,6 +16,8 @@
 
 namespace redislock::wire {
 
+class tls_context;
+
 enum class scheme : std::uint8_t { tcp, tls, unix_socket, memory };
 
 /// TLS settings. The names follow redis-py's `ssl_*` arguments.
@@ -65,6 +67,7 @@ struct options {
     nanos acks_timeout = 1 * second;     ///< how long to wait for them
     bool fail_fast = false;              ///< see `engine::request_wait::fail_if_down`
     tls_options tls;
+    std::shared_ptr<tls_context> shared_tls;  ///< of all event loops of a client; null: each has its own
 
     nanos effective_connect_timeout() const noexcept {
         return connect_timeout > 0 ? connect_timeout : timeout;

@@ -1,11 +1,19 @@
 #include "wire/tls.hpp"
 
 #include <pthread.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
 #include <csignal>
 #include <cstdlib>
 #include <ctime>
+#include <filesystem>
+#include <mutex>
+#include <set>
+#include <tuple>
+#include <utility>
 
 #include "wire/hiredis.hpp"
 
@@ -49,7 +57,19 @@ sigpipe_guard::~sigpipe_guard() {
 
 #if REDISLOCK_TLS
 
+/// The inode, the size and the time of the last change (seconds and nanoseconds) of each file.
+using file_versions = std::set<std::tuple<ino_t, off_t, std::time_t, long>>;
+
+struct loaded_certificates {
+    std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)> context{SSL_CTX_new(TLS_client_method()), SSL_CTX_free};
+    file_versions files;
+    pid_t process = getpid();
+};
+
 namespace {
+
+constexpr std::array usual_bundles{"/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/ca-bundle.pem",
+                                   "/etc/ssl/cert.pem"};
 
 // hiredis stores its SSL* in a private struct (privctx), so `privdata` of the context has a copy.
 SSL* ssl_of(const redisContext& context) noexcept { return static_cast<SSL*>(context.privdata); }
@@ -78,8 +98,7 @@ void load_certificates_of_system(SSL_CTX* context) {
         return;
     if (access(X509_get_default_cert_file(), R_OK) == 0 || access(X509_get_default_cert_dir(), R_OK) == 0)
         return;
-    for (const char* file :
-         {"/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"}) {
+    for (const char* file : usual_bundles) {
         if (SSL_CTX_load_verify_locations(context, file, nullptr) == 1) break;
     }
     ERR_clear_error();
@@ -99,17 +118,91 @@ result<done> load_trusted_certificates(SSL_CTX* context, const tls_options& tls)
     return done{};
 }
 
+// Without a callback, OpenSSL would ask on the terminal.
+int refuse_pass_phrase(char* /*buffer*/, int /*size*/, int /*is_writing*/, void* was_asked) {
+    if (was_asked != nullptr) *static_cast<bool*>(was_asked) = true;
+    return -1;
+}
+
+result<done> load_private_key(SSL_CTX* context, const char* option, const std::string& path) {
+    bool is_encrypted = false;
+    SSL_CTX_set_default_passwd_cb_userdata(context, &is_encrypted);
+    const bool is_loaded = SSL_CTX_use_PrivateKey_file(context, path.c_str(), SSL_FILETYPE_PEM) == 1;
+    SSL_CTX_set_default_passwd_cb_userdata(context, nullptr);
+    // Loading compares the key only with a certificate of the same algorithm.
+    if (is_loaded && SSL_CTX_check_private_key(context) == 1) return done{};
+    if (!is_encrypted) return file_error(option, path);
+    ERR_clear_error();
+    return {errc::configuration, std::string(option) + " '" + path +
+                                     "' cannot be used: the key is encrypted; decrypt it with openssl pkey"};
+}
+
 result<done> load_client_certificate(SSL_CTX* context, const tls_options& tls) {
     if (tls.certfile.empty() && tls.keyfile.empty()) return done{};
-    const std::string& key = tls.keyfile.empty() ? tls.certfile : tls.keyfile;
     if (tls.certfile.empty()) return {errc::configuration, "ssl_keyfile requires ssl_certfile"};
+    SSL_CTX_set_default_passwd_cb(context, refuse_pass_phrase);
     if (SSL_CTX_use_certificate_chain_file(context, tls.certfile.c_str()) != 1) {
         return file_error("ssl_certfile", tls.certfile);
     }
-    if (SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) != 1) {
-        return file_error("ssl_keyfile", key);
+    return tls.keyfile.empty() ? load_private_key(context, "ssl_certfile", tls.certfile)
+                               : load_private_key(context, "ssl_keyfile", tls.keyfile);
+}
+
+result<std::shared_ptr<const loaded_certificates>> load_certificates(const tls_options& tls,
+                                                                     file_versions files) {
+    ERR_clear_error();
+    auto made = std::make_shared<loaded_certificates>();
+    made->files = std::move(files);
+    SSL_CTX* context = made->context.get();
+    if (context == nullptr) return {errc::configuration, "TLS cannot be set up: " + openssl_errors()};
+    SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+    SSL_CTX_set_verify(context, tls.verify_peer ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, nullptr);
+    if (auto loaded = load_client_certificate(context, tls); !loaded) return loaded.error();
+    if (auto loaded = load_trusted_certificates(context, tls); !loaded) return loaded.error();
+    return std::shared_ptr<const loaded_certificates>(std::move(made));
+}
+
+void add_version(file_versions& versions, const char* path) {
+    struct stat found{};
+    if (path == nullptr || stat(path, &found) != 0) return;
+#ifdef __APPLE__
+    const timespec changed = found.st_ctimespec;
+#else
+    const timespec changed = found.st_ctim;
+#endif
+    versions.emplace(found.st_ino, found.st_size, changed.tv_sec, changed.tv_nsec);
+}
+
+// Missing files are left out.
+file_versions find_versions(const tls_options& tls) {
+    file_versions versions;
+    for (const auto* path : {&tls.certfile, &tls.keyfile, &tls.ca_certs, &tls.ca_path})
+        add_version(versions, path->c_str());
+    std::error_code failure;
+    for (std::filesystem::directory_iterator entry(tls.ca_path, failure), end; !failure && entry != end;
+         entry.increment(failure))
+        add_version(versions, entry->path().c_str());
+    if (tls.ca_certs.empty() && tls.ca_path.empty()) {
+        add_version(versions, std::getenv(X509_get_default_cert_file_env()));
+        add_version(versions, X509_get_default_cert_file());
+        for (const char* file : usual_bundles) add_version(versions, file);
     }
-    return done{};
+    return versions;
+}
+
+// A file that is only missing is no reason to load the others again. A fork is, because another thread of the
+// parent may have held a lock inside the SSL_CTX.
+bool is_up_to_date(const loaded_certificates& loaded, const file_versions& present) {
+    return loaded.process == getpid() &&
+           std::includes(loaded.files.begin(), loaded.files.end(), present.begin(), present.end());
+}
+
+// Protects the pointers of all `tls_context` objects. A fork waits for it, so the child finds it unlocked.
+std::unique_lock<std::mutex> lock_certificates() {
+    static std::mutex mutex;
+    [[maybe_unused]] static const int registered =
+        pthread_atfork([] { mutex.lock(); }, [] { mutex.unlock(); }, [] { mutex.unlock(); });
+    return std::unique_lock(mutex);
 }
 
 // Sets the name or address that the certificate must contain (RFC 6125).
@@ -128,24 +221,35 @@ bool is_address(const std::string& host) {
 
 }  // namespace
 
-tls_context::~tls_context() { SSL_CTX_free(context_); }
-
 result<std::shared_ptr<tls_context>> tls_context::make(const options& settings) {
-    ERR_clear_error();
-    auto self = std::make_shared<tls_context>();
-    self->context_ = SSL_CTX_new(TLS_client_method());
-    if (self->context_ == nullptr) return {errc::configuration, "TLS cannot be set up: " + openssl_errors()};
-    SSL_CTX_set_min_proto_version(self->context_, TLS1_2_VERSION);
-    SSL_CTX_set_verify(self->context_, settings.tls.verify_peer ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, nullptr);
-    if (auto loaded = load_trusted_certificates(self->context_, settings.tls); !loaded) return loaded.error();
-    if (auto loaded = load_client_certificate(self->context_, settings.tls); !loaded) return loaded.error();
+    auto self = settings.shared_tls ? settings.shared_tls : std::make_shared<tls_context>();
+    if (auto loaded = self->current(settings); !loaded) return loaded.error();
     return self;
 }
 
+result<std::shared_ptr<const loaded_certificates>> tls_context::current(const options& settings) {
+    auto& stored = settings.is_sentinel ? for_sentinels_ : for_servers_;
+    auto lock = lock_certificates();
+    auto previous = stored;
+    lock.unlock();
+    auto present =
+        find_versions(settings.tls);  // before loading, so that a change meanwhile is noticed later
+    if (previous && is_up_to_date(*previous, present)) return previous;
+    auto loaded = load_certificates(settings.tls, std::move(present));
+    if (!loaded && previous) return previous;
+    if (!loaded) return loaded;
+    lock.lock();
+    stored = *loaded;
+    lock.unlock();
+    return loaded;
+}
+
 result<done> tls_context::begin(redisContext& context, const options& settings) {
+    const auto certificates = current(settings);
+    if (!certificates) return certificates.error();
     const sigpipe_guard guard(true);
     ERR_clear_error();
-    SSL* ssl = SSL_new(context_);
+    SSL* ssl = SSL_new((*certificates)->context.get());
     if (ssl == nullptr) return {errc::connection_failed, "TLS cannot be set up: " + openssl_errors()};
     // The server may choose its certificate by this name (SNI), which must not be an address.
     const std::string& host = settings.tls.server_name.empty() ? settings.host : settings.tls.server_name;
@@ -201,7 +305,6 @@ std::string tls_failure(const redisContext& context) {
 
 #else
 
-tls_context::~tls_context() = default;
 result<std::shared_ptr<tls_context>> tls_context::make(const options& /*settings*/) {
     return {errc::configuration,
             "rediss:// requires TLS, which this build does not support: install OpenSSL's headers "

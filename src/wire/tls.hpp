@@ -10,26 +10,31 @@
 #include "wire/options.hpp"
 
 struct redisContext;
-struct ssl_ctx_st;
 
 namespace redislock::wire {
 
-/// Certificates and settings, loaded once per client.
+struct loaded_certificates;
+
+/// The certificates of a client. They are loaded again when their files change; as long as the new files
+/// cannot be used, the old certificates stay in use. Thread-safe.
 class tls_context {
 public:
+    /// Returns `settings.shared_tls`, or a new object if it is null. Fails if the files were never usable.
     static result<std::shared_ptr<tls_context>> make(const options& settings);
 
     tls_context() = default;
     tls_context(const tls_context&) = delete;
     tls_context& operator=(const tls_context&) = delete;
-    ~tls_context();
 
     /// Starts TLS on a connected, non-blocking context. Later reads and writes continue the handshake. The
     /// context owns the TLS session.
     result<done> begin(redisContext& context, const options& settings);
 
 private:
-    ssl_ctx_st* context_ = nullptr;
+    result<std::shared_ptr<const loaded_certificates>> current(const options& settings);
+
+    std::shared_ptr<const loaded_certificates> for_servers_;
+    std::shared_ptr<const loaded_certificates> for_sentinels_;
 };
 
 /// What OpenSSL waits for on this connection.

@@ -1,5 +1,6 @@
 """TLS: servers with a wrong certificate are refused before anything else is sent."""
 
+import os
 import shutil
 import time
 
@@ -14,7 +15,7 @@ from shared.timing.waiting import at_most, wait_until
 import redislock
 from redislock import ConfigurationError, OutcomeUnknownError
 from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import ServerError, TemporaryServer, check_port
+from redislock._servers.redis import ServerError, TemporaryServer, check_port, send_command
 
 pytestmark = [
     pytest.mark.skipif(not redislock.build_info()["tls"], reason="this build of redislock lacks TLS"),
@@ -36,8 +37,12 @@ def make_key(folder, name, arguments):
 def make_certificate(folder, name, names, *, days=30, signer="ca"):
     make_key(folder, name, f"-out {name}.csr")
     (folder / f"{name}.ext").write_text(f"subjectAltName={names}\n", encoding="ascii")
+    sign(folder, name, f"{name}.crt", signer, days)
+
+
+def sign(folder, request, certificate, signer, days=30):
     signature = f"-CA {signer}.crt -CAkey {signer}.key -CAcreateserial -days {days}"
-    openssl(folder, f"x509 -req -in {name}.csr {signature} -extfile {name}.ext -out {name}.crt")
+    openssl(folder, f"x509 -req -in {request}.csr {signature} -extfile {request}.ext -out {certificate}")
 
 
 @pytest.fixture(scope="module")
@@ -55,6 +60,7 @@ def certificates(tmp_path_factory):
     make_certificate(folder, "expired", "DNS:localhost,IP:127.0.0.1", days=0)  # OpenSSL 3.5 refuses -1
     make_certificate(folder, "foreign", "DNS:localhost,IP:127.0.0.1", signer="unknown")
     make_certificate(folder, "client", "DNS:client")
+    sign(folder, "good", "good-of-unknown.crt", "unknown")
     return folder
 
 
@@ -205,6 +211,24 @@ def test_error_names_the_option_of_an_unusable_file(options, connect):
         connect("rediss://127.0.0.1:1", **options).balance("alice")
 
 
+@pytest.mark.parametrize("option", ["ssl_keyfile", "ssl_certfile"])
+def test_encrypted_key_is_refused(option, connect, certificates, tmp_path, capfd):
+    encrypted = tmp_path / "encrypted.pem"
+    openssl(certificates, f"pkey -in client.key -aes256 -passout pass:{SECRET} -out {encrypted}")
+    encrypted.write_bytes((certificates / "client.crt").read_bytes() + encrypted.read_bytes())
+    options = {"ssl_certfile": certificates / "client.crt", option: encrypted}
+    with pytest.raises(ConfigurationError, match=f"{option} .* is encrypted.*openssl pkey"):
+        connect("rediss://127.0.0.1:1", **options).balance("alice")
+    assert "pass phrase" not in capfd.readouterr().err
+
+
+def test_key_of_another_type_is_refused(connect, certificates, tmp_path):
+    openssl(tmp_path, "genpkey -algorithm ed25519 -out other.key")
+    options = {"ssl_certfile": certificates / "client.crt", "ssl_keyfile": tmp_path / "other.key"}
+    with pytest.raises(ConfigurationError, match="ssl_keyfile"):
+        connect("rediss://127.0.0.1:1", **options).balance("alice")
+
+
 def test_wrong_password_is_reported_over_tls(serve, connect, certificates):
     client = connect(
         f"rediss://:not-{SECRET}@127.0.0.1:{serve('good')}", ssl_ca_certs=certificates / "ca.crt"
@@ -212,6 +236,111 @@ def test_wrong_password_is_reported_over_tls(serve, connect, certificates):
     with pytest.raises(redislock.AuthenticationError) as caught:
         client.balance("alice")
     assert SECRET not in str(caught.value)
+
+
+# --- files that are replaced while a client runs
+
+
+class Rotation:
+    """A server that requires certificates, and the files of its clients. Both begin with authority `ca`."""
+
+    def __init__(self, start_server, certificates, folder):
+        self.certificates = certificates
+        self.files = {option: folder / option for option in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")}
+        self.install(ssl_ca_certs="ca.crt", ssl_certfile="client.crt", ssl_keyfile="client.key")
+        port = check_port(0)
+        self.url = f"rediss://127.0.0.1:{port}"
+        config = {**tls_settings(certificates, "good"), "tls-port": port, "tls-auth-clients": "yes"}
+        try:
+            self.server = start_server(config=config)
+        except ServerError as error:
+            pytest.skip(f"the server has no TLS: {error}")
+
+    def install(self, **sources):
+        for option, source in sources.items():
+            shutil.copyfile(self.certificates / source, self.files[option])
+
+    def disconnect(self):
+        assert send_command(self.server.socket, "CLIENT KILL TYPE normal") > 0
+
+    def configure(self, setting, source):
+        assert send_command(self.server.socket, f"CONFIG SET {setting} {self.certificates / source}") == "OK"
+
+    def replace_client_certificate(self):
+        self.install(ssl_certfile="foreign.crt", ssl_keyfile="foreign.key")
+        self.configure("tls-ca-cert-file", "unknown.crt")
+
+    def replace_authority(self):
+        self.install(ssl_ca_certs="unknown.crt")
+        self.configure("tls-cert-file", "good-of-unknown.crt")
+
+
+@pytest.fixture
+def rotation(start_server, certificates, tmp_path):
+    return Rotation(start_server, certificates, tmp_path)
+
+
+def check_renewal(rotation, held):
+    """Check that the background thread still reaches the server."""
+    assert send_command(rotation.server.socket, f"PEXPIRE {held.name} 600000") == 1
+    wait_until(lambda: send_command(rotation.server.socket, f"PTTL {held.name}") < 10_000, 10)
+    held.release()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("replace", [Rotation.replace_client_certificate, Rotation.replace_authority])
+def test_new_connections_use_replaced_files(replace, rotation, connect):
+    client = connect(rotation.url, **rotation.files)
+    check_renewal(rotation, client.try_lock("before", lease=3, auto_renew=True))
+    replace(rotation)
+    rotation.disconnect()
+    newer = connect(rotation.url, **rotation.files)  # shares the connections for renewals
+    check_renewal(rotation, newer.try_lock("after", lease=3, auto_renew=True))
+    assert client.balance("alice") is None
+
+
+@pytest.mark.parametrize("source", ["ssl_ca_path", "SSL_CERT_FILE"])
+def test_new_connections_use_other_replaced_authorities(source, rotation, connect, tmp_path, monkeypatch):
+    options = dict(rotation.files)
+    authority = options.pop("ssl_ca_certs")
+    if source == "ssl_ca_path":
+        options[source] = tmp_path / "authorities"
+        options[source].mkdir()
+        shutil.copyfile(authority, options[source] / "ca.crt")
+        openssl(tmp_path, "rehash authorities")
+    else:
+        monkeypatch.setenv(source, str(authority))
+    client = connect(rotation.url, **options)
+    assert client.balance("alice") is None
+    # The new authority has the name of the old one, so OpenSSL would not look for it in the folder.
+    make_key(tmp_path, "ca", "-x509 -days 30 -out ca.crt")
+    shutil.copyfile(tmp_path / "ca.crt", options[source] / "ca.crt" if source in options else authority)
+    sign(tmp_path, rotation.certificates / "good", "good.crt", "ca")
+    rotation.configure("tls-cert-file", tmp_path / "good.crt")
+    rotation.disconnect()
+    assert client.balance("alice") is None
+
+
+DAMAGES = {
+    "new certificate, old key": lambda rotation: rotation.install(ssl_certfile="foreign.crt"),
+    "missing key": lambda rotation: rotation.files["ssl_keyfile"].unlink(),
+    "empty authority": lambda rotation: rotation.files["ssl_ca_certs"].write_bytes(b""),
+    "half a certificate": lambda rotation: os.truncate(rotation.files["ssl_certfile"], 200),
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_old_files_stay_in_use_until_the_new_ones_are_complete(damage, rotation, connect):
+    client = connect(rotation.url, **rotation.files)
+    assert client.balance("alice") is None
+    DAMAGES[damage](rotation)
+    rotation.disconnect()
+    assert client.balance("alice") is None
+    client.try_lock("lock", auto_renew=True).release()  # the background thread begins to use TLS only now
+    rotation.replace_authority()
+    rotation.replace_client_certificate()
+    rotation.disconnect()
+    assert client.balance("alice") is None
 
 
 # --- faults of plain connections, repeated with TLS

@@ -114,7 +114,7 @@ class ClientOptions(TypedDict, total=False):
     ssl_certfile: str | os.PathLike[str] | None
     """Certificate of the client. Default: none."""
     ssl_keyfile: str | os.PathLike[str] | None
-    """Private key of this certificate. Default: none."""
+    """Private key of this certificate, not encrypted. Default: none."""
     ssl_cert_reqs: Literal["none", "required"] | None
     """Whether to check the certificate of the server. Default: "required"."""
     ssl_check_hostname: bool | None
