@@ -34,6 +34,17 @@ def names(client):
     return found
 
 
+@pytest.mark.ci
+def test_deleted_stock_is_not_reported_as_unchanged_if_another_master_is_down(connect):
+    with TemporaryCluster(2, config={"cluster-require-full-coverage": "no"}) as cluster:
+        stock = connect(cluster.url).stock("b")  # on the first master
+        stock.set(1)
+        cluster.nodes[1].kill()
+        with pytest.raises(redislock.OutcomeUnknownError, match=r"is deleted.*limits.*delete again"):
+            stock.delete(timeout=1.5)
+        assert stock.level() is None
+
+
 def test_accounts(client, names):
     for name in names:
         assert client.init(name, 100).created

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from redislock._base.durations import DEFAULT_HOLD
+from redislock._base.errors import Error, OutcomeUnknownError
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.text import to_name
@@ -226,12 +227,23 @@ class Stock(OnlyCopyable, BudgetName):
                 `PartlyAppliedError`.
         """
         result = self._client.delete(self, acks=acks, timeout=timeout)
+        try:
+            self._delete_limits(acks, timeout)
+        except Error as error:
+            if error.outcome_unknown:
+                raise
+            raise OutcomeUnknownError(
+                f"the stock {self.name!r} is deleted, but limits of its buyers may remain; call delete again "
+                f"(the last step failed: {error})"
+            ) from error
+        return result
+
+    def _delete_limits(self, acks: Acks | None, timeout: Seconds | None) -> None:
         cursor = ""
         while cursor := self._client._run(
             self._client._accounts.delete_limits(self, cursor, timeout).continuing(), acks
         ):
             pass
-        return result
 
     def __repr__(self) -> str:
         return f"<{type(self).__qualname__} {self.name!r}>"
