@@ -96,7 +96,7 @@ engine::task<result<bool>> store_once(engine::context& ctx, const once_store& st
 
 engine::task<result<bool>> forget_once(engine::context& ctx, const key_space& space, const std::string& key) {
     const std::string record = space.key_of(record_of(key));
-    auto reply = co_await ctx.execute(engine::resend::idempotent, "DEL", record);
+    auto reply = co_await ctx.execute(engine::resend::harmless, "DEL", record);
     if (!reply) co_return std::move(reply.error());
     const auto deleted = wire::to_count(*reply);
     if (!deleted) co_return deleted.error();

@@ -51,7 +51,7 @@ engine::task<result<bool>> extend(engine::context& ctx, const target& target, co
     std::vector<std::string_view> keys;
     for (const auto& each : target.locks) keys.insert(keys.end(), {each.key, target.lifetime_key(each)});
     // A repeated request would add the lease twice.
-    const auto policy = adding ? engine::resend::never : engine::resend::idempotent;
+    const auto policy = adding ? engine::resend::never : engine::resend::harmless;
     auto reply = co_await ctx.execute_script(policy, scripts::extend, keys, token, letter_of(target.kind),
                                              lease / millisecond, adding);
     if (!reply) co_return with_acl_rule(std::move(reply.error()), target.locks);

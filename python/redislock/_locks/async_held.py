@@ -202,6 +202,7 @@ class HeldLock(NotPicklable):
         Raises:
             LockLostError: the lock is no longer held.
             LockError: the lock was released, or has no lease.
+            OutcomeUnknownError: the lease may have been set. It is safe to repeat the call.
         """
         seconds = to_seconds("lease", lease)
         if not seconds > 0:

@@ -23,6 +23,7 @@ namespace redislock::engine {
 enum class resend : std::uint8_t {
     never,       ///< no: then the outcome is unknown
     recorded,    ///< yes: the server recognizes the idempotency key and returns the first result
+    harmless,    ///< yes: twice does no harm, as for DEL; but without a reply, the outcome is unknown
     idempotent,  ///< yes: twice has the same effect as once, as for the release of a lock
     read,        ///< yes: it changes nothing
 };
@@ -133,9 +134,11 @@ public:
     } routing;
 
     bool complete() const noexcept { return replies.size() == batch.commands.count(); }
-    /// Whether it changes data other than locks.
+    /// Whether the caller must learn that it may have been applied. Acquisitions and releases of locks need
+    /// not, because the client undoes or completes them.
     bool is_change() const noexcept {
-        return batch.policy == resend::never || batch.policy == resend::recorded;
+        return batch.policy == resend::never || batch.policy == resend::recorded ||
+               batch.policy == resend::harmless;
     }
     /// Whether a script has replied `more`: it has only done a part of the work that must precede the
     /// request, and needs the same request again. This is a status reply, so no stored value looks like it.

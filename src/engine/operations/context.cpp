@@ -103,8 +103,12 @@ result<wire::reply> execute_wait::await_resume() {
     auto replies = take_replies();
     if (!replies) return std::move(replies.error());
     wire::reply& reply = (*replies)[0];
-    if (reply.is_failure()) return wire::to_error(reply);
-    return std::move(reply);
+    if (!reply.is_failure()) return std::move(reply);
+    // After `recorded` requests, the operation decides, because some errors show what has happened.
+    if (ctx_.in_doubt && replies->policy() == resend::harmless)
+        return outcome_unknown_error("before the reply arrived, and the repetition failed (" + reply.text +
+                                     ")");
+    return wire::to_error(reply);
 }
 
 // ---- exclusive

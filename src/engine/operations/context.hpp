@@ -54,6 +54,7 @@ public:
     const wire::reply& operator[](std::size_t index) const { return request_->replies[index]; }
     wire::reply& operator[](std::size_t index) { return request_->replies[index]; }
     std::size_t size() const noexcept { return request_->replies.size(); }
+    resend policy() const noexcept { return request_->batch.policy; }
     /// The first error reply, or null.
     const wire::reply* failure() const noexcept;
 
