@@ -4,6 +4,7 @@ Each case has its own client and its own keys, so all cases of a state run at th
 """
 
 import collections
+import concurrent.futures
 import contextlib
 import inspect
 import itertools
@@ -26,6 +27,9 @@ from redislock._servers.redis import HOST, check_port
 TIMEOUT = 1.5
 TIME_LIMIT = 2 * TIMEOUT + 3  # a call can have a second step, such as a release; the rest is for pauses
 SHORT_LIVED_MS = 60_000  # such keys may expire during a test, like the stored result of `Quota.acquire`
+# An acquisition that is undone leaves its fencing token, and the sign that its process is alive.
+# The last key is written before WAIT.
+HELPER_KEYS = (":fence", ":alive", ":replicated")
 
 # --- the list of calls
 
@@ -227,8 +231,7 @@ def read_data(raw):
     """Return the keys of each case, with their values and times to live."""
     data = collections.defaultdict(dict)
     for key, value, ttl in read_all(raw):
-        # An acquisition that is undone has still used a fencing token. `replicated` is written for WAIT.
-        if (name := re.search(r"case-\d+-", key)) and not key.endswith((":fence", ":replicated")):
+        if (name := re.search(r"case-\d+-", key)) and not key.endswith(HELPER_KEYS):
             data[name[0]][key] = value, ttl
     return data
 
@@ -276,8 +279,8 @@ def test_every_call(state, servers, connect):
     assert any(cause in str(case.error) for case in failed)
 
     servers.wait_for_replica()
-    for case in cases:
-        case.run_with_other_keys()
+    with concurrent.futures.ThreadPoolExecutor(32) as pool:  # each client may pause before it connects again
+        list(pool.map(Case.run_with_other_keys, cases))
 
     refused = [case for case in cases if case.must_change_nothing()]
     with contextlib.suppress(AssertionError):  # locks are given back in the background

@@ -282,8 +282,13 @@ def rotation(start_server, certificates, tmp_path):
 
 def check_renewal(rotation, held):
     """Check that the background thread still reaches the server."""
-    assert send_command(rotation.server.socket, f"PEXPIRE {held.name} 600000") == 1
-    wait_until(lambda: send_command(rotation.server.socket, f"PTTL {held.name}") < 10_000, 10)
+    leases_left = []
+
+    def has_grown():
+        leases_left.append(send_command(rotation.server.socket, f"PTTL {held.name}"))
+        return leases_left[-1] > min(leases_left)
+
+    wait_until(has_grown, 5)
     held.release()
 
 
