@@ -198,12 +198,11 @@ bool is_up_to_date(const loaded_certificates& loaded, const file_versions& prese
 }
 
 // Protects the pointers of all `tls_context` objects. A fork waits for it, so the child finds it unlocked.
-std::unique_lock<std::mutex> lock_certificates() {
-    static std::mutex mutex;
-    [[maybe_unused]] static const int registered =
-        pthread_atfork([] { mutex.lock(); }, [] { mutex.unlock(); }, [] { mutex.unlock(); });
-    return std::unique_lock(mutex);
-}
+std::mutex certificates_mutex;
+void lock_certificates() { certificates_mutex.lock(); }
+void unlock_certificates() { certificates_mutex.unlock(); }
+[[maybe_unused]] const int certificates_fork_handlers =
+    pthread_atfork(lock_certificates, unlock_certificates, unlock_certificates);
 
 // Sets the name or address that the certificate must contain (RFC 6125).
 bool set_expected_name(SSL* ssl, const std::string& host) {
@@ -229,11 +228,11 @@ result<std::shared_ptr<tls_context>> tls_context::make(const options& settings) 
 
 result<std::shared_ptr<const loaded_certificates>> tls_context::current(const options& settings) {
     auto& stored = settings.is_sentinel ? for_sentinels_ : for_servers_;
-    auto lock = lock_certificates();
+    std::unique_lock lock(certificates_mutex);
     auto previous = stored;
     lock.unlock();
-    auto present =
-        find_versions(settings.tls);  // before loading, so that a change meanwhile is noticed later
+    // Before loading, so that a change meanwhile is noticed later.
+    auto present = find_versions(settings.tls);
     if (previous && is_up_to_date(*previous, present)) return previous;
     auto loaded = load_certificates(settings.tls, std::move(present));
     if (!loaded && previous) return previous;
