@@ -222,7 +222,8 @@ def prepare_cases(servers, connect):
     calls = [call for call in CALLS if "increx" not in call or has_increx(servers.master.url)]
     cases = []
     for call, acks, is_repetition in itertools.product(calls, (0, 1), (False, True)):
-        client = connect(servers.url, acks=acks, timeout=TIMEOUT)
+        options = {"history_limit": 0} if "increx" in call else {}
+        client = connect(servers.url, acks=acks, timeout=TIMEOUT, **options)
         cases.append(Case(client, f"case-{len(cases)}-", call, acks, is_repetition))
     return cases
 
