@@ -109,6 +109,7 @@ NAMES = {
     # The modules import each other.
     **{pathlib.Path(each.source).stem: pathlib.Path(each.target).stem for each in MODULES},
     "async_caller": "caller",
+    "async_guarded": "guarded",
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
     "aclose": "close",

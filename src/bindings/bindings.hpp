@@ -207,6 +207,7 @@ void register_asyncio_driver(py::module_& m);
 void register_histogram(py::module_& m);
 void register_load(py::module_& m);
 void register_memory(py::module_& m);
+void register_guard(py::module_& m);
 void register_held_lock(py::module_& m);
 void register_locks(py::module_& m);
 void register_recovery(py::module_& m);

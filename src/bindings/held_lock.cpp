@@ -102,8 +102,6 @@ void register_held_lock(py::module_& m) {
         .def_readwrite("kept", &python_held_lock::kept,
                        "Whether the caller has stored this object. If not, deleting the object releases\n"
                        "the lock.")
-        .def_readwrite("uses", &python_held_lock::uses,
-                       "How often the caller has acquired the lock again and not released it, plus one.")
         .def("renew_during", &renew_during, "lifetime"_a, "until_close"_a = false,
              "End the renewal with this lifetime; None: renew the lock until it is released.\n\n"
              "With `until_close`, closing the client releases the lock.")
@@ -116,7 +114,11 @@ void register_held_lock(py::module_& m) {
         .def(
             "copy", [](const python_held_lock& self) { return python_held_lock(self); },
             "Return another object for the same lock.")
-        .def("give_back", &python_held_lock::give_back, "Release the lock without waiting for the reply.");
+        .def(
+            "give_back", [](const python_held_lock& self) { self.give_back(); },
+            "Release the lock without waiting for the reply.")
+        .def("give_back_after", &python_held_lock::give_back, "operation"_a,
+             "Run an operation that has not started, and then release the lock. Wait for neither.");
     m.def("next_lost", &next_lost, "seconds"_a,
           "Wait until a lock acquired with `renew` or `watched` is lost. Return the lock, or None after "
           "`seconds`.");

@@ -33,7 +33,6 @@ public:
         : lock(std::move(other.lock)),
           service(std::move(other.service)),
           kept(std::exchange(other.kept, true)),
-          uses(other.uses),
           generation_(other.generation_) {}
     python_held_lock& operator=(const python_held_lock&) = delete;
     python_held_lock& operator=(python_held_lock&&) = delete;
@@ -45,16 +44,15 @@ public:
         }
     }
 
-    /// Releases the lock without waiting for the reply.
-    void give_back() const {
+    /// Releases the lock without waiting for the reply. If there is a `first` operation, after that one.
+    void give_back(operation_ptr first = nullptr) const {
         if (!service || lock->released()) return;
-        if (auto started = service->start()) (*started)->release_unwanted(lock);
+        if (auto started = service->start()) (*started)->release_unwanted(lock, std::move(first));
     }
 
     std::shared_ptr<locks::held_lock> lock;
     service_ptr service;
     bool kept = true;
-    int uses = 1;  // of a reentrant lock: how often it was acquired and not released
 
 private:
     std::uint32_t generation_ =

@@ -45,6 +45,7 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     register_histogram(m);
     register_load(m);
     register_memory(m);
+    register_guard(m);
     register_held_lock(m);
     register_locks(m);
     register_recovery(m);

@@ -23,11 +23,15 @@ void lock_service::run_unattended(std::shared_ptr<engine::operation> operation) 
     poller().wake_handle()->wake();
 }
 
-void lock_service::release_unwanted(const std::shared_ptr<held_lock>& lock) {
+void lock_service::release_unwanted(const std::shared_ptr<held_lock>& lock,
+                                    std::shared_ptr<engine::operation> first) {
     // Also a lost lock: the server may have granted a lease whose reply came too late.
     if (!lock->release() && lock->released()) return;
     leases_.forget(*lock);
-    run_unattended(std::make_shared<release_request>(lock));
+    auto release = std::make_shared<release_request>(lock);
+    if (first) first->follow_up = std::move(release);
+    else first = std::move(release);
+    run_unattended(std::move(first));
 }
 
 std::size_t lock_service::release_for(const void* client,
@@ -82,6 +86,8 @@ void lock_service::on_finished(engine::operation& operation) {
         connecting_ = false;
         reached_ = true;  // or it took too long: then the operations fail
         start_unattended();
+    } else if (operation.follow_up) {
+        reactor_->submit(std::move(operation.follow_up));
     } else {
         --unattended_;
     }

@@ -28,8 +28,10 @@ public:
     /// Runs an operation although no caller waits for it, for example because the caller was interrupted. If
     /// the server cannot be reached, this starts later.
     void run_unattended(std::shared_ptr<engine::operation> operation);
-    /// Releases a lock whose caller was interrupted, without waiting for the reply.
-    void release_unwanted(const std::shared_ptr<held_lock>& lock);
+    /// Releases a lock whose caller was interrupted, without waiting for the reply. If there is a `first`
+    /// operation, the release is sent when that one has ended.
+    void release_unwanted(const std::shared_ptr<held_lock>& lock,
+                          std::shared_ptr<engine::operation> first = nullptr);
     /// Releases the renewed locks that end with this client. They count as lost before another caller can get
     /// them. `released` gets a message for each one. Returns their number. Null, at the end of the process:
     /// releases those of all clients, and notifies nobody.

@@ -1,4 +1,4 @@
-"""A C++ exception in the event loop, as a bug would cause it. A preloaded library plants it in a system call."""
+"""A C++ exception in the event loop, as from a bug. A preloaded library plants it in a system call."""
 
 import shutil
 import sys

@@ -8,6 +8,9 @@ import pytest
 from shared.cluster.server_changes import pause, resume
 from shared.locks.lock_turns import KINDS, finish_processes, start_processes
 from shared.suite.matrix import LONG
+from shared.timing.waiting import in_background
+
+import redislock
 
 pytestmark = pytest.mark.ci
 
@@ -80,3 +83,17 @@ def test_random_stalls_cause_no_overlap_and_no_loss(own_server, own_raw, make_pr
     entries = finish_processes(processes, log)
     print(f"{hand_overs} hand-overs, {entries}")  # noqa: T201
     assert entries.keys() == KINDS.keys()
+
+
+def test_caller_does_not_wait_for_itself_after_its_check_has_timed_out(proxy, connect, name):
+    """The stall outlasts the check, but not the request that would follow it."""
+    client = connect(proxy.url, timeout=2)
+
+    def ask_twice():
+        with client.lock(name):
+            proxy.hold()
+            in_background(lambda: (time.sleep(3), proxy.release()))
+            client.lock(name).acquire()
+
+    with pytest.raises((redislock.TimeoutError, redislock.DeadlockError)):
+        in_background(ask_twice).result(20)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, MutableMapping
+    from collections.abc import Callable
 
     from redislock import _core
     from redislock._base.confirmations import BackgroundConfirmations
@@ -22,6 +22,6 @@ class ClientParts:
     _locks_without_prefix: _core.Locks  # for `redislock.Lock`, which shares its locks with redis-py
     _client_name: str
     _encoding: tuple[str, str]  # of the names of locks, as arguments for `str.encode`
-    _reentrant: MutableMapping[Any, Any]  # the `States` of reentrant locks, see `states_for`
+    _reentrant: Any  # a `ReentrantStates`
     _waiter: Any  # a `BlockingWaiter` or an `AsyncWaiter`
     _run: Callable[..., Any]  # runs an operation; with asyncio, its result must be awaited

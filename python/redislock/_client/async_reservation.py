@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.errors import ARGUMENT_ERRORS, Error, PartlyAppliedError, ReservationError
+from redislock._base.guard import async_guarded
 from redislock._base.pickling import OnlyCopyable
 from redislock._client.budgets import names_of_request, read_result
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from redislock import _core
     from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
+    from redislock._base.guard import GuardedCall
     from redislock._base.result import Result
     from redislock._client.async_client import Client
 
@@ -138,34 +140,47 @@ class Reservation(OnlyCopyable):
         """
         return await self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
-    async def __aenter__(self) -> Self:
-        # Call no Python function before `needed` is set: rule "native guard" in architecture.md.
+    def _abandon(self, *_: object) -> None:
+        """End the block without waiting: the background thread does what `_cancel_own` does."""
+        if self._ended or self._why_not_entered() or os.getpid() != self._process:
+            return
+        if not self._is_being_confirmed():
+            self._is_cancelled_by_block = self._cleanup.needed = True
+            self._cleanup.run()
+        self._ended, self._cleanup.needed = True, False
+
+    def _why_not_entered(self) -> str | None:
+        """Return why a block must not run; None if it may."""
         if self.result.status != "ok" or self.result.state != "reserved" or self._ended:
             reason = "the reservation has ended" if self._ended else self.result.state or self.status
-            raise self._error(f"nothing is reserved for {self._label}: {reason}")
+            return f"nothing is reserved for {self._label}: {reason}"
         if self.result.replayed:
-            raise self._error(
+            return (
                 f"another call has reserved {self._label}, and may still be working; only one of them can be "
                 "charged, so refuse this repetition, or use a new id for new work"
             )
-        self._cleanup.needed = True
+        return None
+
+    @async_guarded(_abandon)
+    async def __aenter__(self, _call: GuardedCall) -> Self:
+        if reason := self._why_not_entered():
+            raise self._error(reason)
+        self._cleanup.needed = True  # rule "native guard" in architecture.md
         return self
 
-    async def __aexit__(self, *error: object) -> None:
+    @async_guarded(_abandon)
+    async def __aexit__(self, _call: GuardedCall, *error: object) -> None:
         if self._ended or os.getpid() != self._process:
             return
         try:
             if not self._is_being_confirmed():
                 await self._cancel_own()
-        except PartlyAppliedError:
+        except PartlyAppliedError:  # it must not be repeated
+            self._ended, self._cleanup.needed = True, False
             raise
-        except BaseException as failure:  # e.g. the caller was cancelled, or the client is closed
+        except Error:  # e.g. the client is closed
             self._cleanup.run()
-            if not isinstance(failure, Error):
-                raise
-        finally:
-            self._ended = True
-            self._cleanup.needed = False
+        self._ended, self._cleanup.needed = True, False
 
     async def confirm(
         self,

@@ -14,6 +14,7 @@ from redislock._base.options import add_account_defaults, make_options, split_op
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.redis_py import encoding_from_redis, url_from_redis
 from redislock._base.statistics import read_statistics
+from redislock._locks.states import ReentrantStates
 
 if TYPE_CHECKING:
     from typing import Self
@@ -53,7 +54,7 @@ class BaseClient(OnlyCopyable, ClientParts):
         )
         self._client_name = self._options.client_name
         self._encoding = "utf-8", "strict"
-        self._reentrant = weakref.WeakValueDictionary()  # only the lock objects keep the states alive
+        self._reentrant = ReentrantStates()
         self._coordination = _core.Coordination(self._options, self._prefix)
 
     @classmethod

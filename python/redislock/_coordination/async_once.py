@@ -8,10 +8,12 @@ lost the write lock cannot store its result, because its fencing token is outdat
 from __future__ import annotations
 
 import functools
+import time
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.errors import Error
+from redislock._base.guard import async_guarded
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
 from redislock._coordination.work_task import run_in_own_task, with_time_limit  # asyncio only
 from redislock._locks.async_caller import find_owner, find_waiter, for_caller, party_of
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
 
     from redislock._base.durations import Seconds
+    from redislock._base.guard import GuardedCall
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -78,27 +81,45 @@ class Once(BaseOnce[T]):
             RuntimeError: the caller already runs this work, and would wait for itself.
             DeadlockError: the blocking client would wait for another task of the event loop that it stops.
         """
-        turn = await self._start_turn(self._hint_of(fn))
-        if turn.mine:
-            limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)  # asyncio only
-            work = self._work(turn, limited, args, kwargs)  # asyncio only
-            await run_in_own_task(self._client._waiter, self._name(), work)  # asyncio only
-            # blocking only: self._work(turn, fn, args, kwargs)
+        turn: OnceTurn[T] = OnceTurn(self._hint_of(fn))
+        try:
+            await self._start_turn(turn)
+            # blocking only: if turn.mine:
+            # blocking only:     self._work(turn, fn, args, kwargs)
+        except BaseException:
+            self._abandon(turn)
+            raise
+        if turn.mine:  # asyncio only
+            limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)
+            work = self._work(turn, limited, args, kwargs)
+            await run_in_own_task(self._client._waiter, self._name(), work)
         result: Any = turn.result
         return OnceResult(result, turn.mine)
 
     async def _work(
         self, turn: OnceTurn[T], fn: Callable[..., Awaitable[Any]], args: Any, kwargs: Any
     ) -> None:
+        try:
+            await self._call(turn, fn, args, kwargs)
+            self._client._waiter.let_task_end()  # asyncio only
+            await self._end_turn(turn, None)
+        except BaseException:
+            self._abandon(turn)
+            raise
+
+    async def _call(
+        self, turn: OnceTurn[T], fn: Callable[..., Awaitable[Any]], args: Any, kwargs: Any
+    ) -> None:
+        """Get the result of the work. If the work fails, release the lock."""
         self._remember(turn)
         try:
             turn.result = await fn(*args, **kwargs)
+            turn._has_new_result = True  # rule "store last" in architecture.md
             check_finished(turn.result, fn)
-        except BaseException as error:
-            await self._end_turn(turn, type(error))
+        except Exception as error:
+            if not turn._must_store():  # otherwise a signal handler has raised after the work
+                await self._end_turn(turn, type(error))
             raise
-        self._client._waiter.let_task_end()  # asyncio only
-        await self._end_turn(turn, None)
 
     async def peek(self, *, timeout: Seconds | None = None) -> OnceResult[T] | None:
         """Return the stored result, or None if there is none. Does not wait for work in progress.
@@ -106,7 +127,7 @@ class Once(BaseOnce[T]):
         Dataclasses and Pydantic models are returned as dicts.
         """
         found = await self._run(self._core.once_get(self._key, timeout=timeout))
-        return None if found is None else OnceResult(self._finished_turn(found[0], Any).result, ran=False)
+        return None if found is None else OnceResult(self._decode(found[0], Any), ran=False)
 
     async def forget(self, *, timeout: Seconds | None = None) -> bool:
         """Delete the stored result, so that the next caller runs the work. Return whether it existed.
@@ -134,49 +155,51 @@ class Once(BaseOnce[T]):
         return run
 
     async def __aenter__(self) -> OnceTurn[T]:
-        turn = await self._start_turn(Any)
-        self._remember(turn)
-        turn._owner_id = find_owner().id
-        self._open += [turn]  # rule "store last" in architecture.md
+        turn: OnceTurn[T] = OnceTurn(Any)
+        try:
+            await self._start_turn(turn)
+            self._remember(turn)
+            turn._owner_id = find_owner().id
+            self._open += [turn]  # rule "store last" in architecture.md
+        except BaseException:
+            self._abandon(turn)
+            raise
         return turn
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        turn = self._latest_turn(find_owner())
-        self._open.remove(turn)
-        await self._end_turn(turn, kind)
+    def _abandon_block(self, call: GuardedCall, kind: type[BaseException] | None, *_: object) -> None:
+        self._abandon(self._leave_block(find_owner(), call, kind))
+
+    @async_guarded(_abandon_block)
+    async def __aexit__(self, call: GuardedCall, kind: type[BaseException] | None, *_: object) -> None:
+        await self._end_turn(self._leave_block(find_owner(), call, kind), kind)
 
     async def _end_turn(self, turn: OnceTurn[T], kind: type[BaseException] | None) -> None:
-        """Store the result and release the lock. `kind`: the type of the exception that ended the work."""
+        """Store the result and release the lock. `kind`: the type of the exception that ended the work.
+
+        After an exception, call `_abandon`.
+        """
         lock = self._lock_to_release(turn, kind)
         if lock is None:
             return
-        if kind is not None:
-            if issubclass(kind, Exception):
-                await self._release(lock)
-            else:  # interrupted: rule "release in the background" in architecture.md
-                lock.give_back()
-            return
-        try:
-            await self._store(turn)
-        except BaseException as error:
-            lock.give_back()
-            if isinstance(error, Error):
-                error.result = turn.result
-            raise
+        if kind is None:
+            await self._store(turn, lock)
+        elif not issubclass(kind, Exception):  # the caller was interrupted, and must not wait
+            self._abandon(turn)
         await self._release(lock)
 
-    async def _store(self, turn: OnceTurn[T]) -> None:
+    async def _store(self, turn: OnceTurn[T], lock: _core.HeldLock) -> None:
         try:
             stored = await self._run(self._store_operation(turn))
-        except BaseException as error:
-            # The caller was interrupted, the client was closed, or the server did not reply.
-            self._locks.make_cleanup(self._store_operation(turn)).run()
-            if isinstance(error, Error) and self._client._waiter._closed:
+            turn._has_new_result = False
+            if not stored:
+                lock.count_loss()
+            self._check_stored(stored)
+        except Error as error:
+            if turn._has_new_result and self._client._waiter._closed:
+                self._abandon(turn)
                 return
+            error.result = turn.result
             raise
-        if not stored and turn._lock is not None:
-            turn._lock.count_loss()
-        self._check_stored(stored)
 
     def _remember(self, turn: OnceTurn[T]) -> None:
         """Remember that the caller does the work, for `_check_not_running_here`."""
@@ -208,59 +231,62 @@ class Once(BaseOnce[T]):
         [listed] = await self._run(operation.continuing(has_sent))
         return not tokens.isdisjoint(each["token"] for each in listed["holders"])
 
-    async def _start_turn(self, hint: Any) -> OnceTurn[T]:
+    async def _start_turn(self, turn: OnceTurn[T]) -> None:
+        """Give the turn the stored result, or the lock. After an exception, call `_abandon`."""
         await self._check_not_running_here()
         found = await self._run(self._core.once_get(self._key, self._stale))
         if found is not None and not found[1]:
-            return self._finished_turn(found[0], hint)
+            turn.result = self._decode(found[0], turn._hint)
+            return
         remaining = self._start_timer()
-        turn = await self._acquire_turn(hint, "w", lambda: 0)
-        if turn is None and found is not None:  # another caller refreshes the result
-            return self._finished_turn(found[0], hint)
-        if turn is None:  # another caller runs the work; all waiters get the read lock together
-            await self._check_other_tasks()
-            turn = await self._acquire_turn(hint, "r", remaining)
-            if turn is not None and turn.mine:  # no result was stored: one of the waiters has to run the work
-                await self._release(turn._lock)
-                turn = await self._acquire_turn(hint, "w", remaining)
-        if turn is None:
+        if await self._acquire_turn(turn, "w", lambda: 0):
+            return
+        if found is not None:  # another caller refreshes the result
+            turn.result = self._decode(found[0], turn._hint)
+            return
+        # Another caller runs the work; all waiters get the read lock together.
+        await self._check_other_tasks()
+        is_started = await self._acquire_turn(turn, "r", remaining)
+        if turn.mine:  # no result was stored: one of the waiters has to run the work
+            await self._give_up_lock(turn)
+            is_started = await self._acquire_turn(turn, "w", remaining)
+        if not is_started:
             raise self._timeout_error()
-        return turn
 
     async def _acquire_turn(
-        self, hint: Any, kind: str, remaining: Callable[[], float | None]
-    ) -> OnceTurn[T] | None:
-        """Return a turn with the acquired lock or the stored result; None if the wait was too short.
+        self, turn: OnceTurn[T], kind: str, remaining: Callable[[], float | None]
+    ) -> bool:
+        """Give the turn the lock or the stored result. Return False if the wait was too short.
 
         `remaining` returns how many seconds the caller may still wait.
         """
         while lock := await self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
-            turn: OnceTurn[T] = OnceTurn(lock, hint=hint)
+            turn._lock = lock  # rule "store last" in architecture.md
+            turn._began = time.monotonic()
             lock.renew_during(self._client._waiter.lifetime)  # asyncio only
-            try:
-                found = await self._run(self._core.once_get(self._key, self._stale).continuing())
-            except BaseException:
-                lock.give_back()
-                raise
+            found = await self._run(self._core.once_get(self._key, self._stale).continuing())
             if found is not None and not found[1]:
-                await self._release(lock)
-                return self._finished_turn(found[0], hint)
+                await self._give_up_lock(turn)
+                turn.result = self._decode(found[0], turn._hint)
+                return True
             if not lock.lost:
                 log_losses()
-                return turn
+                turn.mine = True
+                return True
             # The lease ended before the reply arrived, so another caller may have started the work.
-            await self._release(lock)
+            await self._give_up_lock(turn)
             if remaining() == 0:
                 break
-        return None
+        return False
+
+    async def _give_up_lock(self, turn: OnceTurn[T]) -> None:
+        await self._release(turn._lock)
+        turn._lock, turn.mine = None, False
 
     async def _release(self, lock: _core.HeldLock | None) -> None:
-        if lock is None:
+        if lock is None or lock.released:
             return
         try:
             await self._run(self._locks.release(lock))
         except Error:  # the work is done, so do not raise; the lock ends with its lease at the latest
             lock.give_back()
-        except BaseException:
-            lock.give_back()
-            raise

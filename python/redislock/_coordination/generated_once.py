@@ -9,10 +9,12 @@ lost the write lock cannot store its result, because its fencing token is outdat
 from __future__ import annotations
 
 import functools
+import time
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.errors import Error
+from redislock._base.guard import guarded
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
 from redislock._locks.callbacks import log_losses
 from redislock._locks.caller import find_owner, find_waiter, party_of
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from redislock._base.durations import Seconds
+    from redislock._base.guard import GuardedCall
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -77,21 +80,36 @@ class Once(BaseOnce[T]):
             RuntimeError: the caller already runs this work, and would wait for itself.
             DeadlockError: the blocking client would wait for another task of the event loop that it stops.
         """
-        turn = self._start_turn(self._hint_of(fn))
-        if turn.mine:
-            self._work(turn, fn, args, kwargs)
+        turn: OnceTurn[T] = OnceTurn(self._hint_of(fn))
+        try:
+            self._start_turn(turn)
+            if turn.mine:
+                self._work(turn, fn, args, kwargs)
+        except BaseException:
+            self._abandon(turn)
+            raise
         result: Any = turn.result
         return OnceResult(result, turn.mine)
 
     def _work(self, turn: OnceTurn[T], fn: Callable[..., Any], args: Any, kwargs: Any) -> None:
+        try:
+            self._call(turn, fn, args, kwargs)
+            self._end_turn(turn, None)
+        except BaseException:
+            self._abandon(turn)
+            raise
+
+    def _call(self, turn: OnceTurn[T], fn: Callable[..., Any], args: Any, kwargs: Any) -> None:
+        """Get the result of the work. If the work fails, release the lock."""
         self._remember(turn)
         try:
             turn.result = fn(*args, **kwargs)
+            turn._has_new_result = True  # rule "store last" in architecture.md
             check_finished(turn.result, fn)
-        except BaseException as error:
-            self._end_turn(turn, type(error))
+        except Exception as error:
+            if not turn._must_store():  # otherwise a signal handler has raised after the work
+                self._end_turn(turn, type(error))
             raise
-        self._end_turn(turn, None)
 
     def peek(self, *, timeout: Seconds | None = None) -> OnceResult[T] | None:
         """Return the stored result, or None if there is none. Does not wait for work in progress.
@@ -99,7 +117,7 @@ class Once(BaseOnce[T]):
         Dataclasses and Pydantic models are returned as dicts.
         """
         found = self._run(self._core.once_get(self._key, timeout=timeout))
-        return None if found is None else OnceResult(self._finished_turn(found[0], Any).result, ran=False)
+        return None if found is None else OnceResult(self._decode(found[0], Any), ran=False)
 
     def forget(self, *, timeout: Seconds | None = None) -> bool:
         """Delete the stored result, so that the next caller runs the work. Return whether it existed.
@@ -125,49 +143,51 @@ class Once(BaseOnce[T]):
         return run
 
     def __enter__(self) -> OnceTurn[T]:
-        turn = self._start_turn(Any)
-        self._remember(turn)
-        turn._owner_id = find_owner().id
-        self._open += [turn]  # rule "store last" in architecture.md
+        turn: OnceTurn[T] = OnceTurn(Any)
+        try:
+            self._start_turn(turn)
+            self._remember(turn)
+            turn._owner_id = find_owner().id
+            self._open += [turn]  # rule "store last" in architecture.md
+        except BaseException:
+            self._abandon(turn)
+            raise
         return turn
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        turn = self._latest_turn(find_owner())
-        self._open.remove(turn)
-        self._end_turn(turn, kind)
+    def _abandon_block(self, call: GuardedCall, kind: type[BaseException] | None, *_: object) -> None:
+        self._abandon(self._leave_block(find_owner(), call, kind))
+
+    @guarded(_abandon_block)
+    def __exit__(self, call: GuardedCall, kind: type[BaseException] | None, *_: object) -> None:
+        self._end_turn(self._leave_block(find_owner(), call, kind), kind)
 
     def _end_turn(self, turn: OnceTurn[T], kind: type[BaseException] | None) -> None:
-        """Store the result and release the lock. `kind`: the type of the exception that ended the work."""
+        """Store the result and release the lock. `kind`: the type of the exception that ended the work.
+
+        After an exception, call `_abandon`.
+        """
         lock = self._lock_to_release(turn, kind)
         if lock is None:
             return
-        if kind is not None:
-            if issubclass(kind, Exception):
-                self._release(lock)
-            else:  # interrupted: rule "release in the background" in architecture.md
-                lock.give_back()
-            return
-        try:
-            self._store(turn)
-        except BaseException as error:
-            lock.give_back()
-            if isinstance(error, Error):
-                error.result = turn.result
-            raise
+        if kind is None:
+            self._store(turn, lock)
+        elif not issubclass(kind, Exception):  # the caller was interrupted, and must not wait
+            self._abandon(turn)
         self._release(lock)
 
-    def _store(self, turn: OnceTurn[T]) -> None:
+    def _store(self, turn: OnceTurn[T], lock: _core.HeldLock) -> None:
         try:
             stored = self._run(self._store_operation(turn))
-        except BaseException as error:
-            # The caller was interrupted, the client was closed, or the server did not reply.
-            self._locks.make_cleanup(self._store_operation(turn)).run()
-            if isinstance(error, Error) and self._client._waiter._closed:
+            turn._has_new_result = False
+            if not stored:
+                lock.count_loss()
+            self._check_stored(stored)
+        except Error as error:
+            if turn._has_new_result and self._client._waiter._closed:
+                self._abandon(turn)
                 return
+            error.result = turn.result
             raise
-        if not stored and turn._lock is not None:
-            turn._lock.count_loss()
-        self._check_stored(stored)
 
     def _remember(self, turn: OnceTurn[T]) -> None:
         """Remember that the caller does the work, for `_check_not_running_here`."""
@@ -199,58 +219,59 @@ class Once(BaseOnce[T]):
         [listed] = self._run(operation.continuing(has_sent))
         return not tokens.isdisjoint(each["token"] for each in listed["holders"])
 
-    def _start_turn(self, hint: Any) -> OnceTurn[T]:
+    def _start_turn(self, turn: OnceTurn[T]) -> None:
+        """Give the turn the stored result, or the lock. After an exception, call `_abandon`."""
         self._check_not_running_here()
         found = self._run(self._core.once_get(self._key, self._stale))
         if found is not None and not found[1]:
-            return self._finished_turn(found[0], hint)
+            turn.result = self._decode(found[0], turn._hint)
+            return
         remaining = self._start_timer()
-        turn = self._acquire_turn(hint, "w", lambda: 0)
-        if turn is None and found is not None:  # another caller refreshes the result
-            return self._finished_turn(found[0], hint)
-        if turn is None:  # another caller runs the work; all waiters get the read lock together
-            self._check_other_tasks()
-            turn = self._acquire_turn(hint, "r", remaining)
-            if turn is not None and turn.mine:  # no result was stored: one of the waiters has to run the work
-                self._release(turn._lock)
-                turn = self._acquire_turn(hint, "w", remaining)
-        if turn is None:
+        if self._acquire_turn(turn, "w", lambda: 0):
+            return
+        if found is not None:  # another caller refreshes the result
+            turn.result = self._decode(found[0], turn._hint)
+            return
+        # Another caller runs the work; all waiters get the read lock together.
+        self._check_other_tasks()
+        is_started = self._acquire_turn(turn, "r", remaining)
+        if turn.mine:  # no result was stored: one of the waiters has to run the work
+            self._give_up_lock(turn)
+            is_started = self._acquire_turn(turn, "w", remaining)
+        if not is_started:
             raise self._timeout_error()
-        return turn
 
-    def _acquire_turn(
-        self, hint: Any, kind: str, remaining: Callable[[], float | None]
-    ) -> OnceTurn[T] | None:
-        """Return a turn with the acquired lock or the stored result; None if the wait was too short.
+    def _acquire_turn(self, turn: OnceTurn[T], kind: str, remaining: Callable[[], float | None]) -> bool:
+        """Give the turn the lock or the stored result. Return False if the wait was too short.
 
         `remaining` returns how many seconds the caller may still wait.
         """
         while lock := self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
-            turn: OnceTurn[T] = OnceTurn(lock, hint=hint)
-            try:
-                found = self._run(self._core.once_get(self._key, self._stale).continuing())
-            except BaseException:
-                lock.give_back()
-                raise
+            turn._lock = lock  # rule "store last" in architecture.md
+            turn._began = time.monotonic()
+            found = self._run(self._core.once_get(self._key, self._stale).continuing())
             if found is not None and not found[1]:
-                self._release(lock)
-                return self._finished_turn(found[0], hint)
+                self._give_up_lock(turn)
+                turn.result = self._decode(found[0], turn._hint)
+                return True
             if not lock.lost:
                 log_losses()
-                return turn
+                turn.mine = True
+                return True
             # The lease ended before the reply arrived, so another caller may have started the work.
-            self._release(lock)
+            self._give_up_lock(turn)
             if remaining() == 0:
                 break
-        return None
+        return False
+
+    def _give_up_lock(self, turn: OnceTurn[T]) -> None:
+        self._release(turn._lock)
+        turn._lock, turn.mine = None, False
 
     def _release(self, lock: _core.HeldLock | None) -> None:
-        if lock is None:
+        if lock is None or lock.released:
             return
         try:
             self._run(self._locks.release(lock))
         except Error:  # the work is done, so do not raise; the lock ends with its lease at the latest
             lock.give_back()
-        except BaseException:
-            lock.give_back()
-            raise

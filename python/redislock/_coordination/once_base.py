@@ -21,7 +21,7 @@ from redislock._base.import_lock import import_lock
 from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._coordination.entity_base import check_codec, encode
-from redislock._locks.naming import check_function, make_selector
+from redislock._locks.naming import check_function, has_run, make_selector
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
+    from redislock._base.guard import GuardedCall
     from redislock._coordination.entity_base import Codec
     from redislock._locks.scope import Owner
 
@@ -61,20 +62,31 @@ class OnceTurn(NotPicklable, Generic[T]):
     result.
     """
 
-    __slots__ = ("__weakref__", "_began", "_hint", "_lock", "_owner_id", "_process", "mine", "result")
+    __slots__ = (
+        "__weakref__",
+        "_began",
+        "_has_new_result",
+        "_hint",
+        "_lock",
+        "_owner_id",
+        "_process",
+        "mine",
+        "result",
+    )
 
     _instead_of_pickling = "it belongs to this process; pass its result to the other process"
 
     result: T
 
-    def __init__(self, lock: _core.HeldLock | None, result: Any = None, *, hint: Any = Any) -> None:
-        self._began = time.monotonic()  # `max_hold` counts from here
+    def __init__(self, hint: Any) -> None:
+        self._began = 0.0  # when the lock was acquired; `max_hold` counts from here
+        self._has_new_result = False  # from the end of the work until the server has answered `once_put`
         self._hint = hint  # the return annotation of the function that does the work
-        self._lock = lock
+        self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
         self._owner_id = ""
-        self.mine = lock is not None
-        self.result = result
+        self.mine = False
+        self.result = None  # type: ignore[assignment]  # until there is one
 
     @property
     def fence(self) -> int | None:
@@ -88,6 +100,9 @@ class OnceTurn(NotPicklable, Generic[T]):
 
     def __bool__(self) -> bool:
         return self.mine
+
+    def _must_store(self) -> bool:
+        return self._has_new_result and has_run(self.result)
 
     def _endless(self) -> _core.HeldLock | None:
         lock = self._lock  # its lease is renewed
@@ -183,10 +198,20 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _timeout_error(self) -> Exception:
         return TimeoutError(f"once {self._key!r} is still running elsewhere after {self._wait:g} s")
 
-    def _latest_turn(self, owner: Owner) -> OnceTurn[T]:
-        """Return the owner's innermost turn, or the latest if another owner closes a generator."""
-        turns = self._open.copy()  # if another thread removed its turn meanwhile, the loop would skip one
-        return ([each for each in turns if each._owner_id == owner.id] or turns)[-1]
+    def _leave_block(self, owner: Owner, call: GuardedCall, kind: type[BaseException] | None) -> OnceTurn[T]:
+        """Return the turn that this call of `__exit__` ends; the same one if this is repeated.
+
+        It is the owner's innermost turn, or the latest if another owner closes a generator.
+        """
+        if not call.has_subject:
+            turns = self._open.copy()  # if another thread removed its turn meanwhile, the loop would skip one
+            found = ([turn for turn in turns if turn._owner_id == owner.id] or turns)[-1]
+            found._has_new_result = kind is None
+            call.subject, call.has_subject = found, True
+        ending: OnceTurn[T] = call.subject
+        if ending in self._open:
+            self._open.remove(ending)
+        return ending
 
     def _lock_to_release(self, turn: OnceTurn[T], kind: type[BaseException] | None) -> _core.HeldLock | None:
         """Return the lock to release at the end of a turn; None in a forked child, which does not own it."""
@@ -201,20 +226,31 @@ class BaseOnce(OnlyCopyable, Generic[T]):
             )
         return None
 
+    def _abandon(self, turn: OnceTurn[T]) -> None:
+        """End a turn without waiting: the background thread stores a new result, and then releases."""
+        lock = turn._lock
+        if lock is None or lock.released or turn._process != os.getpid():
+            return
+        try:
+            if turn._must_store():
+                lock.give_back_after(self._store_operation(turn))
+        finally:
+            lock.give_back()
+
     def _name(self) -> str:
         return self._key if isinstance(self._key, str) else self._key.decode(errors="replace")
 
-    def _finished_turn(self, stored: bytes | None, hint: Any) -> OnceTurn[T]:
-        """Return a turn with the stored result. `hint` is from `_hint_of`."""
+    def _decode(self, stored: bytes | None, hint: Any) -> Any:
+        """Return the stored result. `hint` is from `_hint_of`."""
         if stored is None:
             raise TypeError(
                 f"once {self._key!r} has run, but its result could not be stored; the log of the first "
                 "caller says why. To run it again, call forget()"
             )
         if self._codec == "bytes":
-            return OnceTurn(None, stored)
+            return stored
         try:
-            return OnceTurn(None, _result_codec().decode(stored, hint))
+            return _result_codec().decode(stored, hint)
         except _result_codec().CONVERSION_ERRORS as error:
             raise WrongTypeError(
                 f"once {self._key!r} holds a result that cannot be restored ({error}). If it was stored with "

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from redislock._base.durations import to_seconds
-from redislock._base.errors import ClosedError, LockError, LockNotOwnedError
+from redislock._base.errors import ClosedError, Error, LockError, LockNotOwnedError
+from redislock._base.guard import async_guarded
 from redislock._base.pickling import NotPicklable
 from redislock._base.state_lock import state_lock
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
     from redislock import _core
     from redislock._base.durations import Seconds
+    from redislock._base.guard import GuardedCall
     from redislock._locks.scope import Owner
     from redislock._locks.states import State
     from redislock._locks.target import Name, Target
@@ -33,7 +35,7 @@ _EXPLAIN_TIMEOUT = 0.2  # maximum seconds that an error is delayed to find out w
 async def explained(target: Target, error: LockError) -> LockError:
     """Add to the text of an error who holds the lock, if the server says so in time. Return the error."""
     facts = repr(target.label)
-    with contextlib.suppress(Exception):  # the caller needs the error, whatever happens here
+    with contextlib.suppress(Error):  # the caller needs the first error
         operation = target.locks.list(target.keys, first=MAX_NAMED, timeout=_EXPLAIN_TIMEOUT)
         facts = describe_holders(await target.run(operation))
     error.message = f"{error.message}{' ' if str(error.message).endswith('.') else ': '}{facts}"
@@ -81,6 +83,16 @@ class Lost(NotPicklable):
         return f"<{type(self).__name__} {'set' if self.is_set() else 'not set'}>"
 
 
+class _Renewal(NamedTuple):
+    """How long an acquisition needs the renewal: the arguments of `_core.HeldLock.renew_during`."""
+
+    lifetime: _core.Lifetime | None
+    until_close: bool
+
+
+_UNTIL_RELEASE = _Renewal(None, until_close=False)  # the default of the core
+
+
 class HeldLock(NotPicklable):
     """An acquired lock, until it is released.
 
@@ -95,8 +107,10 @@ class HeldLock(NotPicklable):
 
     __slots__ = (
         "__weakref__",
+        "_acquisitions",
         "_explains",
         "_first",
+        "_key",
         "_listener",
         "_native",
         "_process",
@@ -110,7 +124,10 @@ class HeldLock(NotPicklable):
 
     _instead_of_pickling = "it belongs to this process; pass its fence to the other process"
 
-    def __init__(self, target: Target, native: _core.HeldLock, state: State) -> None:
+    def __init__(
+        self, target: Target, native: _core.HeldLock, state: State, earlier: HeldLock | None = None
+    ) -> None:
+        """`earlier` is an acquisition of the same reentrant lock; then call `_begin_again`."""
         self._target = target
         self._native = native
         self._state = state.ref
@@ -118,7 +135,14 @@ class HeldLock(NotPicklable):
         self._explains = True  # whether errors of `release` say who holds the lock
         self._release_unknown = False  # a release was sent without a reply: another owner may hold the lock
         self._unclaimed = [True]  # empty while `release` of the lock object has chosen this permit
-        self._first: Target | None = None  # if a reentrant lock was acquired again: its first acquisition
+        # If a reentrant lock was acquired again: the target of its first acquisition.
+        self._first: Target | None = None if earlier is None else earlier._first or earlier._target
+        self._key = object()
+        # The acquisitions that have not ended, by `_key`; shared by all of a reentrant lock. Not a number,
+        # which an interrupted caller could decrease twice.
+        self._acquisitions: dict[object, _Renewal | None] = (
+            {self._key: _UNTIL_RELEASE} if earlier is None else earlier._acquisitions
+        )
         self._listener: Any = None
         self._references: Any = None  # objects that must live until the lock is released
         self._process = os.getpid()
@@ -170,14 +194,28 @@ class HeldLock(NotPicklable):
         None: renew until the release, or until the event loop closes.
         """
         target = self._target
-        if target.options.auto_renew:
-            loop = target.waiter.lifetime
-            lifetime = loop if owner is None else lifetime_of(owner, loop)
+        if not target.options.auto_renew:
+            return
+        loop = target.waiter.lifetime
+        lifetime = loop if owner is None else lifetime_of(owner, loop)
+        if not target.options.reentrant:
             self._native.renew_during(lifetime, until_close=owner is not None)
-            if owner is None:
-                stop_watching(self._native)
-            else:
-                watch_for_deletion(self._native)
+        else:
+            with state_lock:
+                if self._key in self._acquisitions:
+                    self._acquisitions[self._key] = _Renewal(lifetime, until_close=owner is not None)
+                    self._update_renewal()
+        if owner is not None:
+            watch_for_deletion(self._native)
+
+    def _update_renewal(self) -> None:
+        """Renew the lock as its `with` blocks need it; without any, as its first acquisition does."""
+        chosen = None
+        for renewal in self._acquisitions.values():
+            if renewal is not None and (chosen is None or not renewal.until_close):
+                chosen = renewal
+        if chosen is not None:
+            self._native.renew_during(*chosen)
 
     def _endless(self) -> _core.HeldLock | None:
         options, left = self._target.options, self.remaining
@@ -250,29 +288,23 @@ class HeldLock(NotPicklable):
             raise
         self._forget()
 
-    def _begin_again(self, state: State) -> bool:
+    def _begin_again(self) -> bool:
         """Count this as another acquisition of a reentrant lock. Return False if the last one is ending."""
-        try:
-            with state_lock:
-                if self._native.uses == 0:
-                    return False
-                self._native.uses += 1
-                state[self] = ""
-        except BaseException:  # leaving `state_lock` is a call: rule "store last" in architecture.md
-            if self in state and not self._end_unless_last():
-                self._abandon()
-            raise
-        return True
+        with state_lock:
+            if not self._acquisitions:
+                return False
+            self._acquisitions[self._key] = None
+            return True
 
     def _end_unless_last(self) -> bool:
         """End this acquisition of a reentrant lock. Return False if it has ended, or is the last one."""
         with state_lock:
             if self._released:
                 return False
-            if self._native.uses <= 1:
-                self._native.uses = 0
+            self._acquisitions.pop(self._key, None)
+            if not self._acquisitions:
                 return False
-            self._native.uses -= 1
+            self._update_renewal()
             self._forget()
             return True
 
@@ -285,24 +317,35 @@ class HeldLock(NotPicklable):
         if state is not None:
             state.pop(self, None)
 
-    def _abandon(self) -> None:
-        """Let the background thread release the lock: the call was interrupted, or the client is closed."""
-        self._native.give_back()
+    def _abandon(self, *_: object) -> None:
+        """End this acquisition without waiting. If it is the last one, the background thread releases."""
+        if self._process != os.getpid():
+            return
+        if not (self._end_unless_last() or self._released):
+            self._native.give_back()
         self._forget()
 
-    async def __aenter__(self) -> Self:
-        self._native.kept = False  # rule "native guard" in architecture.md
+    @async_guarded(_abandon)
+    async def __aenter__(self, _call: GuardedCall) -> Self:
+        if self._first is None:
+            self._native.kept = False  # rule "native guard" in architecture.md
         if not self._is_held():
             raise self._target.error(LockError, "The lock is not held: acquire it again")
         self._renew_during(None)
         return self
 
+    @async_guarded(_abandon)
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self,
+        _call: GuardedCall,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
     ) -> None:
         await self._exit_by(self.release, error)
 
     async def _exit_by(self, release: Callable[[], Awaitable[None]], error: BaseException | None) -> None:
+        """Release at the end of a block that has raised `error`. After an exception, call `_abandon`."""
         self._explains = self._target.raises_at_exit(error)
         try:
             await release()
@@ -310,11 +353,9 @@ class HeldLock(NotPicklable):
             pass  # the background thread releases the lock
         except LockError as failure:
             self._target.handle_exit_failure(failure, error)
-        except BaseException as failure:  # rule "release in the background" in architecture.md
+        except Error as failure:
             still_held = not self._native.lost
             self._abandon()
-            if not isinstance(failure, Exception):
-                raise
             self._target.handle_exit_failure(failure, error, still_held=still_held)
 
     def __repr__(self) -> str:

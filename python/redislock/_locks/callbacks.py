@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import functools
 import os
 import sys
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redislock import _core
 from redislock._base.fork import notice_fork, reset_in_child
@@ -21,9 +22,6 @@ from redislock._base.log import log_loss, logger
 from redislock._base.process_end import at_end_of_child
 from redislock._base.state_lock import state_lock
 from redislock._base.waiters import find_unpatched, hub_of_this_thread
-
-if TYPE_CHECKING:
-    from collections.abc import MutableMapping
 
 _MAX_BLOCK = 3600.0  # maximum seconds for which the thread blocks in the core
 
@@ -52,7 +50,7 @@ class LossListener:
             logger.exception("on_lost of lock %r cannot be called", lock.name)
 
 
-_listeners: MutableMapping[_core.HeldLock, LossListener] = weakref.WeakValueDictionary()
+_listeners: dict[_core.HeldLock, weakref.ref[LossListener]] = {}
 _thread_running: Any = None  # a lock that the thread holds until it ends; None if there is no thread
 _stopping = False
 _watched: dict[_core.HeldLock, weakref.ref[Any]] = {}
@@ -69,7 +67,9 @@ def log_losses() -> None:
 
 def add_loss_listener(lock: Any, native: _core.HeldLock, on_lost: Callback, run: Runner) -> LossListener:
     """Call `on_lost` with `lock`, through `run`, when `native` is lost. The caller has to keep the result."""
-    _listeners[native] = listener = LossListener(lock, on_lost, run)
+    listener = LossListener(lock, on_lost, run)
+    # This callback runs no Python code, in which the exception of a signal handler would be ignored.
+    _listeners[native] = weakref.ref(listener, functools.partial(_listeners.pop, native))
     if _thread_running is None:
         _start_thread()
     if native.lost:  # it may have been lost before the thread could find the listener
@@ -82,6 +82,8 @@ def watch_for_deletion(shared: _core.HeldLock, *, release: bool = True) -> None:
 
     The end of the process, or closing the client, then releases the lock, unless `release` is false.
     """
+    if release and shared in _watched:
+        return
     process, native = os.getpid(), shared.copy()
 
     def on_deleted(_: object) -> None:
@@ -107,8 +109,8 @@ def stop_watching(native: _core.HeldLock) -> None:
 
 
 def _notify(native: _core.HeldLock) -> None:
-    listener = _listeners.pop(native, None)
-    if listener is not None:
+    reference = _listeners.pop(native, None)
+    if reference is not None and (listener := reference()) is not None:
         listener.notify()
 
 

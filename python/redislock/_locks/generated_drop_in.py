@@ -3,21 +3,24 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from redislock._base.errors import LockError
+from redislock._base.guard import guarded
 from redislock._locks.caller import find_owner
 from redislock._locks.caller import sleep as sleep_here
 from redislock._locks.drop_in_base import BaseDropIn
 from redislock._locks.generated_held import HeldLock, Lost, explained
 from redislock._locks.generated_mutex import Mutex
-from redislock._locks.states import block_here
-from redislock._locks.target import NOT_ACQUIRED, TokenLock
+from redislock._locks.states import Block
+from redislock._locks.target import TokenLock
 
 if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
+
+    from redislock._base.guard import GuardedCall
 
 
 class Lock(BaseDropIn):
@@ -167,28 +170,24 @@ class Lock(BaseDropIn):
         return Lost(TokenLock(b""), self._target) if held is None else held.lost
 
     def __enter__(self) -> Self:
-        caller, state, block = self._mutex._states.of(find_owner()), self._state(), block_here()
-        caller.in_block = True
-        try:
-            acquired = self.acquire()
-        finally:
-            caller.in_block = False
-        if not acquired:
-            raise explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
-        caller.blocks[block] = state  # rule "store last" in architecture.md
+        self._mutex._enter(Block(sys._getframe().f_back, self._state()), self.acquire)
         return self
 
+    def _abandon_block(self, call: GuardedCall, *_: object) -> None:
+        self._mutex._abandon_block(call)
+
+    @guarded(_abandon_block)
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self,
+        call: GuardedCall,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
     ) -> None:
-        state = self._mutex._states.leave_block(find_owner(), block_here())
-        held = None if state is None else state.latest()
+        held: HeldLock | None = self._mutex._states.leave_block(find_owner(), call)
         if held is None:
-            failure = self._target.not_held()
-            if self._target.raises_at_exit(error):
-                explained(self._target, failure)
-            self._target.handle_exit_failure(failure, error)
-        elif state is self._state():
+            self._mutex._exit_without_lock(error)
+        elif held._state() is self._state():
             held._exit_by(self.release, error)
         else:  # the block was entered in another thread or task
             held._exit_by(lambda: held._release_by(self.do_release), error)

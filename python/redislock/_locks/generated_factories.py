@@ -11,9 +11,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.client_parts import ClientParts
-from redislock._base.errors import LockError
 from redislock._locks.caller import AWAITS, sleep
-from redislock._locks.generated_held import explained
 from redislock._locks.generated_mutex import MultiLock, Mutex, RWLock, Semaphore
 from redislock._locks.listing import choose_held, read_lock
 from redislock._locks.naming import (
@@ -25,7 +23,7 @@ from redislock._locks.naming import (
     random_delay,
     with_options_of,
 )
-from redislock._locks.target import LEASE, NOT_ACQUIRED, LockOptions, to_key
+from redislock._locks.target import LEASE, LockOptions, to_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -133,7 +131,7 @@ class LockFactory(ClientParts):
         """
         delay = check_attempts(retries, retry_delay)
         options.setdefault("wait", 0)
-        return _acquire(self.lock(name, **options), retries, delay)
+        return _RetryingMutex(self, name, LockOptions(**options).checked(), retries, delay).acquire()
 
     @with_options_of(lock, without=("reentrant",))
     def semaphore(
@@ -224,11 +222,7 @@ class LockFactory(ClientParts):
 
             @functools.wraps(function)
             def run(*args: P.args, **kwargs: P.kwargs) -> R:
-                lock = Mutex(self, (name_of(*args, **kwargs),), checked)
-                held = _acquire(lock, retries, delay)
-                if held is None:
-                    raise explained(lock._target, lock._target.error(LockError, NOT_ACQUIRED))
-                with held:
+                with _RetryingMutex(self, name_of(*args, **kwargs), checked, retries, delay):
                     result = function(*args, **kwargs)
                     check_result(result, function)
                     return result
@@ -276,10 +270,21 @@ class LockFactory(ClientParts):
         return released
 
 
-def _acquire(lock: Mutex, retries: int, delay: float) -> HeldLock | None:
-    held = lock.acquire()
-    while held is None and retries > 0:
-        retries -= 1
-        sleep(random_delay(delay))
-        held = lock.acquire()
-    return held
+class _RetryingMutex(Mutex):
+    """The lock of `try_lock` and `locked`. After a failed attempt, it pauses and tries again."""
+
+    __slots__ = ("_delay", "_retries")
+
+    def __init__(
+        self, client: ClientParts, name: Name, options: LockOptions, retries: int, delay: float
+    ) -> None:
+        super().__init__(client, (name,), options)
+        self._retries = retries
+        self._delay = delay
+
+    def _acquire(self, *arguments: Any) -> HeldLock | None:
+        for _ in range(self._retries):
+            if (held := super()._acquire(*arguments)) is not None:
+                return held
+            sleep(random_delay(self._delay))
+        return super()._acquire(*arguments)

@@ -7,25 +7,29 @@ that the owner can call `release` on the lock object itself.
 
 from __future__ import annotations
 
+import sys
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from redislock._base.durations import to_seconds
-from redislock._base.errors import DeadlockError, Error, LockError, LockLostError
+from redislock._base.errors import DeadlockError, LockError, LockLostError
+from redislock._base.guard import guarded
 from redislock._base.pickling import NotPicklable
 from redislock._locks.callbacks import add_loss_listener, log_losses
 from redislock._locks.caller import callback_runner, find_owner, find_waiter, party_of
 from redislock._locks.generated_held import HeldLock, explained
 from redislock._locks.scope import whole_process
-from redislock._locks.states import block_here, states_for
+from redislock._locks.states import Block, States
 from redislock._locks.target import NOT_ACQUIRED, Target, stopped_loop_error, to_wait
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from types import TracebackType
 
     from redislock import _core
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
+    from redislock._base.guard import GuardedCall
     from redislock._locks.scope import Owner, Party
     from redislock._locks.states import State
     from redislock._locks.target import LockOptions, Name
@@ -55,8 +59,8 @@ class BaseLock(NotPicklable):
     ) -> None:
         self._target = target = Target(client, names, self._kind, options, limit=limit, locks=locks, run=run)
         self._owner = find_owner if options.thread_local else whole_process
-        self._states = states_for(
-            client, (target.locks, self._kind, target.keys), reentrant=options.reentrant
+        self._states: States = (
+            client._reentrant.of((target.locks, self._kind, target.keys)) if options.reentrant else States()
         )
 
     @property
@@ -103,9 +107,13 @@ class BaseLock(NotPicklable):
             raise
         if native is None:
             return None
-        for_block = self._for_block(state)
-        held = self._store(native, owner, state, for_block=for_block)
-        native.kept = not for_block  # rules "native guard" and "store last" in architecture.md
+        try:
+            block = self._new_block(state)
+            held = self._store(native, owner, state, block)
+        except BaseException:
+            native.give_back()
+            raise
+        native.kept = block is None  # rules "native guard" and "store last" in architecture.md
         return held
 
     def _party(self) -> Party:
@@ -116,23 +124,23 @@ class BaseLock(NotPicklable):
         """Return what distinguishes the caller's permits from others of the same owner."""
         return find_owner().id if self._takes_several and not self._target.options.thread_local else ""
 
-    def _for_block(self, state: State) -> bool:
-        """Return whether the caller acquires the lock for a `with` block. `state` is that of the owner."""
-        return (state if self._target.options.thread_local else self._states.of(find_owner())).in_block
+    def _new_block(self, state: State) -> Block | None:
+        """Return the `with` block for which the caller acquires the lock. `state` is that of the owner."""
+        return (state if self._target.options.thread_local else self._states.of(find_owner())).new_block
 
-    def _store(
-        self, native: _core.HeldLock, owner: Owner, state: State, *, for_block: bool = False
-    ) -> HeldLock:
+    def _store(self, native: _core.HeldLock, owner: Owner, state: State, block: Block | None) -> HeldLock:
         """Remember that the owner holds the lock. `state` is that of the owner."""
         target = self._target
         held = HeldLock(target, native, state)
+        if block is not None:
+            block.held = held
         if target.options.on_lost is not None:
             held._listener = add_loss_listener(held, native, target.options.on_lost, callback_runner())
         elif target.options.auto_renew:
             log_losses()
         if target.options.reentrant:
             held._references = self._states  # so that other lock objects of this name find it
-        if not for_block:
+        if block is None:
             held._renew_during(owner)
         caller_id = self._caller_id() if self._takes_several else ""
         if not self._takes_several:
@@ -149,10 +157,7 @@ class BaseLock(NotPicklable):
     ) -> None:
         """Raise `DeadlockError` if the caller would wait for its `own` locks, or those of `stopped` tasks."""
         target = self._target
-        try:
-            holders = self._held_tokens({each.token for each in own + stopped})
-        except Error:  # the acquisition that follows reports it
-            return
+        holders = self._held_tokens({lock.token for lock in own + stopped})
         for name, tokens in zip(target.names, holders, strict=False):
             if len(tokens.intersection(each.token for each in own)) >= target.limit:
                 raise target.own_lock_error(name, own[0], party.id)
@@ -175,15 +180,22 @@ class BaseLock(NotPicklable):
             return None
         if latest not in party.acquired(self._target.keys[0]):
             return None  # this thread acquired it for another request or task
-        first = latest._first or latest._target
-        self._ensure_lease(latest, first)
-        held = HeldLock(self._target, latest._native, state)
-        held._first = first
+        self._ensure_lease(latest, latest._first or latest._target)
+        held, block = HeldLock(self._target, latest._native, state, latest), self._new_block(state)
         held._references = self._states, latest  # `latest` has the on_lost callback
-        if self._for_block(state) or lender is not None:  # the lender may end first
-            held._renew_during(None)
-        party.remember(held, self._target.keys)
-        return held if held._begin_again(state) else None  # rule "store last" in architecture.md
+        try:
+            if not held._begin_again():
+                return None
+            # The lender may end first.
+            held._renew_during(self._owner() if block is None and lender is None else None)
+            party.remember(held, self._target.keys)
+            if block is not None:
+                block.held = held
+            state[held] = ""  # rule "store last" in architecture.md
+        except BaseException:
+            held._abandon()
+            raise
+        return held
 
     def _ensure_lease(self, held: HeldLock, first: Target) -> None:
         """Give a holder that enters again the lease that it asks for. `first` has acquired the lock."""
@@ -249,28 +261,52 @@ class BaseLock(NotPicklable):
         return [tokens & {each["token"] for each in lock["holders"]} for lock in listing]
 
     def __enter__(self) -> HeldLock:
-        caller, block = self._states.of(find_owner()), block_here()
-        caller.in_block = True
-        try:
-            held = self._acquire(self._target.options.wait)
-        finally:
-            caller.in_block = False
-        if held is None:
-            raise explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
-        caller.blocks[block] = held  # rule "store last" in architecture.md
+        block = Block(sys._getframe().f_back)
+        self._enter(block, self._acquire, self._target.options.wait)
+        held: HeldLock = block.held
         return held
 
+    def _enter(self, block: Block, acquire: Callable[..., object], *arguments: object) -> None:
+        """Open a block with the lock that `acquire` gets. After an exception, it is not held."""
+        caller = self._states.of(find_owner())
+        try:
+            caller.new_block = block
+            if acquire(*arguments):
+                caller.blocks[block] = None  # rule "store last" in architecture.md
+                return
+        except BaseException:
+            if block.held is not None:
+                block.held._abandon()
+            raise
+        finally:
+            caller.new_block = None
+        raise explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
+
+    def _abandon_block(self, call: GuardedCall, *_: object) -> None:
+        held: HeldLock | None = self._states.leave_block(find_owner(), call)
+        if held is not None:
+            held._abandon()
+
+    @guarded(_abandon_block)
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self,
+        call: GuardedCall,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
     ) -> None:
-        held: HeldLock | None = self._states.leave_block(find_owner(), block_here())
+        held: HeldLock | None = self._states.leave_block(find_owner(), call)
         if held is None:
-            failure = self._target.not_held()
-            if self._target.raises_at_exit(error):
-                explained(self._target, failure)
-            self._target.handle_exit_failure(failure, error)
+            self._exit_without_lock(error)
         else:
-            held.__exit__(kind, error, trace)
+            held._exit_by(held.release, error)
+
+    def _exit_without_lock(self, error: BaseException | None) -> None:
+        """Report that a block, which has raised `error`, has no lock to release."""
+        failure = self._target.not_held()
+        if self._target.raises_at_exit(error):
+            explained(self._target, failure)
+        self._target.handle_exit_failure(failure, error)
 
     def __repr__(self) -> str:
         held = "held" if self._states.of(self._owner()) else "not held"

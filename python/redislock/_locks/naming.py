@@ -226,9 +226,14 @@ def check_function(function: Any, decorator: str, *, awaits: bool) -> None:
         raise TypeError(f"{named} is a coroutine function; use the {method} of a redislock.asyncio.Client")
 
 
+def has_run(result: Any) -> bool:
+    """Return False if this result of a function is a coroutine or generator, so that its body has not run."""
+    return not isinstance(result, _NOT_RUN)
+
+
 def check_finished(result: Any, function: Any) -> None:
-    """Raise TypeError if a function returned a coroutine or generator, so that its body has not run."""
-    if not isinstance(result, _NOT_RUN):
+    """Raise TypeError unless the result shows that the function `has_run`."""
+    if has_run(result):
         return
     if isinstance(result, CoroutineType):
         result.close()  # avoids the warning that it was never awaited

@@ -5,9 +5,7 @@ See "Who owns a lock" in architecture.md.
 
 from __future__ import annotations
 
-import itertools
 import os
-import sys
 import weakref
 from typing import TYPE_CHECKING, Any
 
@@ -15,27 +13,35 @@ from redislock._base.fork import notice_fork
 from redislock._base.state_lock import state_lock
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, MutableMapping
+    from collections.abc import Hashable
+    from types import FrameType
 
-    from redislock._base.client_parts import ClientParts
+    from redislock._base.guard import GuardedCall
     from redislock._locks.scope import Owner
 
-_CLEANUP_SIZE = 64  # owners of one lock; beyond this number, owners that have ended are removed
-
-Block = tuple[int, int, int]
-"""Identifies a `with` block. The first two numbers identify the frame that contains it."""
-
-_numbers = itertools.count()
+_CLEANUP_SIZE = 64  # entries; beyond this number, those of ended owners and deleted locks are removed
 
 
-def block_here() -> Block:
-    """Return a new key for the `with` block whose `__enter__` or `__exit__` calls this function.
+def _place_of(frame: FrameType | None) -> tuple[int, int]:
+    """Return what identifies a frame: a running function, generator or coroutine.
 
-    A frame is a running function, generator or coroutine. The address of its code distinguishes it from ended
-    ones, which may have had the same address.
+    The address of its code distinguishes it from ended ones, which may have had the same address.
     """
-    frame = sys._getframe(1).f_back
-    return id(frame), id(frame and frame.f_code), next(_numbers)
+    return id(frame), id(frame and frame.f_code)
+
+
+class Block:
+    """A `with` block in this frame. `held` is the `HeldLock` that it has acquired.
+
+    If it has a `state`, its end releases the latest lock of this state instead, as in redis-py.
+    """
+
+    __slots__ = ("held", "place", "state")
+
+    def __init__(self, frame: FrameType | None, state: State | None = None) -> None:
+        self.place = _place_of(frame)
+        self.state = state
+        self.held: Any = None
 
 
 class State(dict[Any, str]):
@@ -44,16 +50,16 @@ class State(dict[Any, str]):
     For permits and read locks of the process, the value is the id of the thread, greenlet or task that has
     acquired them. Other threads can change this dict at any time, so iterate over a `copy`, which is atomic.
 
-    `blocks` contains what the owner's open `with` blocks have acquired, the innermost last. `in_block` is
-    true while the owner acquires the lock for a new block.
+    The keys of `blocks` are the owner's open `with` blocks, the innermost last. `new_block` is the one for
+    which the owner is acquiring the lock.
     """
 
-    __slots__ = ("__weakref__", "blocks", "in_block", "process", "ref")
+    __slots__ = ("__weakref__", "blocks", "new_block", "process", "ref")
 
     def __init__(self) -> None:
         super().__init__()
-        self.blocks: dict[Block, Any] = {}
-        self.in_block = False
+        self.blocks: dict[Block, None] = {}
+        self.new_block: Block | None = None
         self.process = os.getpid()
         self.ref = weakref.ref(self)
 
@@ -102,36 +108,74 @@ class States(dict["weakref.ref[Owner]", State]):
             self.cleanup_size = max(_CLEANUP_SIZE, 2 * len(self))
         return self.setdefault(owner.key, State())
 
-    def leave_block(self, caller: Owner, block: Block) -> Any:
-        """Return what the `with` block that ends now had acquired, or None.
+    def leave_block(self, caller: Owner, call: GuardedCall) -> Any:
+        """Return the `HeldLock` that this call of `__exit__` has to release, or None.
+
+        The result is the same if this is repeated for the same call, also after an exception.
+        """
+        while not call.has_subject:
+            state, block = self._find_block(self.of(caller), _place_of(call.frame))
+            held = block and (block.held if block.state is None else block.state.latest())
+            try:
+                if block is not None:
+                    del state.blocks[block]  # atomic, and not a call: rule "store last" in architecture.md
+            except KeyError:  # another thread has just left this block
+                continue
+            call.subject, call.has_subject = held, True
+        return call.subject
+
+    def _find_block(self, own: State, place: tuple[int, int]) -> tuple[State, Block | None]:
+        """Return the block that ends now, and the state in which it is open. `own` is that of the caller.
 
         It may have begun in another thread or task, but in the same frame. Only with an `ExitStack`, or if
         `__exit__` is called directly, the frame differs. Then this is the innermost block of the caller or,
         if the caller has no open block, of the latest owner that has one.
         """
-        own = self.of(caller)
         blocks = list(own.blocks)  # a copy, because another thread may end one of them
-        if blocks and blocks[-1][:2] == block[:2] and own.process == os.getpid():  # nearly always
-            return own.blocks.pop(blocks[-1], None)
-        for frame in (block[:2], None):
+        if blocks and blocks[-1].place == place and own.process == os.getpid():  # nearly always
+            return own, blocks[-1]
+        for wanted in (place, None):
             for state in (own, *reversed(list(self.values()))):
                 if not state.blocks or state.process != os.getpid():
                     continue
-                for each in reversed(list(state.blocks)):
-                    # None: another thread has just left this block.
-                    if frame in {None, each[:2]} and (acquired := state.blocks.pop(each, None)) is not None:
-                        return acquired
-        return None
+                for block in reversed(list(state.blocks)):
+                    if wanted in {None, block.place}:
+                        return state, block
+        return own, None
 
 
-def states_for(client: ClientParts, identity: Hashable, *, reentrant: bool) -> States:
-    """Return the `States` for a new lock. Reentrant locks of a client with equal `identity` share them."""
-    if not reentrant:
-        return States()
-    registry: MutableMapping[Hashable, States] = client._reentrant
-    states = registry.get(identity)
-    if states is not None:
-        return states
-    notice_fork()
-    with state_lock:  # `setdefault` of this class is not atomic
-        return registry.setdefault(identity, States())
+class ReentrantStates:
+    """The `States` of a client's reentrant locks. Only the lock objects keep them alive.
+
+    Not a `WeakValueDictionary`: it runs Python code when a value is deleted, and Python would ignore the
+    exception of a signal handler there.
+    """
+
+    def __init__(self) -> None:
+        self._references: dict[Hashable, weakref.ref[States]] = {}
+        self._cleanup_size = _CLEANUP_SIZE
+
+    def of(self, identity: Hashable) -> States:
+        """Return the `States` that the locks with this identity share."""
+        states = self._find(identity)
+        if states is not None:
+            return states
+        notice_fork()
+        with state_lock:
+            states = self._find(identity)
+            if states is None:
+                self._remove_deleted()
+                states = States()
+                self._references[identity] = weakref.ref(states)
+            return states
+
+    def _find(self, identity: Hashable) -> States | None:
+        reference = self._references.get(identity)
+        return None if reference is None else reference()
+
+    def _remove_deleted(self) -> None:
+        if len(self._references) >= self._cleanup_size:
+            for identity, reference in self._references.copy().items():
+                if reference() is None:
+                    self._references.pop(identity, None)
+            self._cleanup_size = max(_CLEANUP_SIZE, 2 * len(self._references))

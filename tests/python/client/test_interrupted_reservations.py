@@ -90,10 +90,7 @@ def test_exception_of_a_signal_handler_leaves_no_reservation(reserve, user):
         client.init(user, 100)
         client.stock(user).set(100)
         work("first")  # imports modules
-        for _, interrupted in interrupt_each_call(work):
-            if interrupted == "__enter__":  # the program could still want to keep the reservation
-                client.init(user, 100)
-                client.stock(user).set(100)
+        for _ in interrupt_each_call(work):
             wait_until(lambda: client.balance(user) + client.stock(user).level() == 200)
 
 

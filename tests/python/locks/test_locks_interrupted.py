@@ -14,7 +14,7 @@ from shared.locks.lock_types import ALL_LOCKS, cancellable, is_held, with_all_lo
 from shared.processes import programs
 from shared.processes.fork_warning import FORK_WARNING
 from shared.timing.interruptions import interrupt_each_call
-from shared.timing.waiting import at_most
+from shared.timing.waiting import at_most, wait_until
 
 import redislock
 from redislock._locks.scope import Party
@@ -175,16 +175,66 @@ def test_no_function_is_called_between_the_acquisition_and_the_block(make_lock, 
 def test_exception_of_a_signal_handler_leaves_no_lock(make_lock, entered, name):
     with redislock.Client("memory://") as client:
 
-        def use(number):
-            lock = make_lock(client, f"{name}-{number}")
+        def use(_):
+            lock = make_lock(client, name, on_lost=print)
             with lock if entered == "lock" else lock.acquire():
                 pass
 
         use("first")  # imports modules
-        for number, interrupted in interrupt_each_call(use):
-            if entered == "held lock" and interrupted == "__enter__":
-                continue  # the program could still want to keep what `acquire` has returned
-            assert make_lock(client, f"{name}-{number}").acquire(wait=5), interrupted
+        for _ in interrupt_each_call(use):
+            wait_until(lambda: not client.locks(name)[0].holders, 10)
+
+
+def use_drop_in(client, name):
+    with redislock.Lock(client, name, timeout=30, auto_renew=True):
+        pass
+
+
+def use_decorator(client, name):
+    client.locked(name, retries=1)(lambda: None)()
+
+
+@pytest.mark.parametrize("use_lock", [use_drop_in, use_decorator])
+def test_exception_of_a_signal_handler_leaves_no_other_kind_of_lock(use_lock, name):
+    with redislock.Client("memory://") as client:
+        use_lock(client, name)  # imports modules
+        for _ in interrupt_each_call(lambda _: use_lock(client, name)):
+            wait_until(lambda: not client.locks(name)[0].holders, 10)
+
+
+@pytest.mark.parametrize("inner", ["lock", "held lock", "drop-in"])
+def test_interrupted_inner_block_ends_only_its_own_acquisition(inner, name):
+    with redislock.Client("memory://") as client:
+
+        def make_lock():
+            if inner == "drop-in":
+                return redislock.Lock(client, name, reentrant=True)
+            return client.lock(name, reentrant=True)
+
+        def use(_):
+            with make_lock().acquire() if inner == "held lock" else make_lock():
+                pass
+
+        with make_lock() as outer:
+            use("first")
+            for _, interrupted in interrupt_each_call(use):
+                outer.raise_if_lost()
+                assert outer.remaining != 0.0, interrupted
+            assert make_lock().owned()
+        assert not make_lock().locked()
+
+
+@pytest.mark.parametrize("call", ["enter", "release"])
+def test_exception_while_a_refusal_is_explained_reaches_the_caller(call, name):
+    with redislock.Client("memory://") as client, client.lock(name):
+
+        def use(_):
+            lock = client.lock(name, wait=0)
+            with contextlib.suppress(redislock.LockError):
+                lock.__enter__() if call == "enter" else lock.release()
+
+        use("first")
+        assert "describe_holders" in {interrupted for _, interrupted in interrupt_each_call(use)}
 
 
 FORK = """

@@ -207,3 +207,12 @@ def test_forked_child_does_not_release_the_locks_of_its_parent(server, name):
     assert client.lock(name).locked()
     held.raise_if_lost()
     client.close()
+
+
+def test_closing_releases_a_reentrant_lock_after_an_inner_block(server, name, blocking_client):
+    with redislock.Client(server.url) as client:
+        lock = client.lock(name, reentrant=True)
+        lock.acquire()
+        with lock:
+            pass
+    assert blocking_client.lock(name).acquire(wait=5)

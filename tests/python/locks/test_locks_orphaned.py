@@ -28,6 +28,21 @@ async def test_renewal_ends_with_the_thread_or_task_that_acquired_the_lock(rt, m
     await rt.wait_until(held.lost.is_set)
 
 
+@pytest.mark.parametrize("inner", ["lock", "held lock"])
+async def test_renewal_ends_with_the_owner_after_an_inner_block(rt, inner, name):
+    lock = rt.client.lock(name, lease=LEASE, reentrant=True)
+
+    async def acquire():
+        held = await rt.result(lock.acquire())
+        async with rt.holding(lock if inner == "lock" else await rt.result(lock.acquire())):
+            pass
+        return held
+
+    owner = await rt.spawn(acquire)
+    held = await rt.join(owner)
+    await rt.wait_until(held.lost.is_set)
+
+
 @pytest.mark.parametrize("how", ["with block", "with block of another", "shared"])
 async def test_lock_that_others_may_release_stays_renewed(rt, how, name):
     lock = rt.client.lock(name, lease=LEASE, thread_local=how != "shared")

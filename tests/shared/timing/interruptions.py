@@ -1,4 +1,4 @@
-"""Exceptions like those of a signal handler, which Python runs when it calls a function."""
+"""Exceptions like those of a signal handler, which Python runs at each call, and after a call of C code."""
 
 import gc
 import sys
@@ -11,31 +11,44 @@ class InterruptionError(Exception):
 def interrupt_each_call(function):
     """Call `function(number)` repeatedly, and interrupt another call of redislock's Python code each time.
 
-    Yields `number` and the name of the interrupted function, until a run was not interrupted.
+    Yields `number` and the name of the interrupted function, until a run was not interrupted. Meanwhile, the
+    exception keeps its frames alive, as in a notebook. Fails if the exception does not reach the caller.
+
+    Use the same names of locks in all runs. Otherwise the cleanup of old names makes each run longer.
     """
     number = 0
-    while (interrupted := _interrupt(function, number)) is not None:
-        yield number, interrupted
+    while (error := _interrupt(function, number)) is not None:
+        yield number, str(error)
         number += 1
     assert number > 5
 
 
-def _interrupt(function, number):
-    calls = []
+def _is_interruptible(frame, event, called):
+    if event == "c_return":  # since Python 3.14, `with` calls `__enter__` like any other function
+        return called.__name__ != "__enter__"
+    # Python also reports a call when it closes a generator, but runs no handler then.
+    return event == "call" and frame.f_code.co_name != "<genexpr>"
 
-    def count(frame, event, _):
-        if event == "call" and frame.f_globals.get("__name__", "").startswith("redislock."):
-            calls.append(frame.f_code.co_name)
-            if len(calls) > number:
-                raise InterruptionError
+
+def _interrupt(function, number):
+    places = []
+
+    def count(frame, event, called):
+        if frame.f_globals.get("__name__", "").startswith("redislock.") and _is_interruptible(
+            frame, event, called
+        ):
+            places.append(frame.f_code.co_name)
+            if len(places) > number:
+                raise InterruptionError(places[-1])
 
     gc.disable()  # otherwise, the finalizer of an earlier test's client could be interrupted instead
     sys.setprofile(count)
     try:
         function(number)
-    except InterruptionError:
-        return calls[-1]
+    except InterruptionError as error:
+        return error
     finally:
         sys.setprofile(None)
         gc.enable()
+    assert len(places) <= number, f"the exception in {places[-1]} was swallowed"
     return None

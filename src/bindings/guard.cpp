@@ -1,0 +1,94 @@
+// _core.make_guarded: a method that cleans up after any exception, see `redislock._base.guard`.
+//
+// This uses Python's C API without C++ exceptions, because the Python code that it calls can switch to
+// another greenlet.
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "bindings/bindings.hpp"
+
+namespace redislock::bindings {
+namespace {
+
+constexpr Py_ssize_t max_arguments = 4;  // those of `__exit__`, with `self`
+
+// The items of the tuple that each guarded method keeps.
+constexpr Py_ssize_t method_item = 0;
+constexpr Py_ssize_t undo_item = 1;
+constexpr Py_ssize_t call_type_item = 2;
+
+// Returns a new `GuardedCall`, or null with an exception.
+PyObject* make_guarded_call(PyObject* type) {
+    PyObject* call = PyObject_CallNoArgs(type);
+    if (call == nullptr) return nullptr;
+    auto* frame = reinterpret_cast<PyObject*>(PyEval_GetFrame());
+    if (PyObject_SetAttrString(call, "frame", frame == nullptr ? Py_None : frame) == 0) return call;
+    Py_DECREF(call);
+    return nullptr;
+}
+
+// Takes the exception that is set, with its traceback.
+PyObject* take_exception() {
+    PyObject* type = nullptr;
+    PyObject* exception = nullptr;
+    PyObject* traceback = nullptr;
+    PyErr_Fetch(&type, &exception, &traceback);
+    PyErr_NormalizeException(&type, &exception, &traceback);
+    if (traceback != nullptr) PyException_SetTraceback(exception, traceback);
+    Py_XDECREF(type);
+    Py_XDECREF(traceback);
+    return exception;
+}
+
+// Calls `undo` while an exception is set. As in an `except` clause, an exception of `undo` replaces it.
+void call_undo(PyObject* undo, PyObject* const* arguments, std::size_t count) {
+    PyObject* exception = take_exception();
+    if (PyObject* returned = PyObject_Vectorcall(undo, arguments, count, nullptr)) {
+        Py_DECREF(returned);
+    } else {
+        PyObject* first = std::exchange(exception, take_exception());
+        if (first == exception) Py_DECREF(first);
+        else PyException_SetContext(exception, first);
+    }
+    PyErr_Restore(PyObject_Type(exception), exception, PyException_GetTraceback(exception));
+}
+
+PyObject* call_guarded(PyObject* parts, PyObject* const* given, Py_ssize_t count) {
+    if (count < 1 || count > max_arguments) {
+        PyErr_SetString(PyExc_TypeError, "wrong number of arguments for a method of a context manager");
+        return nullptr;
+    }
+    PyObject* call = make_guarded_call(PyTuple_GetItem(parts, call_type_item));
+    if (call == nullptr) return nullptr;
+    std::array<PyObject*, max_arguments + 1> arguments{given[0], call};
+    std::copy(given + 1, given + count, arguments.begin() + 2);
+    const auto size = static_cast<std::size_t>(count) + 1;
+    PyObject* returned =
+        PyObject_Vectorcall(PyTuple_GetItem(parts, method_item), arguments.data(), size, nullptr);
+    if (returned == nullptr) call_undo(PyTuple_GetItem(parts, undo_item), arguments.data(), size);
+    Py_DECREF(call);
+    return returned;
+}
+
+py::object make_guarded(const py::object& method, const py::object& undo, const py::object& call_type) {
+    static PyMethodDef definition{"guarded",
+                                  reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&call_guarded)),
+                                  METH_FASTCALL, nullptr};
+    const py::tuple parts = py::make_tuple(method, undo, call_type);
+    const auto function = py::reinterpret_steal<py::object>(PyCFunction_New(&definition, parts.ptr()));
+    auto bindable =
+        py::reinterpret_steal<py::object>(function ? PyInstanceMethod_New(function.ptr()) : nullptr);
+    if (!bindable) throw py::error_already_set();
+    return bindable;
+}
+
+}  // namespace
+
+void register_guard(py::module_& m) {
+    m.def("make_guarded", &make_guarded, "method"_a, "undo"_a, "call_type"_a,
+          "Return a native method that calls `method`, and `undo` if that raises.\n\n"
+          "Both get an instance of `call_type` after `self`, with the caller's `frame`.");
+}
+
+}  // namespace redislock::bindings

@@ -1,0 +1,121 @@
+"""Real signals at random moments, as from Celery's soft time limit. The program keeps all exceptions."""
+
+import json
+import random
+
+import pytest
+from shared.processes.programs import run_python
+from shared.suite.matrix import LONG
+
+SIGNALS = 2000 if LONG else 200
+
+PROGRAM = """
+import itertools, json, random, signal, sys
+import redislock
+from shared.timing.waiting import wait_until
+
+url, name, case, signals, seed = sys.argv[1:]
+client, observer = redislock.Client(url), redislock.Client(url)
+numbers, rng = itertools.count(), random.Random(seed)
+rings, kept, late_reservations = [], [], 0
+
+class TimeLimit(Exception):
+    pass
+
+def ring(*_):
+    rings.append(1)
+    raise TimeLimit
+
+def is_free(lock_name):
+    return not observer.locks(lock_name)[0].holders
+
+def plain():
+    with client.lock(name, on_lost=print):
+        pass
+
+def long_operation(bits=(1 << 20_000) - 1):
+    with client.semaphore(name, 1):
+        bits * bits  # runs no signal handler, so Python does this at the start of __exit__
+
+def drop_in():
+    with redislock.Lock(client, name, timeout=30, auto_renew=True):
+        pass
+
+@client.locked(name)
+def decorated():
+    pass
+
+def nested():
+    with client.lock(name, reentrant=True), client.lock(name, reentrant=True):
+        pass
+
+def reservation():
+    with client.reserve(name, 1, next(numbers), hold=600):
+        pass
+
+def once():
+    client.once(f"{name}:{next(numbers)}", ttl=600).run(int)
+
+def once_block():
+    with client.once(f"{name}:{next(numbers)}", ttl=600) as turn:
+        turn.result = 1
+
+def interrupt(step):
+    rings.clear()
+    try:
+        signal.setitimer(signal.ITIMER_REAL, rng.uniform(1e-5, 2e-3))
+        while not rings:
+            step()
+        sys.exit("the exception was swallowed")
+    except TimeLimit as error:
+        kept.append(error)
+
+def all_once_are_free():
+    return not any(lock.holders for lock in observer.locks() if name.encode() in lock.key)
+
+signal.signal(signal.SIGALRM, ring)
+client.init(name, 1000)
+step = globals()[case.removeprefix("inside ")]
+step()  # imports modules, and starts threads
+for _ in range(int(signals)):
+    if case.startswith("inside "):
+        with client.lock(name, reentrant=True) as outer:
+            interrupt(step)
+            client.balance(name)
+            assert client.lock(name, reentrant=True).owned() and not outer.lost
+    else:
+        interrupt(step)
+    if case == "reservation":
+        try:
+            wait_until(lambda: observer.balance(name) == 1000, 5)
+        except AssertionError:
+            late_reservations += 1
+            client.init(name, 1000)
+    elif not case.startswith("once"):
+        wait_until(lambda: is_free(name), 10)
+wait_until(all_once_are_free, 10)
+print(json.dumps({"signals": len(kept), "late_reservations": late_reservations}))
+"""
+
+CASES = [
+    "plain",
+    "long_operation",
+    "drop_in",
+    "decorated",
+    "nested",
+    "inside nested",
+    "reservation",
+    "once",
+    "once_block",
+]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("case", CASES)
+def test_no_signal_is_swallowed_or_leaves_a_lock(server, name, case):
+    seed = random.SystemRandom().randrange(2**32) if LONG else 1
+    counts = json.loads(run_python(PROGRAM, server.url, name, case, SIGNALS, seed))
+    print(f"seed {seed}: {counts}")  # noqa: T201
+    assert counts["signals"] == SIGNALS
+    # Since Python 3.14, a handler can run between `__enter__` and the block.
+    assert counts["late_reservations"] <= SIGNALS // 100
