@@ -11,7 +11,28 @@ namespace redislock::bindings {
 namespace {
 
 constexpr nanos signal_check_interval = 50 * millisecond;
-constexpr nanos log_interval = 1 * second;  // of calls that wait for long
+// Other threads than the main thread wake up only to log, and to check for an asynchronous exception.
+constexpr nanos thread_check_interval = 500 * millisecond;
+
+// Whether PyThreadState_SetAsyncExc was called for this thread, as by Dramatiq's time limit. Python has no
+// function that tells this.
+bool has_async_exception() {
+    return __atomic_load_n(&PyThreadState_Get()->async_exc, __ATOMIC_RELAXED) != nullptr;
+}
+
+// Python raises such an exception only while it runs bytecode. Returns whether it has set an exception.
+bool run_empty_code() {
+    const auto code = py::reinterpret_steal<py::object>(Py_CompileString("", "<redislock>", Py_file_input));
+    if (!code) return true;
+    const py::dict names;
+    return !py::reinterpret_steal<py::object>(PyEval_EvalCode(code.ptr(), names.ptr(), names.ptr()));
+}
+
+// Sets the exception of a signal handler or of another thread, and returns whether there is one.
+bool is_interrupted(bool checks_signals) {
+    if (checks_signals && PyErr_CheckSignals() != 0) return true;
+    return has_async_exception() && run_empty_code();
+}
 
 // Thread-safe.
 class thread_driver {
@@ -28,7 +49,7 @@ public:
         check_not_started(*operation);
         const auto driver = shared_driver();  // keeps it alive if another thread calls close()
         if (!driver) raise_closed();
-        const nanos max_wait = interruptible ? signal_check_interval : log_interval;
+        const nanos max_wait = interruptible ? signal_check_interval : thread_check_interval;
         bool finished = false;
         bool started = false;
         {
@@ -37,10 +58,10 @@ public:
             if (started) finished = driver->wait(*operation, max_wait);
         }
         if (!started) raise_closed();
-        // Check for signals even if the operation has finished, so that its result can still be discarded:
+        // Check for interruptions even if the operation has finished, so that its result can be discarded:
         // rule "undo in the core" in architecture.md.
-        while (!finished || interruptible) {
-            if ((interruptible && PyErr_CheckSignals() != 0) || !has_logged(*driver)) {
+        while (!finished || interruptible || has_async_exception()) {
+            if (is_interrupted(interruptible) || !has_logged(*driver)) {
                 {
                     const py::error_scope saved_error;  // keeps the handler's exception
                     cancel_interrupted(*driver, *operation);

@@ -18,6 +18,8 @@ __all__ = ["AWAITS", "callback_runner", "find_owner", "find_waiter", "party_of",
 
 AWAITS = False  # whether `locked` decorates coroutine functions
 
+_LONGEST_SLEEP = 0.5  # seconds; `PyThreadState_SetAsyncExc` does not interrupt `time.sleep`
+
 
 def sleep(seconds: float) -> None:
     """Block this thread, or only this greenlet if the thread has a gevent hub."""
@@ -25,5 +27,8 @@ def sleep(seconds: float) -> None:
         import gevent
 
         gevent.sleep(seconds)
-    else:
-        time.sleep(seconds)
+        return
+    while seconds > _LONGEST_SLEEP:
+        time.sleep(_LONGEST_SLEEP)
+        seconds -= _LONGEST_SLEEP
+    time.sleep(seconds)
