@@ -16,6 +16,7 @@ from redislock._base.log import logger
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import AbstractContextManager
 
 needs_reset: Final = _core.ForkDetector()
 """True from a fork until the end of the resets. Frequent callers test it to save a call of `notice_fork`."""
@@ -66,7 +67,7 @@ def _run_resets(remaining: list[Callable[[], None]]) -> None:
         del remaining[0]
 
 
-def make_fork_safe_lock() -> _thread.RLock:
+def make_fork_safe_lock() -> AbstractContextManager[bool]:
     """Return a reentrant lock for which `os.fork` waits. In a child, it is free after `notice_fork`."""
     lock = _thread.RLock()  # gevent replaces the class in `threading`
     # Created again, not released: after a fork by C code, any thread of the parent may hold it. And in place,
@@ -74,7 +75,11 @@ def make_fork_safe_lock() -> _thread.RLock:
     reset_in_child(lock._at_fork_reinit)  # type: ignore[attr-defined]  # noqa: SLF001
     os.register_at_fork(before=lock.acquire, after_in_parent=lock.release)
     os.register_at_fork(before=notice_fork)  # runs first; this process may be a child itself
-    return lock
+    # eventlet replaces each RLock that it finds in a module by one that fails between real threads. It does
+    # not look into methods. These are native, so that no signal handler can interrupt them.
+    methods = {"__enter__": lock.__enter__, "__exit__": lock.__exit__}
+    hidden: AbstractContextManager[bool] = type("ForkSafeLock", (), methods)()
+    return hidden
 
 
 os.register_at_fork(after_in_child=notice_fork)

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from redislock._base.acks import Acks
+    from redislock._base.durations import Seconds
 
 WaiterKind: TypeAlias = Literal["thread", "gevent"]
 
-_get_ident = threading.get_ident
 _modules = sys.modules
 
 
@@ -72,10 +72,32 @@ def hub_of_this_thread() -> Any:
     return _find_hub()
 
 
+def is_patched_by_eventlet() -> bool:
+    """Return whether eventlet has patched any module of this process."""
+    return "eventlet" in _modules and bool(getattr(_modules.get("eventlet.patcher"), "already_patched", None))
+
+
 def find_unpatched(name: str) -> Any:
-    """Return a function of the module `_thread`. It uses real threads, even if gevent has patched it."""
+    """Return a function of `_thread`. It uses real threads, even if gevent or eventlet has patched it."""
+    if is_patched_by_eventlet():
+        return getattr(_modules["eventlet.patcher"].original("_thread"), name)
     find = getattr(_modules.get("gevent.monkey"), "get_original", None)  # another thread may be importing it
     return getattr(_thread, name) if find is None else find("_thread", name)
+
+
+# Compared with the id in `threading.main_thread()`, which gevent replaces, but eventlet does not.
+_get_ident = find_unpatched("get_ident") if is_patched_by_eventlet() else threading.get_ident
+
+
+def check_may_wait(waiter: object, wait: Seconds | None, instead: str = "wait=0") -> None:
+    """Raise `ConfigurationError` if a wait would stop all green threads of eventlet, also a lock's holder."""
+    if wait != 0 and is_patched_by_eventlet() and isinstance(waiter, BlockingWaiter):
+        from redislock._base.errors import ConfigurationError
+
+        raise ConfigurationError(
+            "eventlet has patched this process, so a wait would stop all its tasks, also the one that holds "
+            f"the lock: use gevent instead of eventlet, or pass {instead}"
+        )
 
 
 def give_back(result: object) -> None:

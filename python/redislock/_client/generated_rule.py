@@ -15,6 +15,7 @@ from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, ServerError
 from redislock._base.result import Result
 from redislock._base.status import Status
+from redislock._base.waiters import check_may_wait
 from redislock._client.account_types import Account
 
 if TYPE_CHECKING:
@@ -127,6 +128,7 @@ class RuleCall:
         accounts = self._client._accounts
         key = accounts.keys(self._user)["lock"].encode()
         wait = accounts.lock_wait if self._overrides["wait"] is None else self._overrides["wait"]
+        check_may_wait(self._client._waiter, wait)  # the rule of the holder may switch to this caller
         lease = self._overrides["lease"] or accounts.lock_lease
         left = seconds_until(self._deadline)
         return self._client._locks.acquire(

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from redislock import _core
 from redislock._base.errors import Error
 from redislock._base.guard import async_guarded
+from redislock._base.waiters import check_may_wait
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
 from redislock._coordination.work_task import run_in_own_task, with_time_limit  # asyncio only
 from redislock._locks.async_caller import find_owner, find_waiter, for_caller, party_of
@@ -233,6 +234,7 @@ class Once(BaseOnce[T]):
 
     async def _start_turn(self, turn: OnceTurn[T]) -> None:
         """Give the turn the stored result, or the lock. After an exception, call `_abandon`."""
+        check_may_wait(self._client._waiter, self._wait)
         await self._check_not_running_here()
         found = await self._run(self._core.once_get(self._key, self._stale))
         if found is not None and not found[1]:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from redislock import _core
 from redislock._base.errors import Error
 from redislock._base.guard import guarded
+from redislock._base.waiters import check_may_wait
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
 from redislock._locks.callbacks import log_losses
 from redislock._locks.caller import find_owner, find_waiter, party_of
@@ -221,6 +222,7 @@ class Once(BaseOnce[T]):
 
     def _start_turn(self, turn: OnceTurn[T]) -> None:
         """Give the turn the stored result, or the lock. After an exception, call `_abandon`."""
+        check_may_wait(self._client._waiter, self._wait)
         self._check_not_running_here()
         found = self._run(self._core.once_get(self._key, self._stale))
         if found is not None and not found[1]:

@@ -7,6 +7,7 @@ import time
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from redislock._base.guard import async_guarded
+from redislock._base.waiters import check_may_wait
 from redislock._locks.async_caller import find_owner, for_caller
 from redislock._locks.async_caller import sleep as sleep_here
 from redislock._locks.async_held import HeldLock, Lost, explained
@@ -86,6 +87,7 @@ class Lock(BaseDropIn):
 
     async def _poll(self, token: bytes, sleep: float, wait: float | None) -> bool:
         """Call `do_acquire` of the subclass until it succeeds or the time is over."""
+        check_may_wait(self._target.waiter, wait, "blocking=False")
         state = self._state()
         if state and await self._mutex._acquire_again(self._mutex._party(), state) is not None:
             return True

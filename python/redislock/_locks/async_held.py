@@ -11,6 +11,7 @@ from redislock._base.errors import ClosedError, Error, LockError, LockNotOwnedEr
 from redislock._base.guard import async_guarded
 from redislock._base.pickling import NotPicklable
 from redislock._base.state_lock import state_lock
+from redislock._base.waiters import check_may_wait
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
 from redislock._locks.holders import MAX_NAMED, describe_holders
 from redislock._locks.scope import lifetime_of
@@ -77,6 +78,8 @@ class Lost(NotPicklable):
         """
         if isinstance(self._native, TokenLock):
             return False
+        if timeout is None:
+            check_may_wait(self._target.waiter, timeout, "a timeout")
         return bool(await self._target.run(self._target.locks.wait_lost(self._native, timeout)))
 
     def __repr__(self) -> str:

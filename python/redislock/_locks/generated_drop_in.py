@@ -8,6 +8,7 @@ import time
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from redislock._base.guard import guarded
+from redislock._base.waiters import check_may_wait
 from redislock._locks.caller import find_owner
 from redislock._locks.caller import sleep as sleep_here
 from redislock._locks.drop_in_base import BaseDropIn
@@ -84,6 +85,7 @@ class Lock(BaseDropIn):
 
     def _poll(self, token: bytes, sleep: float, wait: float | None) -> bool:
         """Call `do_acquire` of the subclass until it succeeds or the time is over."""
+        check_may_wait(self._target.waiter, wait, "blocking=False")
         state = self._state()
         if state and self._mutex._acquire_again(self._mutex._party(), state) is not None:
             return True

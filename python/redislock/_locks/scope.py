@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from redislock import _core
 from redislock._base.fork import notice_fork, reset_in_child
-from redislock._base.waiters import Anchor, hub_of_this_thread, in_ipython
+from redislock._base.waiters import Anchor, hub_of_this_thread, in_ipython, is_patched_by_eventlet
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterable, MutableMapping
@@ -134,9 +134,9 @@ def whole_process() -> Owner:
 
 
 def owner_here() -> Owner:
-    """Return the current greenlet if its thread has a gevent hub, else the thread."""
+    """Return the current greenlet if its thread has a gevent hub or eventlet is in use, else the thread."""
     notice_fork()
-    if "gevent" in _modules and hub_of_this_thread() is not None:
+    if ("gevent" in _modules and hub_of_this_thread() is not None) or is_patched_by_eventlet():
         greenlet = _modules["greenlet"].getcurrent()
         if greenlet.parent is None:  # the main greenlet: the thread may own locks from before it had a hub
             return _owner_of_thread()
@@ -254,7 +254,9 @@ def lifetime_of(owner: Owner, loop: _core.Lifetime | None) -> _core.Lifetime | N
             runner.add_done_callback(lambda _: lifetime.end())
         elif hasattr(runner, "rawlink"):
             runner.rawlink(lambda _: lifetime.end())
-        else:  # a thread, or a greenlet that gevent did not create
+        elif is_patched_by_eventlet() and hasattr(runner, "link"):
+            runner.link(lambda _: lifetime.end())
+        else:  # a thread, or a plain greenlet
             weakref.finalize(runner, lifetime.end).atexit = False
     return owner.lifetime
 

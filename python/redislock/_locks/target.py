@@ -11,7 +11,7 @@ from redislock import _core
 from redislock._base.durations import to_seconds
 from redislock._base.errors import DeadlockError, LockError, LockLostError, LockNotOwnedError
 from redislock._base.log import log_loss, logger
-from redislock._base.waiters import check_replicas
+from redislock._base.waiters import check_may_wait, check_replicas
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -180,6 +180,7 @@ class Target:
             stored_as: the token that the server stores once a mutex is acquired, if it differs from `token`.
                 It need not be unique: redis-py lets callers choose it.
         """
+        check_may_wait(self.waiter, wait, "wait=0 (to redislock.Lock: blocking=False)")
         options = self.options
         more: dict[str, Any] = {}  # only values that differ from the core's defaults, for speed
         if stored_as is not None:
