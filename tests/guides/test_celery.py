@@ -27,6 +27,45 @@ app.conf.broker_transport_options = {"visibility_timeout": 1, **restore}
 app.conf.beat_schedule = {"report": {"task": "tasks.nightly_report", "schedule": 0.5}}
 """
 
+# Only the time limit ends these tasks. Their exceptions stay alive, as in a tool that reports errors.
+TIME_LIMITS = """
+from celery.exceptions import SoftTimeLimitExceeded
+from tasks import app, client
+
+errors = []
+numbers = [0] * 1_000_000
+
+def plain(name):
+    with client.lock(name):
+        pass
+
+def nested(name):
+    with client.lock(name, reentrant=True) as outer:
+        with client.lock(name, reentrant=True):
+            pass
+        outer.raise_if_lost()
+
+def long_operation(name):
+    with client.lock(name):
+        found = None in numbers  # not a call, so Python handles the signal at the start of __exit__
+
+def long_operation_in_once(name):
+    once = client.once(name, ttl=60)
+    with once:
+        found = None in numbers
+    once.forget()
+
+@app.task(soft_time_limit=0.7)
+def repeat(number):
+    block = [plain, nested, long_operation, long_operation_in_once][number % 4]
+    try:
+        while True:
+            block(f"lock-{number}")
+    except SoftTimeLimitExceeded as error:
+        errors.append(error)
+        print(f"task {number} has ended")
+"""
+
 
 @pytest.fixture
 def start(start_in_project, project, own_server):
@@ -52,8 +91,8 @@ def output(project):
     return output
 
 
-def start_worker(start, module="settings"):
-    options = ["--concurrency", "4", "--loglevel", "INFO", "--without-gossip", "--without-mingle"]
+def start_worker(start, module="settings", processes=4):
+    options = ["--concurrency", processes, "--loglevel", "INFO", "--without-gossip", "--without-mingle"]
     return start("celery", "--app", module, "worker", *options)
 
 
@@ -109,3 +148,12 @@ def test_export_does_not_start_without_its_lock(start, output):
     start_worker(start)
     output("LockLostError")
     assert "begin export" not in "".join(output(".*"))
+
+
+def test_soft_time_limit_ends_each_task_and_leaves_no_lock(start, output, project, bank):
+    (project / "limits.py").write_text(TIME_LIMITS)
+    start_worker(start, "limits", processes=8)
+    program = "from limits import repeat\nfor number in range(40): repeat.delay(number)"
+    assert start("python", "-c", program).wait(20) == 0
+    output(r"task \d+ has ended", 40)
+    wait_until(lambda: not bank.locks(), 10)  # shorter than the lease
