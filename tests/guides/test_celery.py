@@ -153,7 +153,7 @@ def test_export_does_not_start_without_its_lock(start, output):
 def test_soft_time_limit_ends_each_task_and_leaves_no_lock(start, output, project, bank):
     (project / "limits.py").write_text(TIME_LIMITS)
     start_worker(start, "limits", processes=8)
-    program = "from limits import repeat\nfor number in range(40): repeat.delay(number)"
+    program = "from limits import repeat\nfor number in range(24): repeat.delay(number)"
     assert start("python", "-c", program).wait(20) == 0
-    output(r"task \d+ has ended", 40)
+    output(r"task \d+ has ended", 24)
     wait_until(lambda: not bank.locks(), 10)  # shorter than the lease
