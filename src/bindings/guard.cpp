@@ -1,7 +1,7 @@
-// _core.make_guarded: a method that cleans up after any exception, see `redislock._base.guard`.
+// Steps that a signal handler cannot interrupt, because they are native. See `redislock._base.guard`.
 //
-// This uses Python's C API without C++ exceptions, because the Python code that it calls can switch to
-// another greenlet.
+// Guarded methods use Python's C API without C++ exceptions, because the Python code that it calls can switch
+// to another greenlet.
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -83,9 +83,21 @@ py::object make_guarded(const py::object& method, const py::object& undo, const 
     return bindable;
 }
 
+void do_work(const py::handle& turn, const py::handle& function, const py::tuple& args,
+             const py::dict& kwargs) {
+    const auto result =
+        py::reinterpret_steal<py::object>(PyObject_Call(function.ptr(), args.ptr(), kwargs.ptr()));
+    if (!result) throw py::error_already_set();
+    turn.attr("result") = result;
+    turn.attr("_has_new_result") = true;
+}
+
 }  // namespace
 
 void register_guard(py::module_& m) {
+    m.def("do_work", &do_work, "turn"_a, "function"_a, "args"_a, "kwargs"_a,
+          "Call a function, and store its result in an `OnceTurn`.\n\n"
+          "In Python, a signal handler could raise between the return and the assignment.");
     m.def("make_guarded", &make_guarded, "method"_a, "undo"_a, "call_type"_a,
           "Return a native method that calls `method`, and `undo` if that raises.\n\n"
           "Both get an instance of `call_type` after `self`, with the caller's `frame`.");

@@ -87,13 +87,13 @@ class Once(BaseOnce[T]):
             await self._start_turn(turn)
             # blocking only: if turn.mine:
             # blocking only:     self._work(turn, fn, args, kwargs)
+            if turn.mine:  # asyncio only
+                limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)
+                await run_in_own_task(self, turn, functools.partial(self._work, turn, limited, args, kwargs))
         except BaseException:
-            self._abandon(turn)
+            if not turn._has_own_task:
+                self._abandon(turn)
             raise
-        if turn.mine:  # asyncio only
-            limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)
-            work = self._work(turn, limited, args, kwargs)
-            await run_in_own_task(self._client._waiter, self._name(), work)
         result: Any = turn.result
         return OnceResult(result, turn.mine)
 
@@ -114,8 +114,8 @@ class Once(BaseOnce[T]):
         """Get the result of the work. If the work fails, release the lock."""
         self._remember(turn)
         try:
-            turn.result = await fn(*args, **kwargs)
-            turn._has_new_result = True  # rule "store last" in architecture.md
+            turn.result, turn._has_new_result = await fn(*args, **kwargs), True  # asyncio only
+            # blocking only: _core.do_work(turn, fn, args, kwargs)
             check_finished(turn.result, fn)
         except Exception as error:
             if not turn._must_store():  # otherwise a signal handler has raised after the work

@@ -87,7 +87,8 @@ class Once(BaseOnce[T]):
             if turn.mine:
                 self._work(turn, fn, args, kwargs)
         except BaseException:
-            self._abandon(turn)
+            if not turn._has_own_task:
+                self._abandon(turn)
             raise
         result: Any = turn.result
         return OnceResult(result, turn.mine)
@@ -104,8 +105,7 @@ class Once(BaseOnce[T]):
         """Get the result of the work. If the work fails, release the lock."""
         self._remember(turn)
         try:
-            turn.result = fn(*args, **kwargs)
-            turn._has_new_result = True  # rule "store last" in architecture.md
+            _core.do_work(turn, fn, args, kwargs)
             check_finished(turn.result, fn)
         except Exception as error:
             if not turn._must_store():  # otherwise a signal handler has raised after the work

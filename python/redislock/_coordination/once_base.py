@@ -48,6 +48,15 @@ def _result_codec() -> ModuleType:
     return result_codec
 
 
+def _succeeds(convert: Callable[..., object], *arguments: object) -> bool:
+    """Repeat a conversion that has failed. If it works now, the exception was that of a signal handler."""
+    try:
+        convert(*arguments)
+    except Exception:  # noqa: BLE001 - the user's classes may raise any exception
+        return False
+    return True
+
+
 class OnceResult(NamedTuple, Generic[T]):
     """A result, and whether this caller ran the function."""
 
@@ -66,6 +75,7 @@ class OnceTurn(NotPicklable, Generic[T]):
         "__weakref__",
         "_began",
         "_has_new_result",
+        "_has_own_task",
         "_hint",
         "_lock",
         "_owner_id",
@@ -81,6 +91,7 @@ class OnceTurn(NotPicklable, Generic[T]):
     def __init__(self, hint: Any) -> None:
         self._began = 0.0  # when the lock was acquired; `max_hold` counts from here
         self._has_new_result = False  # from the end of the work until the server has answered `once_put`
+        self._has_own_task = False  # see `run_in_own_task`
         self._hint = hint  # the return annotation of the function that does the work
         self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
@@ -232,10 +243,15 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         if lock is None or lock.released or turn._process != os.getpid():
             return
         try:
-            if turn._must_store():
-                lock.give_back_after(self._store_operation(turn))
-        finally:
+            store = self._store_operation(turn) if turn._must_store() else None
+        except BaseException:
             lock.give_back()
+            raise
+        turn._has_new_result = False
+        if store is None:
+            lock.give_back()
+        else:
+            lock.give_back_after(store)
 
     def _name(self) -> str:
         return self._key if isinstance(self._key, str) else self._key.decode(errors="replace")
@@ -252,6 +268,8 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         try:
             return _result_codec().decode(stored, hint)
         except _result_codec().CONVERSION_ERRORS as error:
+            if _succeeds(_result_codec().decode, stored, hint):
+                raise
             raise WrongTypeError(
                 f"once {self._key!r} holds a result that cannot be restored ({error}). If it was stored with "
                 "codec='bytes', read it in the same way; if a class has changed since, call forget()"
@@ -262,8 +280,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         try:
             return self._encode(turn)
         except Exception as error:
-            # The user's classes may raise any exception, but so may a signal handler, only once.
-            if not isinstance(error, _result_codec().CONVERSION_ERRORS) and self._is_storable(turn):
+            if _succeeds(self._encode, turn):
                 raise
             reason = str(error) if type(error) is TypeError else type(error).__name__  # without values
             logger.warning(
@@ -278,13 +295,6 @@ class BaseOnce(OnlyCopyable, Generic[T]):
             return encode(turn.result, "bytes")
         encoded: bytes = _result_codec().encode(turn.result, turn._hint)
         return encoded
-
-    def _is_storable(self, turn: OnceTurn[T]) -> bool:
-        try:
-            self._encode(turn)
-        except Exception:  # noqa: BLE001
-            return False
-        return True
 
     def _store_operation(self, turn: OnceTurn[T]) -> _core.Operation:
         """Return the operation that stores the result. Its reply is for `_check_stored`."""

@@ -16,19 +16,29 @@ from redislock._locks.scope import LentLocks
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
 
-    from redislock._base.loop_waiter import AsyncWaiter
+    from redislock._coordination.once_base import BaseOnce, OnceTurn
 
 
-async def run_in_own_task(waiter: AsyncWaiter, name: str, work: Coroutine[Any, Any, None]) -> None:
+async def run_in_own_task(
+    once: BaseOnce[Any], turn: OnceTurn[Any], work: Callable[[], Coroutine[Any, Any, None]]
+) -> None:
     """Wait for the work in a new task, which may use the caller's locks as long as the caller waits.
 
-    Closing the client cancels the task. If the caller is gone, exceptions of the work are logged.
+    Closing the client cancels the task. If the caller is gone, exceptions of the work are logged. The task
+    ends the turn if `_has_own_task` is set; otherwise the caller has to.
     """
+
+    async def start() -> None:
+        if turn._has_own_task:
+            await locks.use_in_task(work())
+
+    waiter, name = once._client._waiter, once._name()
     if waiter._closed:
-        work.close()
         raise closed_error()
     locks = LentLocks(find_owner(), find_waiter())
-    task = waiter.start_task(locks.use_in_task(work))
+    task = waiter.start_task(start())
+    task.add_done_callback(lambda _: once._abandon(turn))  # the task may end before the work begins
+    turn._has_own_task = True
     try:
         await asyncio.wait([task])
     except BaseException:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from redislock._base.guard import async_guarded
 from redislock._base.waiters import check_may_wait
-from redislock._locks.async_caller import find_owner, for_caller
+from redislock._locks.async_caller import find_waiter, for_caller
 from redislock._locks.async_caller import sleep as sleep_here
 from redislock._locks.async_held import HeldLock, Lost, explained
 from redislock._locks.async_mutex import Mutex
@@ -194,7 +194,7 @@ class Lock(BaseDropIn):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        held: HeldLock | None = self._mutex._states.leave_block(find_owner(), call)
+        held: HeldLock | None = self._mutex._states.leave_block(find_waiter(), call)
         if held is None:
             await self._mutex._exit_without_lock(error)
         elif held._state() is self._state():

@@ -197,7 +197,7 @@ class HeldLock(NotPicklable):
         None: renew until the release, or until the event loop closes.
         """
         target = self._target
-        if not target.options.auto_renew:
+        if not (self._first or target).options.auto_renew:
             return
         loop = target.waiter.lifetime
         lifetime = loop if owner is None else lifetime_of(owner, loop)
@@ -314,7 +314,7 @@ class HeldLock(NotPicklable):
     def _forget(self) -> None:
         self._released = True
         self._references = None
-        if self._native.released:
+        if self._native.released or self._native.lost:
             stop_watching(self._native)
         state = self._state()
         if state is not None:

@@ -64,7 +64,7 @@ class Local:
         if token is not None:  # another lock object has acquired the lock
             log_losses()
             native = lock._target.adopt(lock._encode(token))
-            lock._mutex._store(native, lock._mutex._owner(), state, lock._mutex._new_block(state))
+            lock._mutex._store(native, lock._mutex._owner(), state, lock._mutex._new_block())
             leave_to_others(native)
 
 

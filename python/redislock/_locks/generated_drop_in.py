@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from redislock._base.guard import guarded
 from redislock._base.waiters import check_may_wait
-from redislock._locks.caller import find_owner
+from redislock._locks.caller import find_waiter
 from redislock._locks.caller import sleep as sleep_here
 from redislock._locks.drop_in_base import BaseDropIn
 from redislock._locks.generated_held import HeldLock, Lost, explained
@@ -186,7 +186,7 @@ class Lock(BaseDropIn):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        held: HeldLock | None = self._mutex._states.leave_block(find_owner(), call)
+        held: HeldLock | None = self._mutex._states.leave_block(find_waiter(), call)
         if held is None:
             self._mutex._exit_without_lock(error)
         elif held._state() is self._state():

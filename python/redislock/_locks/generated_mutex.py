@@ -108,7 +108,7 @@ class BaseLock(NotPicklable):
         if native is None:
             return None
         try:
-            block = self._new_block(state)
+            block = self._new_block()
             held = self._store(native, owner, state, block)
         except BaseException:
             native.give_back()
@@ -124,9 +124,12 @@ class BaseLock(NotPicklable):
         """Return what distinguishes the caller's permits from others of the same owner."""
         return find_owner().id if self._takes_several and not self._target.options.thread_local else ""
 
-    def _new_block(self, state: State) -> Block | None:
-        """Return the `with` block for which the caller acquires the lock. `state` is that of the owner."""
-        return (state if self._target.options.thread_local else self._states.of(find_owner())).new_block
+    def _new_block(self) -> Block | None:
+        """Return the `with` block for which the caller acquires the lock.
+
+        It belongs to the running task, not to the owner, for which other tasks may acquire at the same time.
+        """
+        return self._states.of(find_waiter()).new_block
 
     def _store(self, native: _core.HeldLock, owner: Owner, state: State, block: Block | None) -> HeldLock:
         """Remember that the owner holds the lock. `state` is that of the owner."""
@@ -181,7 +184,7 @@ class BaseLock(NotPicklable):
         if latest not in party.acquired(self._target.keys[0]):
             return None  # this thread acquired it for another request or task
         self._ensure_lease(latest, latest._first or latest._target)
-        held, block = HeldLock(self._target, latest._native, state, latest), self._new_block(state)
+        held, block = HeldLock(self._target, latest._native, state, latest), self._new_block()
         held._references = self._states, latest  # `latest` has the on_lost callback
         try:
             if not held._begin_again():
@@ -268,7 +271,7 @@ class BaseLock(NotPicklable):
 
     def _enter(self, block: Block, acquire: Callable[..., object], *arguments: object) -> None:
         """Open a block with the lock that `acquire` gets. After an exception, it is not held."""
-        caller = self._states.of(find_owner())
+        caller = self._states.of(find_waiter())
         try:
             caller.new_block = block
             if acquire(*arguments):
@@ -283,7 +286,7 @@ class BaseLock(NotPicklable):
         raise explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
 
     def _abandon_block(self, call: GuardedCall, *_: object) -> None:
-        held: HeldLock | None = self._states.leave_block(find_owner(), call)
+        held: HeldLock | None = self._states.leave_block(find_waiter(), call)
         if held is not None:
             held._abandon()
 
@@ -295,7 +298,7 @@ class BaseLock(NotPicklable):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        held: HeldLock | None = self._states.leave_block(find_owner(), call)
+        held: HeldLock | None = self._states.leave_block(find_waiter(), call)
         if held is None:
             self._exit_without_lock(error)
         else:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from redislock._locks.scope import Party, is_cell, parties_of_tasks, party_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, MutableMapping
+    from collections.abc import Iterable
 
     from redislock import _core
     from redislock._locks.scope import Acquisition, Owner
@@ -29,7 +29,8 @@ class LoopParty(Party):
     def __init__(self, first: Party, loop: Any) -> None:
         super().__init__(first.owner_id, first.id)
         self.loop = weakref.ref(loop)
-        self.tasks: MutableMapping[Acquisition, weakref.ref[Any]] = weakref.WeakKeyDictionary()
+        # Not a `WeakKeyDictionary`, whose Python callback would ignore the exception of a signal handler.
+        self.tasks: dict[weakref.ref[Acquisition], weakref.ref[Any]] = {}
 
 
 class TaskParty(Party):
@@ -53,7 +54,7 @@ class TaskParty(Party):
 
     def _is_own(self, acquisition: Acquisition) -> bool:
         """Return whether something in the caller's context is not that of another task that still runs."""
-        reference = self._loop.tasks.get(acquisition)
+        reference = self._loop.tasks.get(weakref.ref(acquisition))
         task = None if reference is None else reference()
         if task is None or task is self._task or task.done():
             return True
@@ -66,7 +67,8 @@ class TaskParty(Party):
         self._context.remember(acquisition, keys)
         self._loop.remember(acquisition, keys)
         if self._task is not None:
-            self._loop.tasks[acquisition] = weakref.ref(self._task)
+            tasks = self._loop.tasks
+            tasks[weakref.ref(acquisition, tasks.pop)] = weakref.ref(self._task)
 
     def blocking_locks(self, keys: Iterable[bytes], kind: str) -> list[_core.HeldLock]:
         in_context = [each for key in keys for each in self._context.acquired(key)]

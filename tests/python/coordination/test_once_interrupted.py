@@ -1,12 +1,15 @@
 """The exception of a signal handler leaves no lock of `once`, and loses no result that it has received."""
 
+import asyncio
 import sys
 
 import pytest
-from shared.timing.interruptions import interrupt_each_call
+from shared.processes.programs import run_python
+from shared.timing.interruptions import InterruptionError, interrupt_each_call
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
+import redislock.asyncio
 
 
 def run(once, work):
@@ -66,3 +69,61 @@ def test_result_is_stored_before_a_waiting_caller_gets_the_lock(own_server, own_
     )
     handed_over = next(index for index, command in enumerate(commands) if command.startswith("PUBLISH"))
     assert stored < handed_over
+
+
+LAST_OPERATION = """
+import signal, sys, redislock
+
+def work(bits=(1 << 1_000_000) - 1):
+    signal.setitimer(signal.ITIMER_REAL, 0.01)
+    return bits * bits > 0  # runs no signal handler
+
+signal.signal(signal.SIGALRM, signal.default_int_handler)
+once = redislock.Client("memory://").once("job", ttl=60)
+try:
+    once.run(work)
+except KeyboardInterrupt:
+    print(once.run(lambda: False).value)
+"""
+
+
+@pytest.mark.timing
+def test_result_is_stored_if_the_signal_arrives_during_the_last_operation_of_the_work():
+    assert run_python(LAST_OPERATION).strip() == "True"
+
+
+@pytest.mark.parametrize(
+    "place", ["with_time_limit", "run_in_own_task", "start_task", "use_in_task", "_work"]
+)
+def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
+    def interrupt(frame, event, _):
+        if event == "call" and frame.f_code.co_name == place:
+            raise InterruptionError
+
+    async def work():
+        return 1
+
+    async def main():
+        async with redislock.asyncio.Client("memory://") as client:
+            sys.setprofile(interrupt)
+            with pytest.raises(InterruptionError) as kept:
+                await client.once("job", ttl=60).run(work)
+            assert await client.once("job", ttl=60, wait=10).run(work) == (1, True), kept
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("step", ["encode", "decode"])
+def test_exception_of_a_handler_is_not_taken_for_an_error_of_the_result(step):
+    def interrupt(frame, event, _):
+        if event == "call" and frame.f_code.co_name == step:
+            raise ValueError("time limit")
+
+    with redislock.Client("memory://") as client:
+        once = client.once("job", ttl=60)
+        if step == "decode":
+            once.run(lambda: 1)
+        sys.setprofile(interrupt)
+        with pytest.raises(ValueError, match="time limit"):
+            once.run(lambda: 1)
+        assert once.run(lambda: 2).value == 1

@@ -169,3 +169,22 @@ def test_methods_of_asyncio_locks_are_coroutine_functions(make_lock):
     )
     for method in (lock.acquire, lock.release, lock.owned, lock.locked):
         assert is_coroutine_function(method)
+
+
+def test_cancelled_block_does_not_release_what_another_task_has_acquired_for_its_owner(name):
+    async def main():
+        async with redislock.asyncio.Client("memory://") as client:
+            first = await client.semaphore(name, 1).acquire()
+            semaphore = client.semaphore(name, 1, wait=60)
+            acquiring = asyncio.ensure_future(semaphore.acquire())
+            while not (await client.locks(name))[0].waiting:  # noqa: ASYNC110 - no event says so
+                await asyncio.sleep(0.001)
+            releasing = asyncio.ensure_future(first.release())
+            acquiring.add_done_callback(lambda _: limit.reschedule(0))
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(None) as limit, semaphore:
+                    pass
+            await releasing
+            acquiring.result().raise_if_lost()
+
+    asyncio.run(main())

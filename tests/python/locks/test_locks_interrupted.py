@@ -344,3 +344,19 @@ def test_garbage_collected_lock_is_not_renewed(server, name):
     client.lock(name, lease=0.1).acquire()
     assert client.lock(name).acquire(wait=10)
     client.close()
+
+
+@pytest.mark.filterwarnings("ignore:a blocking redislock call")
+def test_exception_reaches_the_caller_of_the_blocking_client_in_an_event_loop(name):
+    async def main():
+        with redislock.Client("memory://") as client:
+
+            def use(_):
+                with client.lock(name):
+                    pass
+
+            use("first")
+            for _ in interrupt_each_call(use):
+                wait_until(lambda: not client.locks(name)[0].holders, 10)
+
+    asyncio.run(main())

@@ -43,6 +43,19 @@ async def test_renewal_ends_with_the_owner_after_an_inner_block(rt, inner, name)
     await rt.wait_until(held.lost.is_set)
 
 
+async def test_renewal_ends_with_the_owner_after_an_outer_block(rt, name):
+    lock = rt.client.lock(name, lease=LEASE, reentrant=True)
+    inner = rt.client.lock(name, lease=LEASE / 4, auto_renew=False, reentrant=True)
+
+    async def acquire():
+        async with rt.holding(lock):
+            return await rt.result(inner.acquire())
+
+    owner = await rt.spawn(acquire)
+    held = await rt.join(owner)
+    await rt.wait_until(held.lost.is_set)
+
+
 @pytest.mark.parametrize("how", ["with block", "with block of another", "shared"])
 async def test_lock_that_others_may_release_stays_renewed(rt, how, name):
     lock = rt.client.lock(name, lease=LEASE, thread_local=how != "shared")

@@ -34,7 +34,7 @@ def _interrupt(function, number):
     places = []
 
     def count(frame, event, called):
-        if frame.f_globals.get("__name__", "").startswith("redislock.") and _is_interruptible(
+        if frame.f_globals.get("__name__", "").startswith(("redislock.", "weakref")) and _is_interruptible(
             frame, event, called
         ):
             places.append(frame.f_code.co_name)
