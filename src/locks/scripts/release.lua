@@ -16,11 +16,12 @@ local args = {
                            -- holder, or '0' for FENCE_AFTER_LEASE
 }
 
+-- Another caller may have acquired the mutex since, with the same token but a new fencing token: keep its lock.
+if args.fence ~= '' and (redis.call('GET', fence_key) or args.fence) ~= args.fence then return 0 end
+
 -- Fast path for one mutex, without the definitions below: nobody waits, or the first waiter is alive and wants only
 -- this mutex. It does the same as `remove_holder` and `hand_over`.
 if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
-  -- Another caller may have acquired the mutex since, with the same token but a new fencing token: keep its lock.
-  if args.fence ~= '' and (redis.call('GET', fence_key) or args.fence) ~= args.fence then return 0 end
   local is_held = redis.pcall('GET', name_key) == args.token  -- an error if it is held as another kind of lock
   local waiter = redis.call('ZRANGE', queue_key, '0', '0')[1]
   if not waiter then
