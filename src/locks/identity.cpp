@@ -68,12 +68,12 @@ std::string wake_channel(std::string start) {
     return start + "redislock:wake:" + get_identity().nonce;
 }
 
-std::string make_token(std::string_view task, std::string_view client_name) {
+std::string make_token(std::string_view party, std::string_view client_name) {
     const auto& process = get_identity().process;
     std::string token;
-    token.reserve(process.size() + task.size() + client_name.size() + 36);
+    token.reserve(process.size() + party.size() + client_name.size() + 36);
     token.append(process).push_back(':');
-    append_safe(token, task);
+    append_safe(token, party);
     token.push_back('/');
     append_random_token(token);
     if (!client_name.empty()) {

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 _TOKEN: Final = re.compile(rb"([^:/ ]+):(\d{1,10}):([^:/ ]+):([^:/ ]*)/[0-9a-f]{32}(?:/(.+))?", re.DOTALL)
-_SCOPES: Final = {"t": "thread", "a": "task", "g": "greenlet"}
+_KINDS: Final = {"t": "thread", "a": "task", "g": "greenlet"}
 MAX_NAMED: Final = 3
 """Maximum number of holders of a lock that an error names."""
 
@@ -28,7 +28,7 @@ class LockOwner(NamedTuple):
     host: str | None = None
     """None: another program created the token, and nothing else is known about the owner."""
     pid: int | None = None
-    scope: str | None = None
+    kind: str | None = None
     """thread, task or greenlet; None if the whole process owns the lock."""
     number: int | None = None
     client_name: str | None = None
@@ -45,35 +45,35 @@ class LockOwner(NamedTuple):
         """The owner as text. It shows nothing of a value that is not `ours`, which can be a secret."""
         if not self.ours:
             return "an unknown owner"
-        scope = f" {self.scope}" if self.scope else ""
+        kind = f" {self.kind}" if self.kind else ""
         number = f" {self.number}" if self.number is not None else ""
         named = f" ({self.client_name})" if self.client_name else ""
-        return f"{self.host} pid {self.pid}{scope}{number}{named}"
+        return f"{self.host} pid {self.pid}{kind}{number}{named}"
 
     def __repr__(self) -> str:
         return f"<LockOwner {self.description}>"
 
     def as_dict(self) -> dict[str, Any] | None:
         """Return a dict for JSON; None if only the token is known."""
-        names = ("host", "pid", "scope", "number", "client_name")
+        names = ("host", "pid", "kind", "number", "client_name")
         return {name: getattr(self, name) for name in names} if self.ours else None
 
 
 def parse_owner(token: bytes) -> LockOwner:
-    """Parse a token: "host:pid:nonce:scope/random[/client_name]"."""
+    """Parse a token: "host:pid:nonce:party/random[/client_name]"."""
     found = _TOKEN.fullmatch(token)
     if found is None:
         return LockOwner(token)
-    host, pid, _, owner, client_name = found.groups()
-    numbered = re.fullmatch(rb"([tag])(\d{1,20})", owner)
+    host, pid, _, party, client_name = found.groups()
+    numbered = re.fullmatch(rb"([tag])(\d{1,20})", party)
     return LockOwner(
         token,
         readable(host),
         int(pid),
-        _SCOPES[numbered[1].decode()] if numbered else readable(owner) or None,
+        _KINDS[numbered[1].decode()] if numbered else readable(party) or None,
         int(numbered[2]) if numbered else None,
         readable(client_name) if client_name else None,
-        token.partition(b"/")[0] if owner else None,
+        token.partition(b"/")[0] if party else None,
     )
 
 

@@ -167,9 +167,9 @@ class Target:
 
     # ---- operations
 
-    def make_token(self, owner: str) -> bytes:
-        """Return a token for the server: 128 random bits, preceded by the owner unless it is the process."""
-        return _core.make_token(owner, self._client_name) if owner else os.urandom(16).hex().encode()
+    def make_token(self, party_id: str) -> bytes:
+        """Return a token for the server: 128 random bits, preceded by the party unless it is the process."""
+        return _core.make_token(party_id, self._client_name) if party_id else os.urandom(16).hex().encode()
 
     def acquire(self, token: bytes, wait: Seconds | None, stored_as: bytes | None = None) -> Operation:
         """Return the operation that acquires the lock.
@@ -252,13 +252,13 @@ class Target:
             log_loss(native)
         return self.error(kind, f"Cannot {verb} a lock that's no longer owned")
 
-    def own_lock_error(self, name: Name, own: _core.HeldLock, owner: str) -> DeadlockError:
+    def own_lock_error(self, name: Name, own: _core.HeldLock, party_id: str) -> DeadlockError:
         """Return the error for waiting for `name`, which the caller holds itself with the lock `own`."""
         held = f"all permits of {name!r}" if self.kind == "p" else f"lock {name!r}"
         text = f"deadlock: the caller already holds {held} and would wait for itself: release it first"
         if own.kind == self.kind != "p" and set(own.names) == set(self.keys):
             text += ", or create both locks with reentrant=True"
-        return _deadlock_error(text, self.make_token(owner), self.label)
+        return _deadlock_error(text, self.make_token(party_id), self.label)
 
     def raises_at_exit(self, error: BaseException | None) -> bool:
         """Return whether a `with` block that ends with `error` raises if the lock is no longer held."""

@@ -91,9 +91,9 @@ def keys(name: bytes) -> list[bytes]:
     return [name, *(side_key(name, each) for each in SIDE_KEYS)]
 
 
-def make_token(owner: str, number: int = 0) -> bytes:
-    """Return a token as the C++ code makes it: "host:pid:nonce:owner/random"."""
-    return f"host:1:nonce:{owner}/{number:032x}".encode()
+def make_token(party: str, number: int = 0) -> bytes:
+    """Return a token as the C++ code makes it: "host:pid:nonce:party/random"."""
+    return f"host:1:nonce:{party}/{number:032x}".encode()
 
 
 def pack(names: Sequence[bytes]) -> bytes:

@@ -26,9 +26,9 @@ def _after_fork_in_child() -> None:
 os.register_at_fork(after_in_child=_after_fork_in_child)
 
 
-def make_token(owner: str | None = None) -> bytes:
-    """Return a token for the owner, by default a new one."""
-    return _core.make_token(owner or f"t{next(_owners)}")
+def make_token(party: str | None = None) -> bytes:
+    """Return a token for the party, by default a new one."""
+    return _core.make_token(party or f"t{next(_owners)}")
 
 
 def queue_key(name: str) -> str:

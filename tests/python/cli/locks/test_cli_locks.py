@@ -44,13 +44,13 @@ def test_holders_and_waiters_are_listed(cli, worker, server, list_locks):
     lock = list_locks(until=waiting("orders:17", 2))["locks"]["orders:17"]
     (holder,) = lock["holders"]
     assert holder["owner"]["pid"] == worker.pid
-    assert (holder["owner"]["scope"], holder["owner"]["number"]) == ("thread", 3)
+    assert (holder["owner"]["kind"], holder["owner"]["number"]) == ("thread", 3)
     assert holder["owner"]["client_name"] == "shop"
     assert holder["kind"] == "mutex"
     assert holder["fence"] > 10**15  # microseconds since 1970
     assert 0 <= holder["age"] < 20
     assert 40 < holder["left"] <= 60
-    assert [each["owner"]["scope"] for each in lock["waiters"]] == ["task", "greenlet"]
+    assert [each["owner"]["kind"] for each in lock["waiters"]] == ["task", "greenlet"]
     assert {each["owner"]["pid"] for each in lock["waiters"]} == {waiter.pid}
     assert lock["waiters"][0]["waited"] >= lock["waiters"][1]["waited"]
     header, row = cli("locks").stdout.splitlines()

@@ -88,7 +88,7 @@ def test_unlock_names_the_next_holder(cli, worker, list_locks):
     worker.request("pool", "a1", kind="p", limit=2, wait=60)
     token = list_locks(until=waiting("pool", 1))["locks"]["pool"]["holders"][0]["token"]
     report = json.loads(cli("unlock", "pool", "--force", "--json", "--token", token).stdout)
-    assert [each["owner"]["scope"] for each in report["handed_to"]] == ["task"]
+    assert [each["owner"]["kind"] for each in report["handed_to"]] == ["task"]
     assert len(report["held_by"]) == 2
 
 
