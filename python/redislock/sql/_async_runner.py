@@ -14,7 +14,7 @@ from sqlalchemy.util import greenlet_spawn
 from redislock._base.errors import ConfigurationError
 from redislock._base.fork import notice_fork
 from redislock.sql._call import FAILURES, ConnectionInUseError, wait_until_unused
-from redislock.sql._database import for_call
+from redislock.sql._database import is_for_call
 
 if TYPE_CHECKING:
     from redislock.sql._call import Call
@@ -103,9 +103,9 @@ class Runner:
             try:
                 async with self._permits if call.is_limited else contextlib.nullcontext():
                     call.prepare_attempt()
-                    with for_call():
-                        async with engine.connect() as own:
-                            return await own.run_sync(call.attempt)
+                    is_for_call.set(True)  # only in the context of this task
+                    async with engine.connect() as own:
+                        return await own.run_sync(call.attempt)
             except FAILURES as error:
                 pause = call.pause_after(error)
             await asyncio.sleep(pause)

@@ -7,7 +7,6 @@ itself gets no reply, the outcome is unknown, and only a call with an idempotenc
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import dataclasses
 import math
 import random
@@ -21,6 +20,7 @@ from sqlalchemy.util import await_only
 from redislock import _core
 from redislock._base.errors import (
     ConnectionError,  # noqa: A004
+    Error,
     OutcomeUnknownError,
     TimeoutError,  # noqa: A004
 )
@@ -31,12 +31,11 @@ from redislock.sql._errors import CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT, STATEME
 from redislock.sql._migration import has_tables, missing_tables
 from redislock.sql._request import Outcome
 from redislock.sql._strategies import VersionChangedError
-from redislock.sql._transactions import Limits, OwnTransaction, Savepoint
+from redislock.sql._transactions import Limits, OwnTransaction, Savepoint, TransactionEndedError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
-    from redislock._base.errors import Error
     from redislock.sql._database import Database
     from redislock.sql._transactions import Transaction
 
@@ -44,6 +43,7 @@ T = TypeVar("T")
 
 FAILURES: Final = (sa.exc.DBAPIError, sa.exc.TimeoutError, VersionChangedError)
 """The errors of an attempt that `Call.pause_after` understands. The second one comes from a full pool."""
+_EXPECTED: Final = (*FAILURES, Error, TransactionEndedError)  # these leave no statement unfinished
 
 # The first and the longest pause in seconds. After conflicts, the limits are those of the Redis strategies.
 _CONFLICT_PAUSES: Final = tuple(
@@ -113,19 +113,7 @@ class Call(Generic[T]):
             given = given()
         if not isinstance(given, sa.Connection | Session):
             raise TypeError(f"connection must be a Connection or a Session, not {type(given).__name__}")
-        with self._use_alone(given):
-            if isinstance(given, Session):
-                return self.run_in(given.connection())  # another call may have got this connection directly
-            if given.dialect.driver != self.database.engine.dialect.driver:
-                raise ValueError(
-                    "connection has another driver than the client; use one of the client's engine"
-                )
-            check_process_of(given)
-            if self.task is not None:
-                for event in (*_ENDS, "before_cursor_execute"):
-                    sa.event.listen(given, event, _wait_for_call)
-            # A lock timeout must not become a status: the caller could commit half of a payment.
-            return self._run(Savepoint(given, self._limits()))
+        return run_and_clean_up(lambda: self._use_alone(given), lambda: self._end_use(given))
 
     def prepare_attempt(self) -> None:
         """Raise an error if no connection should be taken for another attempt."""
@@ -179,21 +167,48 @@ class Call(Generic[T]):
             raise self._final(closed_error())
         self.database.check_process()
 
-    @contextlib.contextmanager
-    def _use_alone(self, used: object) -> Iterator[None]:
-        try:
-            if calls_in_progress.setdefault(used, self) is not self:
-                raise ConnectionInUseError(used)
-            yield
-        finally:
-            if calls_in_progress.get(used) is self:
-                del calls_in_progress[used]
+    def _use_alone(self, given: sa.Connection | Session) -> T:
+        if calls_in_progress.setdefault(given, self) is not self:
+            raise ConnectionInUseError(given)
+        if isinstance(given, Session):
+            return self.run_in(given.connection())  # another call may have got this connection directly
+        if given.dialect.driver != self.database.engine.dialect.driver:
+            raise ValueError("connection has another driver than the client; use one of the client's engine")
+        check_process_of(given)
+        if self.task is not None:
+            for event in (*_ENDS, "before_cursor_execute"):
+                sa.event.listen(given, event, _wait_for_call)
+        # A lock timeout must not become a status: the caller could commit half of a payment.
+        return self._run(Savepoint(given, self._limits()))
+
+    def _end_use(self, given: object) -> None:
+        if calls_in_progress.get(given) is self:
+            del calls_in_progress[given]
 
     def _limits(self) -> Limits:
         remaining = self.remaining
         return Limits(lock=min(self.lock_wait, remaining), statement=remaining, idle=self.lease)
 
     def _run(self, transaction: Transaction) -> T:
+        """Do the work. After an unexpected exception, close the connection, which rolls back.
+
+        A signal handler can raise anywhere in the driver. Then PostgreSQL may still run a statement, or a
+        cursor of SQLite stays open. SQLAlchemy closes the connection only for exceptions like Ctrl-C.
+        """
+        try:
+            return self._commit_or_roll_back(transaction)
+        except _EXPECTED:
+            raise
+        except BaseException as error:
+            if not transaction.connection.closed:
+                transaction.connection.invalidate()
+            if not isinstance(error, sa.exc.StatementError) or error.orig is None:
+                raise
+            wrapped = error.orig
+        raise wrapped
+
+    def _commit_or_roll_back(self, transaction: Transaction) -> T:
+        transaction.begin()
         self.attempts += 1
         try:
             self._check_tables(transaction)
@@ -201,7 +216,7 @@ class Call(Generic[T]):
             if isinstance(result, Outcome) and result.needs_commit:
                 self._commit(transaction)
                 return result
-        except BaseException:
+        except _EXPECTED:
             if not transaction.connection.invalidated:
                 transaction.rollback()
             raise
@@ -261,6 +276,18 @@ class Call(Generic[T]):
         if self._may_be_applied or self._is_committing:
             return _unknown(str(error).removesuffix("; nothing was applied"))
         return error
+
+
+def run_and_clean_up(work: Callable[[], T], clean_up: Callable[[], None]) -> T:
+    """Like `try` and `finally`, but repeat `clean_up` after an exception, which may have interrupted it."""
+    try:
+        try:
+            return work()
+        finally:
+            clean_up()
+    except BaseException:
+        clean_up()
+        raise
 
 
 async def wait_until_unused(used: object, seconds: float = math.inf) -> None:

@@ -20,8 +20,6 @@ from redislock._base.fork import notice_fork, reset_in_child
 from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from sqlalchemy.pool import ConnectionPoolEntry
 
 _DRIVERS: Final = ("psycopg", "pysqlite", "aiosqlite")  # pysqlite is SQLAlchemy's name for sqlite3
@@ -36,7 +34,8 @@ _used_pools: weakref.WeakKeyDictionary[sa.Pool, _core.ForkDetector] = weakref.We
 """Pools of these engines, and whether a parent process has opened their first connection."""
 _connections_of_parent: list[object] = []  # never deleted, like the pools
 _pools_of_parent: list[sa.Pool] = []  # never deleted, because this would close the parent's connections
-_is_for_call = contextvars.ContextVar("redislock_sql_is_for_call", default=False)
+is_for_call = contextvars.ContextVar("redislock_sql_is_for_call", default=False)
+"""Whether the next connection that is taken from a pool is that of a call."""
 
 
 class Database:
@@ -153,8 +152,7 @@ def open_url(
         address = sa.URL.create("sqlite+aiosqlite" if is_async else "sqlite", database=path)
         engine = create(address, connect_args={"timeout": lock_wait}, **pool)
         sa.event.listen(_sync_engine(engine), "connect", _configure_sqlite)
-        if not is_async:
-            sa.event.listen(engine, "invalidate", _unlock_sqlite)
+        _unlock_when_invalidated(_sync_engine(engine))
         return Database(engine, url, is_own=True, path=path)
     given = postgres_parameters(url)
     silence = min(math.ceil(timeout), _MAX_TCP_SECONDS)
@@ -206,6 +204,7 @@ def _watch_engine(engine: sa.Engine) -> None:
     if engine in _engines_of_application:
         return
     _engines_of_application.add(engine)
+    _unlock_when_invalidated(engine)
     reference = weakref.ref(engine)
 
     def note_pool(*_: object) -> None:
@@ -217,26 +216,16 @@ def _watch_engine(engine: sa.Engine) -> None:
         note_pool()
 
 
-@contextlib.contextmanager
-def for_call() -> Iterator[None]:
-    """Mark the first connection that the `with` block takes from a pool as that of a call."""
-    try:
-        _is_for_call.set(True)
-        yield
-    finally:
-        _is_for_call.set(False)
-
-
 def _set_autocommit(connection: Any, *_: object) -> None:
     """Give calls a connection in autocommit mode, and users of `Client.engine` one with transactions.
 
     Without this mode, psycopg sends BEGIN in a round trip of its own, before the one with the time limits.
     Switching takes CPU time, so a connection keeps its mode in the pool.
     """
-    is_for_call = _is_for_call.get()
-    _is_for_call.set(False)
-    if connection.autocommit != is_for_call:
-        connection.autocommit = is_for_call
+    autocommit = is_for_call.get()
+    is_for_call.set(False)
+    if connection.autocommit != autocommit:
+        connection.autocommit = autocommit
 
 
 def _sync_engine(engine: sa.Engine | AsyncEngine) -> sa.Engine:
@@ -254,8 +243,13 @@ def _configure_sqlite(connection: Any, _pooled: object) -> None:
     cursor.close()
 
 
+def _unlock_when_invalidated(engine: sa.Engine) -> None:
+    if engine.dialect.driver == "pysqlite":
+        sa.event.listen(engine, "invalidate", _unlock_sqlite)
+
+
 def _unlock_sqlite(connection: sqlite3.Connection, *_: object) -> None:
-    """Roll back after Ctrl-C. Closing does not unlock the file while the traceback refers to a cursor."""
+    """Roll back first. Closing does not unlock the file while a traceback refers to a cursor."""
     with contextlib.suppress(sqlite3.Error):
         connection.rollback()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 import weakref
@@ -12,11 +11,11 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from redislock._base.fork import notice_fork, reset_in_child
-from redislock.sql._call import FAILURES
-from redislock.sql._database import for_call
+from redislock.sql._call import FAILURES, run_and_clean_up
+from redislock.sql._database import is_for_call
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable
 
     from redislock.sql._call import Call
     from redislock.sql._database import Database
@@ -40,13 +39,21 @@ class Runner:
             return call.run_in(connection)
         while True:
             try:
-                with self._queue.turn(call) if call.is_limited else contextlib.nullcontext():
-                    call.prepare_attempt()
-                    with for_call(), self._database.engine.connect() as own:
-                        return call.attempt(own)
+                if call.is_limited:
+                    return self._queue.run(call, lambda: self._attempt(call))
+                return self._attempt(call)
             except FAILURES as error:
                 pause = call.pause_after(error)
             time.sleep(pause)
+
+    def _attempt(self, call: Call[T]) -> T:
+        call.prepare_attempt()
+        try:
+            is_for_call.set(True)
+            with self._database.engine.connect() as own:
+                return call.attempt(own)
+        finally:
+            is_for_call.set(False)
 
     def close(self) -> None:
         """Refuse further calls. Close the connections, unless the engine belongs to the application."""
@@ -66,24 +73,29 @@ class _Queue:
 
     def clear(self) -> None:
         self._lock = threading.Lock()
-        self._calls: list[threading.Event] = []
+        self._calls: list[threading.Lock] = []  # each is released when its call may run
 
-    @contextlib.contextmanager
-    def turn(self, call: Call[Any]) -> Iterator[None]:
-        may_run = threading.Event()
-        try:
+    def run(self, call: Call[Any], attempt: Callable[[], T]) -> T:
+        """Wait for the call's turn, and return the result of `attempt`."""
+        turn = threading.Lock()  # not an Event: an interrupted `set` can leave its inner lock held
+        turn.acquire()
+
+        def wait_and_attempt() -> T:
             with self._lock:
-                self._calls.append(may_run)
-                if len(self._calls) <= self._size:
-                    may_run.set()
-            if not may_run.wait(call.remaining):
+                self._calls.append(turn)
+                is_next = len(self._calls) <= self._size
+            if not is_next and not turn.acquire(timeout=call.remaining):
                 raise call.give_up()
-            yield
-        finally:
-            with self._lock:
-                self._calls = [each for each in self._calls if each is not may_run]
-                if len(self._calls) >= self._size:
-                    self._calls[self._size - 1].set()
+            return attempt()
+
+        return run_and_clean_up(wait_and_attempt, lambda: self._leave(turn))
+
+    def _leave(self, turn: threading.Lock) -> None:
+        with self._lock:
+            self._calls = [other for other in self._calls if other is not turn]
+            for admitted in self._calls[: self._size]:
+                if admitted.locked():
+                    admitted.release()
 
 
 def _after_fork_in_child() -> None:

@@ -25,6 +25,10 @@ _SET_LOCK_TIMEOUT: Final = sa.text("SELECT set_config('lock_timeout', :value, tr
 _staying_open: weakref.WeakSet[Any] = weakref.WeakSet()  # transactions that do not need `_prevent_commit`
 
 
+class TransactionEndedError(RuntimeError):
+    """The caller has ended its transaction while a call was running in it."""
+
+
 @dataclasses.dataclass(frozen=True)
 class Limits:
     """The time limits of a transaction, in seconds."""
@@ -49,8 +53,11 @@ class Transaction:
         self.dialect = connection.dialect.name
         self._limits = limits
         self._driver: Any = connection.connection.driver_connection
-        if not connection.in_transaction():
-            connection.begin()  # sends nothing, unless the engine has a listener that does
+
+    def begin(self) -> None:
+        """Prepare for the first statement."""
+        if not self.connection.in_transaction():
+            self.connection.begin()  # sends nothing, unless the engine has a listener that does
 
     def read(self, query: sa.Executable, values: Values | None = None) -> sa.CursorResult[Any]:
         """Run a query that locks no row."""
@@ -100,14 +107,19 @@ class OwnTransaction(Transaction):
 
     def __init__(self, connection: sa.Connection, limits: Limits, isolation: str) -> None:
         super().__init__(connection, limits)
+        self._isolation = isolation
         self._has_sent_begin = False  # otherwise the driver or the engine has sent it, and sends the end, too
+
+    def begin(self) -> None:
+        super().begin()
         if self.dialect == "postgresql":
             self._has_sent_begin = self._driver.autocommit and not self._is_open
-            connection.exec_driver_sql(
-                f"{'BEGIN' if self._has_sent_begin else 'SET TRANSACTION'} ISOLATION LEVEL {isolation}; "
-                f"SET LOCAL lock_timeout = {_milliseconds(limits.lock)}; "
-                f"SET LOCAL statement_timeout = {_milliseconds(limits.statement)}; "
-                f"SET LOCAL idle_in_transaction_session_timeout = {_milliseconds(limits.idle)}"
+            command = "BEGIN" if self._has_sent_begin else "SET TRANSACTION"
+            self.connection.exec_driver_sql(
+                f"{command} ISOLATION LEVEL {self._isolation}; "
+                f"SET LOCAL lock_timeout = {_milliseconds(self._limits.lock)}; "
+                f"SET LOCAL statement_timeout = {_milliseconds(self._limits.statement)}; "
+                f"SET LOCAL idle_in_transaction_session_timeout = {_milliseconds(self._limits.idle)}"
             )
 
     def prepare_to_write(self) -> None:
@@ -133,6 +145,7 @@ class Savepoint(Transaction):
 
     def __init__(self, connection: sa.Connection, limits: Limits) -> None:
         super().__init__(connection, limits)
+        self.begin()  # a listener may send BEGIN, which the next check must see
         if self._is_in_autocommit_mode():
             raise ValueError("connection must not be in autocommit mode; use a transaction, or omit it")
         if self.dialect == "sqlite" and connection.in_nested_transaction():
@@ -182,7 +195,9 @@ class Savepoint(Transaction):
     def _check_transaction(self) -> None:
         """Raise an error instead of writing in a later transaction, or committing one with RELEASE."""
         if self.connection.get_transaction() is not self._transaction:
-            raise RuntimeError("the transaction has ended during the call; end it only after the call")
+            raise TransactionEndedError(
+                "the transaction has ended during the call; end it only after the call"
+            )
 
     def _release(self) -> None:
         if self._has_savepoint:
