@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
+from shared.examples.acl_rules import documented_rule
 from shared.examples.doc_snippets import run_snippets
 
 from redislock import Client
@@ -12,11 +13,6 @@ from redislock import Client
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "how-to" / "credits.md").read_text(encoding="utf-8")
 GUARANTEES = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
-
-
-def documented_rule(user):
-    (rule,) = re.findall(rf"^ACL SETUSER {user} (.*)$", GUARANTEES, re.MULTILINE)
-    return rule.split()
 
 
 @pytest.fixture

@@ -1,148 +1,389 @@
-"""docs/production.md: its configuration and its client keep every acknowledged withdrawal.
+"""docs/production.md and docs/how-to/own-server.md: an operator follows them while customers pay.
 
 Killing a server is no power failure: the system still writes its cache to the disk.
 """
 
-import contextlib
-import itertools
+import collections
+import hashlib
 import re
-import socket
-from pathlib import Path
-from types import SimpleNamespace
+import shlex
+import shutil
+import uuid
 
 import pytest
 import redis
+from shared.examples import payer
+from shared.examples.acl_rules import documented_rule
+from shared.examples.procedures import (
+    EXPORT_SENTINEL_URL,
+    SENTINEL_PORT,
+    SERVER_PORT,
+    SET_UP,
+    Operator,
+    blocks,
+    poll,
+)
 from shared.processes import programs
-from shared.timing.waiting import in_background, wait_until
+from shared.processes.command_line import OK, REFUSED, invoke
+from shared.timing.waiting import in_background
 
 import redislock
-from redislock._servers.redis import find_server
 
-PAGE = (Path(__file__).parents[3] / "docs" / "production.md").read_text(encoding="utf-8")
-CONFIG, OF_REPLICA = re.findall(r"(?ms)^```text\n(.*?)^```$", PAGE)
-[PAYMENTS] = re.findall(r"(?ms)^```python\n(.*?)^```$", PAGE)
-[URL] = re.findall(r"`(redis://:.+?)`", PAGE)
-BALANCE, PRICE = 10**9, 3
+[PAYMENTS] = blocks(SET_UP, "python")
+BALANCE = 10**9
 
 pytestmark = pytest.mark.ci
 
 
-class Server:
-    """A server that reads the page's redis.conf, with a local address and folder."""
+class Application:
+    """Three processes that pay, and what they have reported."""
 
-    def __init__(self, folder, port):
-        folder.mkdir()
-        self._file, self._port = folder / "redis.conf", port
-        self._file.write_text(self.localize(CONFIG).replace("/var/lib/redis", f'"{folder}"'))
-        self.url = self.localize(URL)
-        self.raw = redis.Redis.from_url(self.url, decode_responses=True)
+    def __init__(self, folder):
+        self.events = collections.defaultdict(list)
+        self.undone = set()  # by a restore
+        self._log = folder / "application.log"
+        source = "from shared.examples.payer import main; main()"
+        with self._log.open("w") as log:
+            self._processes = [programs.start_python(source, name, PAYMENTS, stderr=log) for name in "abc"]
+        self._readers = [
+            in_background(lambda process=process: self._read(process)) for process in self._processes
+        ]
 
-    def localize(self, text):
-        return text.replace("10.0.0.1", "127.0.0.1").replace("6379", str(self._port))
+    def _read(self, process):
+        for line in process.stdout:
+            event, _, detail = line.strip().partition(" ")
+            self.events[event].append(detail)
 
-    def start(self):
-        self._process = programs.start([find_server().path, self._file])
-        wait_until(self._answers)
+    def wait_until(self, condition):
+        def check():
+            assert all(process.poll() is None for process in self._processes), self._log.read_text()
+            return condition()
 
-    def follow(self, master):
-        """Start this server as a replica, and wait until it acknowledges changes."""
-        master.raw.config_set("repl-diskless-sync-delay", 0)  # saves five seconds
-        self._file.write_text(self._file.read_text() + master.localize(OF_REPLICA))
-        self.start()
-        wait_until(lambda: master.raw.wait(1, 100) and self.raw.info()["master_link_status"] == "up")
+        poll(check)
 
-    def _answers(self):
-        assert self._process.poll() is None, self._process.stdout.read()
-        with contextlib.suppress(redis.ConnectionError):
-            return self.raw.ping()
-        return False
+    def tell(self, command):
+        expected = len(self.events["done"]) + len(self._processes)
+        for process in self._processes:
+            print(command, file=process.stdin, flush=True)
+        self.wait_until(lambda: len(self.events["done"]) == expected)
 
-    def kill(self):
-        self._process.kill()
-        self._process.wait()
+    def connect(self, url):
+        self.tell(f"connect {url}&timeout=1.5")  # a pause waits for the calls that cannot succeed
 
+    def wait_for_payments(self):
+        """Wait until each process has paid several more orders."""
+        before = len(self.events["paid"])
+        self.wait_until(lambda: all(self._paid_by(name, before) >= 3 for name in "abc"))
 
-def two_free_ports():
-    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
-        return one.getsockname()[1], other.getsockname()[1]
+    def _paid_by(self, name, start):
+        return sum(order.startswith(name) for order in self.events["paid"][start:])
+
+    def wait_for_error(self, text):
+        before = len(self.events["error"])
+        self.wait_until(lambda: any(text in error for error in self.events["error"][before:]))
+
+    def end(self):
+        self.tell("settle")
+        for process in self._processes:
+            process.stdin.close()
+        for process, reader in zip(self._processes, self._readers, strict=True):
+            assert process.wait(programs.LIMIT) == 0, self._log.read_text()
+            reader.result(programs.LIMIT)
 
 
 @pytest.fixture
-def servers(tmp_path):
-    first, second = two_free_ports()
-    master, replica = Server(tmp_path / "master", first), Server(tmp_path / "replica", second)
-    with master.raw, replica.raw:
-        master.start()
-        replica.follow(master)
-        yield master, replica
+def operator(tmp_path):
+    operator = Operator(tmp_path)
+    operator.set_up_servers()
+    return operator
 
 
-@contextlib.contextmanager
-def payments(url, monkeypatch):
-    """Run the page's program, and yield what it defines."""
-    monkeypatch.setenv("REDISLOCK_URL", url)
-    names = {}
-    exec(PAYMENTS, names)
-    with names["client"]:
-        yield SimpleNamespace(**names)
+def command(operator, *arguments):
+    """Run a command of redislock with the application's URL."""
+    url = f"{operator.url()}&timeout=60&acks_timeout=30"
+    return invoke(*arguments, REDISLOCK_URL=url, code=OK).output
 
 
-def kill_under_load(servers, url, monkeypatch):
-    """Kill servers while eight threads charge. Return the orders that were acknowledged."""
-    paid, numbers, killed = [], itertools.count(), []
-
-    def buy():
-        while not killed:
-            order = next(numbers)
-            with contextlib.suppress(redislock.Error):
-                assert program.charge("ann", PRICE, order)
-                paid.append(order)
-
-    with payments(f"{url}?timeout=2", monkeypatch) as program:
-        program.client.init("ann", BALANCE, acks=0, timeout=60)
-        buyers = [in_background(buy) for _ in range(8)]
-        try:
-            wait_until(lambda: len(paid) > 300)
-            for each in servers:
-                each.kill()
-        finally:
-            killed.append(True)
-        for each in buyers:
-            each.result(60)
-    return paid
+def pay_as_ann(operator):
+    """Make the payment that the operator looks for, and return its key."""
+    key = f"order-{uuid.uuid4()}"
+    command(operator, "withdraw", "ann", 1, "--idempotency-key", key)
+    return key
 
 
-def check_withdrawals(url, paid):
-    with redislock.Client(url, timeout=60) as client:
-        found = {each for each in range(max(paid) + 100) if client.outcome("ann", f"order-{each}")}
-        assert found >= set(paid)
-        assert client.balance("ann") == BALANCE - PRICE * len(found)
+def charged_orders(operator, application):
+    """Return the orders that the master knows, and check that each was charged once."""
+    with redislock.Client(operator.url(), timeout=60, acks=0) as client:
+        orders = application.events["ordered"]
+        charged = {order for order in orders if client.outcome(payer.ACCOUNT, f"order-{order}")}
+        assert client.balance(payer.ACCOUNT) == BALANCE - payer.PRICE * len(charged)
+    return charged
 
 
-def test_crash_of_both_servers_undoes_no_acknowledged_withdrawal(servers, monkeypatch):
-    master, _ = servers
-    for each in servers:
-        assert each.raw.config_get("appendfsync") == {"appendfsync": "always"}
-        assert each.raw.config_get("appendonly") == {"appendonly": "yes"}
-    with redislock.Client(master.url, timeout=60) as client:
-        assert [each.split()[0] for each in client.health().warnings] == ["min-replicas-to-write"]
-    paid = kill_under_load(servers, master.url, monkeypatch)
-    master.start()
-    check_withdrawals(master.url, paid)
+def newest_aof(machine):
+    return max(machine.data.rglob("*.aof"), key=lambda file: file.stat().st_mtime)
 
 
-def test_failover_undoes_no_acknowledged_withdrawal_and_needs_a_new_replica(servers, monkeypatch):
-    master, replica = servers
-    paid = kill_under_load([master], master.url, monkeypatch)
-    for command in re.findall(r"`([A-Z ]+)`", re.search(r"(?m)^2\. .*", PAGE)[0]):
-        replica.raw.execute_command(*command.split())
-    replica.kill()
-    replica.start()
-    check_withdrawals(replica.url, paid)
-    with payments(f"{replica.url}?timeout=60&acks_timeout=2", monkeypatch) as program:
-        with pytest.raises(redislock.NotReplicatedError):
-            program.charge("ann", PRICE, "after the failover")
-        master.follow(replica)
-        assert program.charge("ann", PRICE, "after the failover").replayed
-        program.open_account("ann")
-        assert program.client.balance("ann") > 0
+def lose_files(machine):
+    shutil.rmtree(machine.data)
+    machine.data.mkdir()
+
+
+def bytes_to_remove(printed):
+    return max(map(int, re.findall(r"diff=(\d+)", printed.by("redis-check-aof"))))
+
+
+def restart_replica(operator, application):
+    operator.perform("Restart the replica")
+    application.wait_for_payments()
+    operator.replica.kill()
+    application.wait_for_error("NotReplicatedError")
+    health = operator.health()
+    assert health.exit_code == REFUSED, health.output
+    operator.perform("Resume service")
+
+
+def restart_master(operator, _):
+    operator.perform("Restart the master")
+
+
+def fill_memory(operator, application):
+    assert "\n0\n" not in operator.run("redis-cli CONFIG GET maxmemory", operator.master)
+    operator.run("redis-cli CONFIG SET maxmemory 100kb", operator.master)
+    application.wait_for_error("OOM")
+    operator.perform("When the memory is full")
+
+
+def crash_both_and_lose_files_of_replica(operator, _):
+    key = pay_as_ann(operator)
+    operator.master.kill()
+    operator.replica.kill()
+    lose_files(operator.replica)
+    with newest_aof(operator.master).open("ab") as file:
+        file.write(b"*1\r\n$5\r\nMULTI\r\n*3\r\n$6\r\nDEC")
+    printed = operator.perform("After a crash")
+    assert "master_link_down_since_seconds:-1" in printed.by("INFO")
+    assert 0 < bytes_to_remove(printed) < 1000
+    assert key not in printed.by("LRANGE")
+    assert key in operator.perform("Find the newest copy").by("LRANGE")
+    assert key in operator.perform("Use the master's files").by("LRANGE")
+
+
+def set_up_sentinels(operator, application):
+    operator.actions["Give the clients this URL"] = lambda: application.connect(
+        operator.url(EXPORT_SENTINEL_URL)
+    )
+    operator.set_up_sentinels()
+
+
+def crash_master_and_damage_its_files(operator, application):
+    key = pay_as_ann(operator)
+    operator.master.kill()
+    file = newest_aof(operator.master)
+    file.write_bytes(file.read_bytes().replace(b"\r\n*3\r\n", b"\r\n?3\r\n", 1))
+    printed = operator.perform("After a crash")
+    assert re.search(r"master_link_down_since_seconds:\d", printed.by("INFO"))
+    assert bytes_to_remove(printed) > 1000
+    assert key in printed.by("LRANGE")
+    new_url = operator.url(master=operator.replica)
+    operator.actions["Give the clients its address"] = lambda: application.connect(new_url)
+    operator.perform("Promote the replica")
+
+
+def ask_sentinel(operator, machine, question):
+    return operator.run(
+        f"redis-cli -p {SENTINEL_PORT} SENTINEL {question} shop", machine, check=False
+    ).split()
+
+
+def wait_until_sentinels_are_ready(operator):
+    """After their start, they need a moment to find each other and the replica."""
+
+    def is_ready(machine):
+        knows_others = ask_sentinel(operator, machine, "CKQUORUM")[:2] == ["OK", "3"]
+        return knows_others and "ok" in ask_sentinel(operator, machine, "REPLICAS")
+
+    poll(lambda: all(map(is_ready, operator.sentinels)))
+
+
+def crash_master_and_wait_for_sentinels(operator):
+    """Return the key of the last payment."""
+    wait_until_sentinels_are_ready(operator)
+    key = pay_as_ann(operator)
+    operator.master.kill()
+    port = str(operator.replica.ports[SERVER_PORT])
+    for machine in operator.sentinels:
+        poll(lambda machine=machine: port in ask_sentinel(operator, machine, "GET-MASTER-ADDR-BY-NAME"))
+    return key
+
+
+def let_sentinels_replace_master(operator, _):
+    key = crash_master_and_wait_for_sentinels(operator)
+    assert key in operator.perform("After a failover by the Sentinels").by("LRANGE")
+    operator.perform("Make the old master a replica")
+
+
+def undo_failover_to_empty_replica(operator, _):
+    key = crash_master_and_wait_for_sentinels(operator)
+    operator.replica.kill()
+    lose_files(operator.replica)
+    operator.run("redis-server /etc/redis/redis.conf", operator.replica)
+    assert key not in operator.perform("After a failover by the Sentinels").by("LRANGE")
+    operator.perform("After a failover by the Sentinels", part=1)
+    assert key in operator.perform("Use the master's files").by("LRANGE")
+
+
+def back_up_and_restore(operator, application):
+    balance = command(operator, "balance", "ann").split()
+    paid_before = set(application.events["paid"])
+    on_master, elsewhere = operator.master.tmp / "backup.rdb", operator.master.root.parent / "backup.rdb"
+    operator.actions |= {
+        "Move the file": lambda: on_master.rename(elsewhere),
+        "Bring the backup": lambda: elsewhere.rename(on_master),
+        "Stop the application": lambda: application.tell("pause"),
+        "Start the application": lambda: note_undone_orders_and_resume(operator, application),
+    }
+    operator.perform("Make a backup")
+    key = pay_as_ann(operator)
+    application.wait_for_payments()
+    application.wait_for_payments()  # the first ones may have been applied before the backup
+
+    printed = operator.perform("Restore a backup")
+    assert printed.by("grep") == ""  # on the master, which comes last
+    assert printed.by("GET").split() == balance
+    assert operator.run("redis-cli GET 'redislock:{ann}:balance'", operator.replica).split() == balance
+    assert application.undone
+    assert not application.undone & paid_before
+    command(operator, "withdraw", "ann", 1, "--idempotency-key", key)
+    assert int(command(operator, "balance", "ann")) == int(*balance) - 1
+
+
+def note_undone_orders_and_resume(operator, application):
+    application.undone = set(application.events["paid"]) - charged_orders(operator, application)
+    application.tell("resume")
+
+
+def plan_failover(operator, _):
+    wait_until_sentinels_are_ready(operator)
+    operator.perform("Plan a failover")
+
+
+def change_passwords(operator):
+    operator.actions["Give the clients the new password"] = lambda: None
+    operator.perform("Change a password")
+    operator.perform("Change a password", part=1)
+    operator.perform("Restart the master")
+    operator.perform("Restart the replica")
+    for machine in (operator.master, operator.replica):
+        for user, old in (("default", "admin-password"), ("shop", "shop-password")):
+            assert "WRONGPASS" in operator.run(f"redis-cli AUTH {user} {old}", machine, check=False)
+            assert operator.run(f"redis-cli AUTH {user} new-{old}", machine) == "OK\n"
+
+
+@pytest.mark.timeout(400)
+def test_procedures_keep_every_payment_that_the_pages_promise_to_keep(operator, tmp_path):
+    for setting, value in {"save": "", "repl-diskless-sync-delay": "0"}.items():
+        assert operator.run(f"redis-cli CONFIG GET {setting}", operator.master) == f"{setting}\n{value}\n"
+    for account in ("ann", payer.ACCOUNT):
+        command(operator, "init", account, BALANCE)
+    application = Application(tmp_path)
+    application.connect(operator.url())
+    application.wait_for_payments()
+    for procedure in (
+        restart_replica,
+        fill_memory,
+        crash_both_and_lose_files_of_replica,
+        set_up_sentinels,
+        restart_master,
+        crash_master_and_damage_its_files,
+        undo_failover_to_empty_replica,
+        let_sentinels_replace_master,
+        back_up_and_restore,
+        plan_failover,
+    ):
+        procedure(operator, application)
+        application.wait_for_payments()
+    application.wait_until(lambda: set(application.events["renewed"]) == set("abc"))
+    application.end()
+
+    assert sorted(application.events["paid"]) == sorted(application.events["ordered"])
+    assert charged_orders(operator, application) == set(application.events["paid"]) - application.undone
+    assert not [error for error in application.events["error"] if "PermissionDenied" in error]
+    change_passwords(operator)
+
+
+def test_switching_the_aof_on_waits_for_a_rewrite_that_is_only_scheduled(operator):
+    command(operator, "init", "ann", 100)
+    operator.replica.kill()
+    operator.run("redis-cli CONFIG SET appendonly no", operator.master)
+    operator.run("rm -r /var/lib/redis/appendonly*", operator.master)
+    operator.run("redis-cli CONFIG SET rdb-key-save-delay 400000", operator.master)  # microseconds
+    operator.run("redis-cli BGSAVE", operator.master)  # the rewrite has to wait for it
+    operator.perform("Switch the AOF on")
+    operator.master.kill()
+    operator.run("redis-server /etc/redis/redis.conf", operator.master)
+    assert command(operator, "balance", "ann") == "100\n"
+
+
+# They show the settings, the users, or the commands of other clients.
+REVEALING = (
+    "CONFIG GET *",
+    "ACL LIST",
+    "ACL GETUSER default",
+    "SLOWLOG GET",
+    "MONITOR",
+    "SENTINEL CONFIG GET *",
+)
+ARGUMENTS = ("", "*", "0", "everything", "default", "shop", "requirepass", "masterauth")
+
+
+def replies_to(lines, url):
+    """Send commands on one connection, directly and from a script. Return the replies and errors."""
+    from_script = ["EVAL", "return redis.call(unpack(ARGV))", 0]
+    with redis.Redis.from_url(url) as connection:
+        connection.response_callbacks.clear()
+        pipeline = connection.pipeline(transaction=False)
+        for line in lines:
+            pipeline.execute_command(*line.split()).execute_command(*from_script, *line.split())
+        return pipeline.execute(raise_on_error=False)
+
+
+def replies_to_allowed_commands(rule, url):
+    # AUTH fails with these arguments, and redis-py then closes the connection.
+    names = [word[1:].replace("|", " ") for word in rule if word.startswith("+") and word != "+auth"]
+    return [replies_to([f"{name} {argument}" for argument in ARGUMENTS], url) for name in names]
+
+
+def test_no_command_reveals_a_password_to_the_application(operator):
+    operator.actions["Give the clients this URL"] = lambda: None
+    operator.set_up_sentinels()
+    users = [(SENTINEL_PORT, "watcher:watcher-password", documented_rule("watcher", "how-to/own-server.md"))]
+    users += [(SERVER_PORT, "shop:shop-password", documented_rule("shop", "production.md"))]
+    for name in ("shop", "worker"):
+        users += [(SERVER_PORT, f"other-{name}:secret", documented_rule(name))]
+        operator.run(
+            f"redis-cli ACL SETUSER other-{name} {shlex.join(documented_rule(name))}", operator.master
+        )
+
+    seen = [command(operator, "health"), command(operator, "health", "--json"), command(operator, "locks")]
+    for port, login, rule in users:
+        url = f"redis://{login}@127.0.0.1:{operator.master.ports[port]}"
+        assert all(isinstance(reply, redis.ResponseError) for reply in replies_to(REVEALING, url)), login
+        seen.append(str(replies_to_allowed_commands(rule, url)))
+        assert "PONG" in seen[-1]
+    for password in ("admin-password", "shop-password", "watcher-password"):
+        digest = hashlib.sha256(password.encode()).hexdigest()
+        assert not [text for text in seen if password in text or digest in text]
+
+
+def test_pages_combine_the_rules_of_the_reference():
+    """The rules of the reference are tested with every kind of call."""
+
+    def commands(rule):
+        return {word for word in rule if word.startswith(("+", "&"))}
+
+    expected = commands([*documented_rule("shop"), *documented_rule("worker"), "+wait"])
+    assert commands(documented_rule("shop", "production.md")) == expected
+    assert commands(documented_rule("watcher", "how-to/own-server.md")) == commands(
+        documented_rule("watcher")
+    )

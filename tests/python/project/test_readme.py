@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from shared.examples.acl_rules import documented_rule
 from shared.examples.doc_snippets import OTHER_PROGRAMS
 from shared.processes.command_line import OK, invoke
 from shared.processes.nested_pytest import run_pytest
@@ -225,9 +226,9 @@ def test_every_exception_is_explained():
 
 
 def add_documented_user(server, name, *more_commands):
-    (rule,) = re.findall(rf"^ACL SETUSER {name} .*$", SERVERS, re.MULTILINE)
+    rule = " ".join([*documented_rule(name), *more_commands])
     with redis.Redis.from_url(server.url) as admin:
-        admin.execute_command(*" ".join([rule, *more_commands]).split())
+        admin.execute_command("ACL", "SETUSER", name, *rule.split())
 
 
 def test_documented_acl_suffices_for_accounts(server):
@@ -298,7 +299,7 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 
 @pytest.mark.ci
 def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
-    (rule,) = re.findall(r"^ACL SETUSER shop .*$", SERVERS, re.MULTILINE)
+    rule = " ".join(["ACL SETUSER shop", *documented_rule("shop")])
     (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", SERVERS)
     (recovery_commands,) = re.findall(r"with\s+`recovery`\s+also\s+`([^`]+)`", SERVERS)
     (relay_commands,) = re.findall(r"`reconcile` also\s+need\s+`([^`]+)`", RECOVERY)

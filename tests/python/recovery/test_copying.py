@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
+from shared.examples.acl_rules import documented_rule
 from shared.recovery.relay_steps import (
     HASH,
     STREAM,
@@ -217,12 +218,12 @@ def test_database_error_stops_copying_until_it_is_gone(bank, relay, raw, databas
 
 def test_documented_permissions_are_enough(make_relay, own_server, raw):
     guarantees = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
-    [rule] = re.findall(r"^ACL SETUSER shop on .*\+multi \+exec$", guarantees, re.MULTILINE)
     [for_clients] = re.findall(r"accounts also need `\+xadd.*?`\.", guarantees, re.DOTALL)
     [for_relays] = re.findall(r"`reconcile` also need `(.*?)`", PAGE)
     if is_older_than(7):
         for_clients = for_clients.partition("since Redis 7")[0]
-    raw.execute_command(*rule.split(), *re.findall(r"\+\w+", for_clients + for_relays))
+    more = re.findall(r"\+\w+", for_clients + for_relays)
+    raw.execute_command("ACL", "SETUSER", "shop", *documented_rule("shop"), *more)
     url = own_server.url.replace("://", "://shop:secret@")
     with redislock.Client(url) as old:
         old.init("ann", 100)

@@ -1,0 +1,12 @@
+"""The ACL rules of the documentation."""
+
+import re
+from pathlib import Path
+
+DOCS = Path(__file__).parents[3] / "docs"
+
+
+def documented_rule(user, page="reference/guarantees-servers.md"):
+    """Return the words that follow the user's name in its line for redis.conf or sentinel.conf."""
+    [rule] = re.findall(rf"(?m)^ *user {user} (.*)$", (DOCS / page).read_text(encoding="utf-8"))
+    return rule.split()

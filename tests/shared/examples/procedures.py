@@ -1,0 +1,257 @@
+"""Perform the steps of docs/production.md and docs/how-to/own-server.md, with their own commands.
+
+All machines are this one. So each gets its own ports, and its own folder in place of `/`.
+"""
+
+import contextlib
+import re
+import secrets
+import shlex
+import shutil
+import socket
+import subprocess
+import textwrap
+import time
+
+import pytest
+from shared.examples.acl_rules import DOCS
+from shared.processes import programs
+from shared.processes.command_line import OK, invoke
+
+from redislock._servers.redis import find_server
+
+SET_UP = (DOCS / "production.md").read_text(encoding="utf-8")
+PROCEDURES = (DOCS / "how-to" / "own-server.md").read_text(encoding="utf-8")
+SERVER_PORT, TRIAL_PORT, SENTINEL_PORT = "6379", "6380", "26379"
+COMMAND = re.compile(r"`((?:redis-cli|redis-server|REDISLOCK_URL=\S+|cp|rm|find|grep|printf|export) [^`]+)`")
+
+
+def blocks(page, language):
+    return [textwrap.dedent(block) for block in re.findall(rf"(?ms)^ *```{language}\n(.*?)^ *```$", page)]
+
+
+[REDIS_CONF], [SENTINEL_CONF] = blocks(SET_UP, "text"), blocks(PROCEDURES, "text")
+HEALTH, EXPORT_URL = blocks(SET_UP, "sh")
+[EXPORT_SENTINEL_URL] = blocks(PROCEDURES, "sh")
+
+
+def steps_of(title, part=0):
+    """Return the steps of a section's numbered list, each as one line."""
+    [section] = re.findall(rf"(?ms)^#+ {re.escape(title)}\n\n(.*?)(?=^#|\Z)", PROCEDURES)
+    steps = [paragraph for paragraph in section.split("\n\n") if paragraph.startswith("1. ")][part]
+    return [" ".join(step.split()) for step in re.split(r"(?m)^\d+\. ", steps)[1:]]
+
+
+def poll(condition, seconds=90):
+    """Like `wait_until`, but seldom enough for a condition that starts a program."""
+    deadline = time.monotonic() + seconds
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "the condition did not become true"
+        time.sleep(0.05)
+    return result
+
+
+def link_programs(folder):
+    """Give the programs of Redis or Valkey the names that the pages use."""
+    cli = shutil.which("redis-cli") or shutil.which("valkey-cli")
+    if cli is None:
+        pytest.skip("needs redis-cli or valkey-cli")
+    folder.mkdir()
+    (folder / "redis-cli").symlink_to(cli)
+    for name in ("redis-server", "redis-check-aof"):  # one program, whose name decides what it does
+        (folder / name).symlink_to(find_server().path)
+
+
+def free_ports(count):
+    """Return ports below those that the system hands out. They stay free while a server is stopped."""
+    ports = []
+    while len(ports) < count:
+        port = secrets.choice(range(10_000, 30_000))
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports += [port] if port not in ports else []
+    return ports
+
+
+class Machine:
+    def __init__(self, root, ports):
+        self.root = root
+        self.ports = dict(zip((SERVER_PORT, TRIAL_PORT, SENTINEL_PORT), ports, strict=True))
+        self.processes = {}  # by the port on the pages
+        self.data, self.etc, self.tmp = (root / name for name in ("var/lib/redis", "etc/redis", "var/tmp"))
+        for folder in (self.data, self.etc, self.tmp):
+            folder.mkdir(parents=True)
+
+    def runs(self, port=SERVER_PORT):
+        return port in self.processes and self.processes[port].poll() is None
+
+    def kill(self):
+        self.processes[SERVER_PORT].kill()
+        self.processes[SERVER_PORT].wait()
+
+
+class Operator:
+    """Follows the pages. The master is always `10.0.0.1`, as it is there."""
+
+    def __init__(self, folder):
+        link_programs(folder / "bin")
+        self._path = f"{folder / 'bin'}:{programs.environment()['PATH']}"
+        ports = free_ports(9)
+        machines = [Machine(folder / f"machine-{number}", ports[number::3]) for number in range(3)]
+        self.master, self.replica, self._third = machines
+        self.sentinels = []
+        [self.password] = re.findall(r"`export REDISCLI_AUTH=(\S+)`\.\sThey", PROCEDURES)
+        # What to do for the steps without a command, by their first words.
+        self.actions = {
+            "Make sure that the master is stopped": self._check_that_master_is_stopped,
+            "Make sure that the old master is stopped": self._check_that_master_is_stopped,
+            "From now on,": self._swap_roles,
+            "Write each [`sentinel.conf`]": self._write_sentinel_files,
+        }
+        self._promoted = None  # by hand, while the pages still call it the replica
+
+    def set_up_servers(self):
+        [replicaof] = re.findall(r"`(replicaof .*?)`", SET_UP)
+        [start] = re.findall(r"`(redis-server .*?)`", SET_UP)
+        for machine, text in ((self.master, REDIS_CONF), (self.replica, f"{REDIS_CONF}{replicaof}\n")):
+            (machine.etc / "redis.conf").write_text(self.localize(text, machine))
+            self.run(start, machine)
+        self.run(HEALTH, self.master)
+        self.perform("Resume service")  # waits for the replica's first AOF, without which it refuses to stop
+
+    def set_up_sentinels(self):
+        self.sentinels = [self.master, self.replica, self._third]
+        self._write_sentinel_files()
+        self.perform("Set up Sentinels")
+
+    def url(self, export=EXPORT_URL, master=None):
+        """Return the URL that a block of the pages sets."""
+        url = shlex.split(export)[1].removeprefix("REDISLOCK_URL=")
+        return self.localize(url, self.master, master)
+
+    def health(self):
+        """Return the result of the command that the page shows for monitoring."""
+        return self._invoke(HEALTH)
+
+    def perform(self, title, part=0, first=1):
+        """Perform a procedure and those that it leads to. Return what its own commands have printed."""
+        printed = {}
+        for step in steps_of(title, part)[first - 1 :]:
+            if link := re.match(r"(?:Continue with|Follow) \[(.+?)\]\S+(?: from its step (\d+))?", step):
+                self.perform(link[1], first=int(link[2] or 1))
+            elif command := COMMAND.search(step):
+                for machine in self._machines_of(step):
+                    printed[command[1]] = self._perform_step(step, command[1], machine)
+            else:
+                [action] = [action for start, action in self.actions.items() if step.startswith(start)]
+                action()
+        return Printed(printed)
+
+    def run(self, command, machine, check=True):
+        """Run a command of the pages on a machine, and return what it prints."""
+        if command.startswith("REDISLOCK_URL="):
+            return poll(lambda: self._invoke(command).exit_code == OK)
+        if command.startswith("redis-server "):
+            return self._start(command, machine)
+        if command.startswith("export REDISCLI_AUTH="):
+            self.password = command.partition("=")[2]
+            return ""
+        with_port = re.sub(r"^redis-cli (?!-p )", f"redis-cli -p {SERVER_PORT} ", command)
+        shell = self._shell(with_port, machine, stderr=subprocess.STDOUT)
+        output, _ = shell.communicate("y\n", timeout=programs.LIMIT)
+        if check:
+            assert shell.returncode == 0 or command.startswith("grep "), (command, output)
+            assert not re.match(r"ERR|NO[A-Z]+ |WRONGPASS|AUTH failed|LOADING", output), (command, output)
+        if command.endswith(" SHUTDOWN"):
+            machine.processes[port_of(command)].wait(programs.LIMIT)
+        if command.endswith(" REPLICAOF NO ONE"):
+            self._promoted = machine
+        return output
+
+    def localize(self, text, machine, master=None):
+        """Replace the addresses, ports and folders of the pages with those of the test."""
+        hosts = {"1": master or self.master, "2": self.replica, "3": self._third}
+
+        def replace(found):
+            if found["host"]:
+                return f"127.0.0.1{found['separator']}{hosts[found['host']].ports[found['its_port']]}"
+            return str(machine.ports[found["port"]])
+
+        address = r"10\.0\.0\.(?P<host>\d)(?P<separator>[: ])(?P<its_port>2?6379)"
+        text = re.sub(rf"{address}|\b(?P<port>2?6379|6380)\b", replace, text)
+        text = text.replace("bind 10.0.0.1 ", "bind ")
+        return re.sub(r" (?=/etc/|/var/)", f" {machine.root}", text)
+
+    def _perform_step(self, step, command, machine):
+        if "if it is stopped" in step and machine.runs(port_of(command)):
+            return ""
+        if "wait until" in step:
+            expected = re.findall(r"`(.+?)`", step.partition(" shows ")[2])
+            assert expected
+            return poll(lambda: self._shows(command, machine, expected))
+        return self.run(command, machine)
+
+    def _shows(self, command, machine, expected):
+        assert machine.runs(port_of(command)), (machine.root / "log").read_text()
+        output = self.run(command, machine, check=False)
+        return all(text in output for text in expected)
+
+    def _machines_of(self, step):
+        places = {
+            "On the master": [self.master],
+            "On the old master": [self.master],
+            "On the replica": [self.replica],
+            "On the new master": [self.replica],
+            "On both servers": [self.replica, self.master],
+            "On each Sentinel's machine": self.sentinels,
+            "On one Sentinel's machine": self.sentinels[:1],
+            "In each terminal": [self.master],
+            "Check the master": [self.master],
+        }
+        return places[step.partition(",")[0]]
+
+    def _shell(self, command, machine, **options):
+        variables = {"PATH": self._path, "REDISCLI_AUTH": self.password, "LD_PRELOAD": None}
+        command = ["sh", "-c", self.localize(command, machine)]
+        return programs.start(command, cwd=machine.root, **variables, **options)
+
+    def _start(self, command, machine):
+        port = port_of(command)
+        assert not machine.runs(port)
+        with (machine.root / "log").open("a") as log:
+            machine.processes[port] = self._shell(f"exec {command}", machine, stdout=log, stderr=log)
+        # An operator is slower than the start of a server with few data.
+        poll(lambda: self._shows(f"redis-cli -p {port} PING", machine, ["PONG"]))
+        return ""
+
+    def _invoke(self, command):
+        command = self.localize(command, self.master).replace("admin-password", self.password)
+        variable, _, *arguments = shlex.split(command)
+        return invoke(*arguments, REDISLOCK_URL=variable.partition("=")[2])
+
+    def _check_that_master_is_stopped(self):
+        assert not self.master.runs()
+
+    def _swap_roles(self):
+        self.master, self.replica, self._promoted = self.replica, self.master, None
+
+    def _write_sentinel_files(self):
+        text = SENTINEL_CONF.replace("admin-password", self.password)
+        for machine in self.sentinels:
+            assert not machine.runs(SENTINEL_PORT)
+            (machine.etc / "sentinel.conf").write_text(self.localize(text, machine, self._promoted))
+
+
+class Printed(dict):
+    """The output of each command of a procedure."""
+
+    def by(self, word):
+        [output] = [output for command, output in self.items() if word in command]
+        return output
+
+
+def port_of(command):
+    """Return the port of the pages that a command uses."""
+    if "--sentinel" in command:
+        return SENTINEL_PORT
+    found = re.search(r" (?:-p|--port) (\d+)", command)
+    return found[1] if found else SERVER_PORT
