@@ -22,21 +22,22 @@ std::string_view describe(char kind) {
     }
 }
 
-// A pattern for an ACL that matches all keys with this beginning. It contains no spaces.
-std::string pattern_of(std::string start) {
+// A pattern for an ACL that matches this text. It contains no spaces.
+std::string pattern_of(std::string text) {
     const auto is_special = [](unsigned char c) { return c <= ' ' || c == '*' || c == '[' || c == '\\'; };
-    std::replace_if(start.begin(), start.end(), is_special, '?');
-    return start + "*";
+    std::replace_if(text.begin(), text.end(), is_special, '?');
+    return text;
 }
 
 // The rule that allows all keys and channels of this lock, and of those whose names begin like its name.
 std::string acl_rule(const lock_keys& lock) {
-    const std::string of_prefix = pattern_of(lock.start);
-    if (!lock.start.empty() && lock.key.starts_with(lock.start)) return "~" + of_prefix + " &" + of_prefix;
+    const std::string start = pattern_of(lock.start);
+    if (!lock.start.empty() && lock.key.starts_with(lock.start)) return "~" + start + "* &" + start + "*";
     const auto colon = lock.key.find(':');
-    const std::string names = pattern_of(lock.key.substr(0, colon == std::string::npos ? colon : colon + 1));
-    return "~" + names + " ~{" + names + "}:redislock:* ~" + pattern_of(lock.start + "redislock:waits:") +
-           " &" + pattern_of(lock.start + "redislock:wake:");
+    const std::string names =
+        pattern_of(lock.key.substr(0, colon == std::string::npos ? colon : colon + 1)) + "*";
+    const std::string waits = "~" + start + "redislock:waits:* ~" + start + "{*}:redislock:waits:*";
+    return "~" + names + " ~{" + names + "}:redislock:* " + waits + " &" + start + "redislock:wake:*";
 }
 
 }  // namespace

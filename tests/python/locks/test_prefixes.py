@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from shared.examples.acl_rules import documented_rule
 from shared.locks.lock_types import EXCLUSIVE_LOCKS, with_exclusive_locks
 from shared.timing.waiting import in_background, wait_until
 
@@ -222,6 +223,42 @@ def test_acl_for_the_prefix_allows_every_key_and_channel(topology, start_server,
         assert set(Probe(client, client.health()).try_features().values()) == {None}
         client.close()
         assert [send_command(node.socket, "ACL LOG") for node in nodes] == [[]] * len(nodes)
+
+
+def check_that_deadlock_is_found(client, one, other):
+    def nest():
+        with client.lock(other), client.lock(one):
+            pass
+
+    with client.lock(one):
+        waiting = in_background(nest)
+        wait_until(lambda: waiting.done() or client.locks(one)[0].waiting)
+        with pytest.raises(redislock.DeadlockError):
+            client.lock(other).acquire(wait=5)
+    waiting.result(30)
+
+
+@pytest.mark.ci
+def test_rules_for_locks_allow_deadlock_detection_on_a_cluster(open_client):
+    with TemporaryCluster() as cluster:
+
+        def connect_as(user, rule):
+            words = " ".join([*rule, "resetpass >secret +cluster|slots +asking +role"])
+            for node in cluster.nodes:
+                send_command(node.socket, f"ACL SETUSER {user} {words}")
+            return open_client("redislock", cluster.url, username=user, password="secret")
+
+        with pytest.raises(redislock.PermissionDeniedError) as caught:
+            connect_as("refused", ["on ~job:* +@all"]).lock("job:a").acquire()
+        [of_message] = re.findall("add this rule to the ACL: (.*)", str(caught.value))
+        rules = {
+            "stock": documented_rule("worker"),
+            "order": documented_rule("shop", "production.md"),
+            "job": ["on +@all", of_message],
+        }
+        for start, rule in rules.items():
+            with connect_as(start, rule) as client:
+                check_that_deadlock_is_found(client, f"{start}:{{eu}}:a", f"{start}:{{eu}}:b")
 
 
 @pytest.mark.parametrize("call", ["acquire", "locked"])
