@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os.path
 import re
@@ -92,7 +93,8 @@ class Stream:
         self.tag = _hash_tag(self.key.encode().decode("latin-1"))
         self.address = _address_of(client.url)
         self._make = _core.Relay(options)
-        self._run: Any = client._run
+        # Recovery does not depend on replicas, and must continue while they are down.
+        self._run: Any = functools.partial(client._run, acks=0)
 
     def owner_of(self, key: str) -> str | None:
         """Return the name of the account, stock or quota to which a key belongs, if any."""
