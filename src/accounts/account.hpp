@@ -123,7 +123,7 @@ struct health_report {
     std::string role;
     std::vector<std::string> warnings;
     std::string error;                           ///< the reason if it is not reachable
-    std::map<std::string, std::string> details;  ///< settings that influence benchmarks
+    std::map<std::string, std::string> details;  ///< some settings, `nodes` and `not_checked`
 };
 
 }  // namespace redislock::accounts

@@ -2,14 +2,22 @@
 // https://redis.io/docs/latest/commands/info/
 #include <algorithm>
 #include <array>
+#include <set>
 
 #include "accounts/operations.hpp"
 #include "engine/cluster/masters.hpp"
+#include "wire/server_error.hpp"
 
 namespace redislock::accounts {
 namespace {
 
 using info_fields = std::map<std::string, std::string>;
+using check_names = std::set<std::string>;
+
+// A replica reports to its master once per second, and the master counts whole seconds.
+constexpr std::int64_t max_lag_seconds = 3;
+// The master's pings advance its offset, too, even before the first report of a new replica.
+constexpr std::int64_t max_bytes_before_first_report = 1000;
 
 info_fields parse_info(std::string_view text) {
     info_fields fields;
@@ -41,57 +49,141 @@ void set_server(health_report& report, const info_fields& info) {
     report.server = "unknown";
 }
 
-// Checks a reply to CONFIG GET. False if CONFIG is forbidden.
-bool is_set_to(const wire::reply& setting, std::string_view value) {
-    return setting.items.size() == 2 && setting.items[1].text == value;
+// Zero if the field is missing.
+std::int64_t number_of(const info_fields& info, const std::string& name) {
+    return parse_canonical(value_of(info, name)).value_or(0);
 }
 
+// The settings of a server that INFO does not show. Notes each one that a check needs but cannot read.
+class server_config {
+public:
+    static constexpr std::array<const char*, 5> names{"save", "cluster-require-full-coverage",
+                                                      "min-replicas-to-write", "aof-load-truncated",
+                                                      "appendfsync"};
+
+    explicit server_config(check_names& not_checked) : not_checked_(not_checked) {}
+
+    // `reply` answers CONFIG GET.
+    void add(const std::string& name, const wire::reply& reply) {
+        if (reply.items.size() == 2) values_[name] = reply.items[1].text;
+    }
+    // Empty if the setting is unknown.
+    std::string value_to_check(const std::string& name) {
+        if (!values_.contains(name)) not_checked_.insert(name);
+        return value_of(values_, name);
+    }
+    // If CONFIG is forbidden, as on managed servers, assume that snapshots are enabled.
+    std::string save() const { return value_of(values_, "save", "unknown"); }
+
+private:
+    info_fields values_;
+    check_names& not_checked_;
+};
+
 // Settings that matter if there are replicas.
-void add_failover_warnings(health_report& report, const info_fields& info, const wire::reply& coverage,
-                           const wire::reply& replicas) {
-    if (value_of(info, "cluster_enabled") == "1" && is_set_to(coverage, "yes")) {
+void add_failover_warnings(health_report& report, const info_fields& info, server_config& config) {
+    if (value_of(info, "cluster_enabled") == "1" &&
+        config.value_to_check("cluster-require-full-coverage") == "yes") {
         report.warnings.emplace_back(
             "cluster-require-full-coverage is yes: if one master fails, all others refuse requests, too; use "
             "no");
     }
-    if (value_of(info, "connected_slaves", "0") != "0" && is_set_to(replicas, "0")) {
+    // With only one replica, this setting would refuse confirmations and releases whenever it is down.
+    if (number_of(info, "connected_slaves") >= 2 && config.value_to_check("min-replicas-to-write") == "0") {
         report.warnings.emplace_back(
             "min-replicas-to-write is 0: a master that has lost its replicas accepts changes that a failover "
             "will undo; use 1");
     }
 }
 
-void add_warnings(health_report& report, const info_fields& info, const std::string& save,
-                  const wire::reply& load_truncated) {
-    if (report.server == "garnet") {
-        report.warnings.emplace_back(
-            "Garnet does not run scripts atomically by default, so updates can be lost; start it with "
-            "--lua-transaction-mode");
+// `line` is a master's description of a replica: "ip=10.0.0.2,port=6379,state=online,offset=14,lag=0".
+bool is_in_sync(std::string_view line, std::int64_t master_offset) {
+    info_fields replica;
+    while (!line.empty()) {
+        auto field = take_until(',', line);
+        const auto name = take_until('=', field);
+        replica.emplace(name, field);
     }
+    if (!replica.contains("state")) return true;  // Kvrocks, whose lag is not in seconds
+    // A replica is already online while it loads its first copy, but has acknowledged nothing.
+    const bool is_loading =
+        value_of(replica, "offset") == "0" && master_offset > max_bytes_before_first_report;
+    return value_of(replica, "state") == "online" && !is_loading &&
+           number_of(replica, "lag") <= max_lag_seconds;
+}
+
+void add_acks_warning(health_report& report, const info_fields& info, std::uint32_t acks) {
+    const std::int64_t master_offset = number_of(info, "master_repl_offset");
+    std::uint32_t in_sync = 0;
+    for (std::size_t i = 0; info.contains("slave" + std::to_string(i)); ++i) {
+        if (is_in_sync(value_of(info, "slave" + std::to_string(i)), master_offset)) ++in_sync;
+    }
+    if (in_sync >= acks) return;
+    report.warnings.push_back(
+        "acks is " + std::to_string(acks) + ", but the number of replicas that are online and in sync is " +
+        std::to_string(in_sync) + ": changes raise NotReplicatedError; check the replicas");
+}
+
+void add_memory_warnings(health_report& report, const info_fields& info) {
+    if (value_of(info, "maxmemory", "0") == "0") return;
     const std::string policy = value_of(info, "maxmemory_policy", "noeviction");
-    const std::string memory = value_of(info, "maxmemory", "0");
-    if (policy != "noeviction" && memory != "0") {
+    if (policy != "noeviction") {
         report.warnings.push_back("maxmemory-policy is " + policy +
                                   ": balances, records and locks may be evicted; use noeviction");
     }
+    const std::int64_t limit = number_of(info, "maxmemory");
+    const std::int64_t used = number_of(info, "used_memory");
+    if (limit > 0 && used >= limit - limit / 10) {
+        report.warnings.push_back("at least 90 % of maxmemory are used (" + std::to_string(used) + " of " +
+                                  std::to_string(limit) +
+                                  " bytes): a full server refuses changes or evicts keys; raise maxmemory");
+    }
+}
+
+void add_persistence_warnings(health_report& report, const info_fields& info, server_config& config,
+                              std::uint32_t acks) {
     if (value_of(info, "aof_enabled", "1") == "0") {
         report.warnings.emplace_back(
-            save.empty() ? "no persistence: neither AOF nor snapshots; a restart loses every balance"
-                         : "no append-only file: a crash loses what came after the last snapshot; use "
-                           "appendonly yes, appendfsync always and aof-load-truncated no");
-    } else if (is_set_to(load_truncated, "yes")) {
+            config.save().empty()
+                ? "no persistence: neither AOF nor snapshots; a restart loses every balance"
+                : "no append-only file: a crash loses what came after the last snapshot; use "
+                  "appendonly yes, appendfsync always and aof-load-truncated no");
+        return;
+    }
+    if (config.value_to_check("aof-load-truncated") == "yes") {
         // https://github.com/valkey-io/valkey/issues/4342
         report.warnings.emplace_back(
             "aof-load-truncated is yes: after a power failure, a later restart can apply half of a change; "
             "use no");
     }
+    // A master that restarts without its last changes also removes them from its replicas.
+    const std::string fsync = config.value_to_check("appendfsync");
+    if (fsync == "no" || (acks > 0 && fsync == "everysec")) {
+        report.warnings.push_back("appendfsync is " + fsync +
+                                  ": a crash can lose acknowledged changes, even with acks; use always");
+    }
+}
+
+void add_warnings(health_report& report, const info_fields& info, server_config& config, std::uint32_t acks) {
+    if (report.server == "garnet") {
+        report.warnings.emplace_back(
+            "Garnet does not run scripts atomically by default, so updates can be lost; start it with "
+            "--lua-transaction-mode");
+    }
+    add_memory_warnings(report, info);
+    add_persistence_warnings(report, info, config, acks);
+    add_failover_warnings(report, info, config);
+    if (report.role == "master") add_acks_warning(report, info, acks);
 }
 
 // `nodes` is the reply to CLUSTER NODES. The node's own line ends with "[SLOT->-ID]" for each slot that is
 // migrating, and with "[SLOT-<-ID]" for each that it imports.
 // https://redis.io/docs/latest/commands/cluster-nodes/
-void add_migration_warnings(health_report& report, const wire::reply& nodes) {
-    if (nodes.is_failure()) return;  // the command is optional
+void add_migration_warnings(health_report& report, const wire::reply& nodes, check_names& not_checked) {
+    if (nodes.is_failure()) {  // the command is optional
+        not_checked.insert("migrating slots");
+        return;
+    }
     for (std::string_view words = nodes.text; !words.empty();) {
         auto word = take_until(' ', words);
         if (!word.starts_with('[')) continue;
@@ -114,7 +206,7 @@ void add_details(health_report& report, const info_fields& info, const std::stri
 }
 
 engine::task<health_report> check_server(engine::context& ctx, engine::backend& server,
-                                         bool may_be_replica = false) {
+                                         check_names& not_checked, bool may_be_replica = false) {
     health_report report;
     const nanos sent_at = ctx.loop().now();
     auto pong = co_await ctx.send(server, ctx.make_request(engine::resend::read, "PING"));
@@ -125,9 +217,7 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
     report.latency = ctx.loop().now() - sent_at;
     report.reachable = true;
     auto request = ctx.make_request(engine::resend::read, "INFO");
-    for (const auto* setting :
-         {"save", "cluster-require-full-coverage", "min-replicas-to-write", "aof-load-truncated"})
-        request->batch.commands.add("CONFIG", "GET", setting);
+    for (const auto* setting : server_config::names) request->batch.commands.add("CONFIG", "GET", setting);
     const bool checks_slots = ctx.server().has_slots() && !may_be_replica;
     if (checks_slots) request->batch.commands.add("CLUSTER", "NODES");
     auto replies = co_await ctx.send(server, std::move(request));
@@ -135,25 +225,33 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
         report.warnings.push_back("INFO got no reply: " + replies.error().message);
         co_return report;
     }
-    if (checks_slots) add_migration_warnings(report, (*replies)[5]);
-    if ((*replies)[0].is_failure()) {
-        report.warnings.push_back("INFO is not allowed, so the settings are unknown: " + (*replies)[0].text);
+    if (checks_slots) add_migration_warnings(report, (*replies)[replies->size() - 1], not_checked);
+    if (const auto& refusal = (*replies)[0]; refusal.is_failure()) {
+        if (wire::is_forbidden(refusal))
+            not_checked.insert("all that need INFO (memory, persistence, replicas)");
+        else report.warnings.push_back("INFO failed, so the settings are unknown: " + refusal.text);
         co_return report;
     }
     const auto info = parse_info((*replies)[0].text);
-    const auto& config = (*replies)[1];
-    // If CONFIG is forbidden, as on managed servers, assume that snapshots are enabled.
-    const std::string save = config.items.size() == 2 ? config.items[1].text : std::string("unknown");
+    server_config config(not_checked);
+    std::size_t next_reply = 1;
+    for (const auto* setting : server_config::names) config.add(setting, (*replies)[next_reply++]);
     set_server(report, info);
     report.role = value_of(info, "role");
-    add_warnings(report, info, save, (*replies)[4]);
-    add_failover_warnings(report, info, (*replies)[2], (*replies)[3]);
+    add_warnings(report, info, config, ctx.acks());
     if (!may_be_replica && report.role != "master" && !report.role.empty()) {
         report.warnings.push_back("this server is a " + report.role +
                                   ": it refuses writes; connect to its master");
     }
-    add_details(report, info, save);
+    add_details(report, info, config.save());
     co_return report;
+}
+
+void add_not_checked(health_report& report, const check_names& not_checked) {
+    for (const auto& name : not_checked) {
+        auto& names = report.details["not_checked"];
+        names.append(names.empty() ? "" : ", ").append(name);
+    }
 }
 
 // Adds the report of one of several servers.
@@ -180,8 +278,10 @@ engine::task<result<health_report>> health(engine::context& ctx) {
         co_return report;
     }
     const auto replicas = ctx.server().replicas();
+    check_names not_checked;
     if (masters->size() == 1 && replicas.empty()) {
-        auto report = co_await check_server(ctx, *masters->front());
+        auto report = co_await check_server(ctx, *masters->front(), not_checked);
+        add_not_checked(report, not_checked);
         co_return report;
     }
     std::vector<engine::backend*> servers = *masters;
@@ -192,7 +292,7 @@ engine::task<result<health_report>> health(engine::context& ctx) {
     for (std::size_t i = 0; i < servers.size(); ++i) {
         const bool is_replica = i >= masters->size();
         ctx.restart_timeout(share);
-        const auto found = co_await check_server(ctx, *servers[i], is_replica);
+        const auto found = co_await check_server(ctx, *servers[i], not_checked, is_replica);
         if (i == 0) {
             report = found;
             report.warnings.clear();
@@ -200,6 +300,7 @@ engine::task<result<health_report>> health(engine::context& ctx) {
         }
         merge(report, found, servers[i]->name(), is_replica);
     }
+    add_not_checked(report, not_checked);
     co_return report;
 }
 

@@ -186,11 +186,13 @@ void register_health(py::module_& m) {
         .def_readonly("server", &health_report::server, "The server software, e.g. ``redis`` or ``valkey``.")
         .def_readonly("version", &health_report::version)
         .def_readonly("role", &health_report::role, "``master`` or ``slave``.")
-        .def_readonly("warnings", &health_report::warnings,
-                      "One explanation for each server setting that can lose data.")
+        .def_readonly(
+            "warnings", &health_report::warnings,
+            "One explanation for each setting or state of the server that can lose data or stop changes.")
         .def_readonly("error", &health_report::error, "Why the server cannot be reached; empty if it can.")
         .def_readonly("details", &health_report::details,
-                      "More values that the server reports, e.g. ``maxmemory``.")
+                      "More values that the server reports, e.g. ``maxmemory``. If checks were left out "
+                      "because the server does not show a setting, ``not_checked`` names them.")
         .def("as_dict", &health_as_dict, "Return the fields as a new dict.")
         .def("__bool__", [](const health_report& self) { return self.reachable; })
         .def("__repr__", [](const health_report& self) { return repr_of("Health", health_as_dict(self)); });

@@ -77,9 +77,6 @@ bool refuses_hello(const reply& reply) {
            (reply.failed_with("ERR") && reply.text.find("unknown command") != std::string::npos);
 }
 
-// Whether the server does not offer a command to this user. Other errors, such as BUSY, are temporary.
-bool is_forbidden(const reply& reply) { return reply.failed_with("NOPERM") || reply.failed_with("ERR"); }
-
 // HELLO replies with a map: key, value, key, value ...
 void parse_hello(handshake_result& handshake, const reply& reply) {
     for (std::size_t i = 0; i + 1 < reply.items.size(); i += 2) {

@@ -52,6 +52,8 @@ error unexpected_reply(const reply& reply) {
     return {errc::protocol, "unexpected reply from the server: " + found};
 }
 
+bool is_forbidden(const reply& reply) { return reply.failed_with("NOPERM") || reply.failed_with("ERR"); }
+
 bool is_full(std::string_view message) noexcept {
     return message.find("ERR max number of clients") != std::string_view::npos;
 }

@@ -19,6 +19,9 @@ error to_error(const reply& failure);
 error unexpected_reply(std::string_view text);
 error unexpected_reply(const reply& reply);
 
+/// Whether the server does not offer a command to this user. Other errors, such as BUSY, are temporary.
+bool is_forbidden(const reply& reply);
+
 /// Whether the server has refused a connection because it has as many clients as `maxclients` allows.
 bool is_full(std::string_view message) noexcept;
 

@@ -23,7 +23,7 @@ from redislock.cli._common import (
     print_json,
     with_client,
 )
-from redislock.cli._group import FAULT, end_on_signals, print_error, with_advice
+from redislock.cli._group import FAULT, OK, REFUSED, end_on_signals, print_error, with_advice
 from redislock.probe import Probe
 from redislock.recovery.status import read_status
 from redislock.recovery.stream import find_streams
@@ -176,15 +176,18 @@ def health(
     features: Annotated[
         bool, flag("Try which features work on this server. This changes none of your data.", "--features")
     ] = False,
+    strict: Annotated[bool, flag("Exit with code 1 if there are warnings.", "--strict")] = False,
 ) -> Output:
     """Check a server and the relay, and warn of what can lose money.
 
-    It checks named streams only with --stream or --all-streams. Exit code 3 if the server cannot be reached.
+    With acks in the URL, it also checks that enough replicas are in sync. It checks named streams only with
+    --stream or --all-streams. Exit code 3 if the server cannot be reached, or cannot write to its disk.
 
     Examples:
         redislock health
         redislock health --stream orders
         redislock health --features
+        redislock health --strict --url 'redis://:password@db.example:6379?acks=1'
         redislock health --url redis://:password@db.example:6379 --json
     """
     if all_streams and stream is not None:
@@ -213,7 +216,8 @@ def health(
     if stream is None and not all_streams:
         data["note"] = "named streams were not checked; use --stream NAME or --all-streams"
         lines.append(data["note"])
-    return Output(data | {"warnings": warnings}, lambda: _print_health(lines, warnings))
+    code = REFUSED if strict and warnings else OK
+    return Output(data | {"warnings": warnings}, lambda: _print_health(lines, warnings), code=code)
 
 
 def _add_relay(
@@ -247,6 +251,8 @@ def _describe_server(found: redislock.Health, address: str) -> list[str]:
     lines = [f"{server} at {address}: {role}PING {show_duration(found.latency)}"]
     if nodes := found.details.get("nodes"):
         lines.append(f"nodes: {nodes}")
+    if not_checked := found.details.get("not_checked"):
+        lines.append(f"not checked, because the server does not show them to this user: {not_checked}")
     return lines
 
 

@@ -18,7 +18,7 @@ using wire::simple;
 
 class health_call final : public engine::operation_of<health_report> {
 public:
-    health_call() : operation_of(5 * second) {}
+    explicit health_call(std::uint32_t replicas = 0) : operation_of(5 * second) { acks = replicas; }
 
 private:
     engine::task<result<health_report>> body(engine::context& ctx) override { return health(ctx); }
@@ -26,24 +26,27 @@ private:
 
 struct health_test : testing::Test {
     engine::fake_reactor reactor;
+    std::uint32_t acks = 0;
 
     health_report report(const std::string& info, const std::string& save = "",
                          const std::string& full_coverage = "yes",
                          const std::string& min_replicas = "0") const {
-        auto call = reactor.submit<health_call>();
+        auto call = reactor.submit<health_call>(acks);
         for (int ping = 0; ping < 2; ++ping) {
             EXPECT_EQ(reactor.shared().oldest(), "PING");
             reactor.pass((ping + 1) * millisecond);
             reactor.shared().answer(simple("PONG"));
             reactor.settle();
         }
-        EXPECT_EQ(reactor.shared().oldest(),
-                  "INFO | CONFIG GET save | CONFIG GET cluster-require-full-coverage | "
-                  "CONFIG GET min-replicas-to-write | CONFIG GET aof-load-truncated");
+        EXPECT_EQ(
+            reactor.shared().oldest(),
+            "INFO | CONFIG GET save | CONFIG GET cluster-require-full-coverage | "
+            "CONFIG GET min-replicas-to-write | CONFIG GET aof-load-truncated | CONFIG GET appendfsync");
         reactor.shared().answer({bulk(info), list({bulk("save"), bulk(save)}),
                                  list({bulk("cluster-require-full-coverage"), bulk(full_coverage)}),
                                  list({bulk("min-replicas-to-write"), bulk(min_replicas)}),
-                                 list({bulk("aof-load-truncated"), bulk("no")})});
+                                 list({bulk("aof-load-truncated"), bulk("no")}),
+                                 list({bulk("appendfsync"), bulk("always")})});
         reactor.settle();
         EXPECT_TRUE(call->finished() && call->outcome().has_value());
         return *call->outcome();
@@ -52,7 +55,7 @@ struct health_test : testing::Test {
         std::vector<std::string> found;
         for (const auto& each : report.warnings) {
             for (const auto* word : {"evicted", "no persistence", "append-only", "refuses writes",
-                                     "full-coverage", "min-replicas"}) {
+                                     "full-coverage", "min-replicas", "in sync", "90 %"}) {
                 if (each.find(word) != std::string::npos) found.emplace_back(word);
             }
         }
@@ -121,10 +124,30 @@ TEST_F(health_test, warns_about_a_replica) {
 }
 
 TEST_F(health_test, warns_about_settings_for_failovers) {
-    const std::string node = std::string(healthy) + "cluster_enabled:1\r\nconnected_slaves:1\r\n";
+    const std::string node = std::string(healthy) + "cluster_enabled:1\r\nconnected_slaves:2\r\n";
     EXPECT_EQ(warnings_of(report(node)), (strings{"full-coverage", "min-replicas"}));
     EXPECT_EQ(warnings_of(report(node, "", "no", "1")), strings{});
-    EXPECT_EQ(warnings_of(report(std::string(healthy) + "connected_slaves:0\r\n")), strings{});
+    EXPECT_EQ(warnings_of(report(std::string(healthy) + "connected_slaves:1\r\n")), strings{});
+}
+
+TEST_F(health_test, counts_only_replicas_that_are_in_sync) {
+    acks = 1;
+    const auto with_replica = [&](const std::string& state) {
+        return warnings_of(
+            report(std::string(healthy) + "master_repl_offset:5000\r\nslave0:ip=::1,port=1," + state));
+    };
+    EXPECT_EQ(with_replica("state=online,offset=14,lag=3"), strings{});
+    EXPECT_EQ(with_replica("offset=14,lag=36"), strings{}) << "Kvrocks";
+    EXPECT_EQ(with_replica("state=online,offset=14,lag=4"), strings{"in sync"});
+    EXPECT_EQ(with_replica("state=online,offset=0,lag=0"), strings{"in sync"}) << "it loads its first copy";
+    EXPECT_EQ(with_replica("state=send_bulk,offset=14,lag=0"), strings{"in sync"});
+}
+
+TEST_F(health_test, warns_from_90_percent_of_the_memory) {
+    const auto limited = replace(healthy, "maxmemory:0", "maxmemory:1000");
+    EXPECT_EQ(warnings_of(report(limited + "used_memory:899")), strings{});
+    EXPECT_EQ(warnings_of(report(limited + "used_memory:900")), strings{"90 %"});
+    EXPECT_EQ(warnings_of(report(std::string(healthy) + "used_memory:900")), strings{});
 }
 
 TEST_F(health_test, accepts_different_line_endings) {
@@ -140,7 +163,7 @@ TEST_F(health_test, without_config_permission_assumes_snapshots) {
     }
     reactor.shared().answer({bulk(replace(healthy, "aof_enabled:1", "aof_enabled:0")),
                              error_reply("NOPERM no config for you"), error_reply("NOPERM"),
-                             error_reply("NOPERM"), error_reply("NOPERM")});
+                             error_reply("NOPERM"), error_reply("NOPERM"), error_reply("NOPERM")});
     reactor.settle();
     EXPECT_EQ(warnings_of(*call->outcome()), strings{"append-only"});
 }

@@ -54,6 +54,7 @@ def test_report_of_each_backend(client, api_and_backend):
         ({**PERSISTENT, "maxmemory-policy": "allkeys-lru"}, []),
         ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "allkeys-lru"}, ["evicted"]),
         ({**PERSISTENT, "maxmemory": "100mb", "maxmemory-policy": "volatile-ttl"}, ["evicted"]),
+        ({**PERSISTENT, "appendfsync": "no"}, ["appendfsync is no"]),
         ({"save": "900 1"}, ["append-only"]),
         ({}, ["persistence"]),
     ],
@@ -108,7 +109,8 @@ def test_missing_permissions_are_reported(start_server):
     )
     report = check_health(server.url)
     assert report.reachable
-    assert any("INFO" in each for each in report.warnings)
+    assert "INFO" in report.details["not_checked"]
+    assert report.warnings == []
     report = check_health(server.url, username="restricted", password="x")
     assert not report
     assert "ping" in report.error

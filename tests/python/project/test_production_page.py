@@ -125,7 +125,7 @@ def test_crash_of_both_servers_undoes_no_acknowledged_withdrawal(servers, monkey
         assert each.raw.config_get("appendfsync") == {"appendfsync": "always"}
         assert each.raw.config_get("appendonly") == {"appendonly": "yes"}
     with redislock.Client(master.url, timeout=60) as client:
-        assert [each.split()[0] for each in client.health().warnings] == ["min-replicas-to-write"]
+        assert client.health().warnings == []
     paid = kill_under_load(servers, master.url, monkeypatch)
     master.start()
     check_withdrawals(master.url, paid)

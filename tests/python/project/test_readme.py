@@ -253,7 +253,7 @@ def test_documented_acl_suffices_for_accounts(server):
         assert client.balance("alice") == 82
         health = client.health()
         assert health.reachable
-        assert not any("not allowed" in each for each in health.warnings)
+        assert "INFO" not in health.details.get("not_checked", "")
         assert client.delete("alice")
 
 
