@@ -42,7 +42,7 @@ services:
     # If the server does not start after a power failure, see README.md.
     command:
       [valkey-server, --appendonly, "yes", --appendfsync, always, --aof-load-truncated, "no",
-       --save, "", --maxmemory, 256mb, --maxmemory-policy, noeviction]
+       --save, "", --maxmemory, "256000000", --maxmemory-policy, noeviction]
     volumes: ["valkey:/data"]
     healthcheck:
       test: [CMD, valkey-cli, ping]

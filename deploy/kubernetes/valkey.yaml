@@ -36,7 +36,7 @@ spec:
           # If the server does not start after a power failure, see ../README.md.
           args:
             [valkey-server, --appendonly, "yes", --appendfsync, always, --aof-load-truncated, "no",
-             --save, "", --maxmemory, 256mb, --maxmemory-policy, noeviction]
+             --save, "", --maxmemory, "256000000", --maxmemory-policy, noeviction]
           ports:
             - {name: valkey, containerPort: 6379}
           readinessProbe:
@@ -47,7 +47,7 @@ spec:
             periodSeconds: 10
           resources:
             requests: {cpu: 250m, memory: 128Mi}
-            limits: {memory: 512Mi}  # twice maxmemory
+            limits: {memory: 512Mi}  # about twice maxmemory
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
