@@ -66,7 +66,8 @@ class ClientOptions(TypedDict, total=False):
     acks: Acks | None
     """Number of replicas that must acknowledge each change. With fewer, the call raises `NotReplicatedError`.
     Or "database": then a change of a budget waits until a relay has copied it to its database, at most
-    until the timeout of the call. This needs `recovery`, and does not affect locks. Default: 0."""
+    until the timeout of the call. This needs `recovery`, does not affect locks, and cannot be in a URL.
+    The commands `relay`, `reconcile` and `recovery` never wait for replicas. Default: 0."""
     acks_timeout: Seconds | None
     """How long to wait for the replicas. Default: 1 second."""
 

@@ -1,0 +1,150 @@
+"""All commands that use a server, with `acks=1` in REDISLOCK_URL and a user with the documented ACL rules."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+import redis
+from shared.processes.command_line import FAULT, OK, invoke
+from shared.timing.waiting import wait_until
+
+import redislock
+
+DOCS = Path(__file__).parents[3] / "docs"
+SERVERS = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
+RECOVERY = (DOCS / "how-to" / "recovery.md").read_text(encoding="utf-8")
+READS = [
+    "balance ann",
+    "history ann",
+    "stock level tee",
+    "locks",
+    "health",
+    "health --features --all-streams",
+]
+CHANGES = [
+    "init bob 100",
+    "deposit ann 5",
+    "withdraw ann 5 --idempotency-key second",
+    "refund ann first",
+    "stock set cap 3",
+    "stock add tee 2 delivery",
+]
+
+
+def rule_of(user):
+    """Return the keys, channels and commands of a documented user, without the rules that reset others."""
+    [rule] = re.findall(rf"^(?:ACL SETUSER|user) {user} on (.*)$", SERVERS, re.MULTILINE)
+    return [word for word in rule.split() if word[0] in "~&+" and word != "+config|get"]
+
+
+class Shop:
+    """A master with a replica, and the user `shop` with the rules for budgets and locks."""
+
+    def __init__(self, master, replica, admin):
+        self.replica, self.admin = replica, admin
+        self.url = master.url.replace("://", "://shop:secret@") + "?acks=1"
+        self.allow("on", ">secret", "resetchannels", *rule_of("shop"), *rule_of("worker"), "+wait")
+
+    def allow(self, *rules):
+        self.admin.execute_command("ACL", "SETUSER", "shop", *rules)
+
+    def allow_recovery(self):
+        [for_clients] = re.findall(r"accounts also need `\+xadd.*?`\.", SERVERS, re.DOTALL)
+        [for_relays] = re.findall(r"`reconcile` also need `(.*?)`", RECOVERY)
+        known = self.admin.command()  # older servers reject unknown commands
+        self.allow(
+            *(f"+{name}" for name in re.findall(r"\+(\w+)", for_clients + for_relays) if name in known)
+        )
+
+    def run(self, command, code=OK):
+        return invoke(*command.split(), code=code, REDISLOCK_URL=self.url).output
+
+    def stop_replica(self):
+        self.replica.kill()
+        wait_until(lambda: not self.admin.info()["connected_slaves"])
+        self.url += "&acks_timeout=0.01"
+
+
+@pytest.fixture
+def shop(start_server):
+    master = start_server(port=0, config={"repl-diskless-sync-delay": 0})
+    replica = start_server(config={"replicaof": f"127.0.0.1 {master.port}"})
+    with redis.Redis.from_url(master.url, decode_responses=True) as admin:
+        wait_until(lambda: admin.set("written", 1) and admin.wait(1, 50))
+        with redislock.Client(master.url) as client:
+            client.init("ann", 100)
+            client.withdraw("ann", 30, idempotency_key="first")
+            client.stock("tee").set(10)
+        yield Shop(master, replica, admin)
+
+
+def test_commands_with_the_replica(shop):
+    for command in [*READS, "outcome ann first", *CHANGES]:
+        assert "relay is unknown" not in shop.run(command)
+    assert shop.run("balance ann").split()[-1] == "100"
+
+
+def test_without_the_replica_reads_work_and_changes_say_why_they_fail(shop):
+    shop.stop_replica()
+    for command in READS:
+        assert "relay is unknown" not in shop.run(command)
+    for command in ["outcome ann first", *CHANGES]:
+        assert "0 of 1 replicas" in shop.run(command, FAULT)
+
+
+@pytest.mark.parametrize("has_replica", [True, False])
+def test_unlock(shop, has_replica):
+    with redislock.Client(shop.url) as client:
+        lock = client.lock("stock:tee")
+        assert lock.acquire()
+        if not has_replica:
+            shop.stop_replica()
+        assert "stock:tee" in shop.run("locks")
+        shop.run("unlock stock:tee --force")
+        assert not lock.locked()
+
+
+@pytest.mark.parametrize("has_replica", [True, False])
+def test_commands_of_recovery_never_wait_for_replicas(shop, has_replica, tmp_path):
+    database = f"--database sqlite:///{tmp_path}/copy.db"
+    shop.allow_recovery()
+    if not has_replica:
+        shop.stop_replica()
+    shop.run(f"recovery enable {database}")
+    shop.run("deposit ann 5", OK if has_replica else FAULT)
+    for command in READS:
+        assert "relay is unknown" not in shop.run(command)
+    assert json.loads(shop.run("health --json"))["relay"]["behind"] == 1
+    assert "total: 1 moved" in shop.run(f"relay --once --timeout 30 {database}")
+    assert "all accounts agree" in shop.run(f"reconcile {database}")
+    for side in ("redis", "database"):
+        shop.run(f"reconcile --trust {side} --yes {database}")
+    assert shop.run("balance ann").split()[-1] == "75"
+    shop.run(f"recovery disable {database}")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "command",
+    [
+        "compare --count 20 --warmup 0 --users 2",
+        "explain naive",
+        "explain lua",
+        "explain lua --lose-reply",
+        "explain lock",
+        "explain watch",
+        "bank",
+        "flash-sale",
+    ],
+)
+def test_demonstrations(shop, command):
+    shop.allow_recovery()  # the flash sale has a relay
+    shop.run(command)
+    shop.stop_replica()
+    assert "replicas" in shop.run(command, FAULT)
+
+
+def test_url_cannot_ask_for_the_database():
+    with pytest.raises(redislock.ConfigurationError, match="pass acks='database'"):
+        redislock.Client("redis://localhost?acks=database", recovery=True)
