@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from shared.examples.acl_rules import documented_rule
 from shared.processes.command_line import FAULT, OK, invoke
 from shared.timing.waiting import wait_until
 
@@ -34,8 +35,7 @@ CHANGES = [
 
 def rule_of(user):
     """Return the keys, channels and commands of a documented user, without the rules that reset others."""
-    [rule] = re.findall(rf"^(?:ACL SETUSER|user) {user} on (.*)$", SERVERS, re.MULTILINE)
-    return [word for word in rule.split() if word[0] in "~&+" and word != "+config|get"]
+    return [word for word in documented_rule(user) if word[0] in "~&+"]
 
 
 class Shop:
