@@ -186,7 +186,9 @@ def crash_master_and_damage_its_files(operator, application):
     assert bytes_to_remove(printed) > 1000
     assert key in printed.by("LRANGE")
     new_url = operator.url(master=operator.replica)
-    operator.actions["Give the clients its address"] = lambda: application.connect(new_url)
+    operator.actions["Restart the application with the replica's address"] = lambda: application.connect(
+        new_url
+    )
     operator.perform("Promote the replica")
 
 
