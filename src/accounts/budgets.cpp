@@ -204,27 +204,31 @@ budget_outcome move(engine::context& ctx, const settings& settings, const reques
     co_return decode_budgets(*reply, settings, request);
 }
 
-engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx,
-                                                                      const settings& settings,
-                                                                      const account_keys& keys) {
+engine::task<result<reservation_list>> open_reservations(engine::context& ctx, const settings& settings,
+                                                         const account_keys& keys) {
     call listing{.script = &scripts::list, .action = "reservations", .policy = engine::resend::read};
     const request account = request_of(keys);
-    std::vector<open_reservation> reservations;
+    reservation_list list;
     std::unordered_set<std::string> members;  // a reservation that is extended meanwhile is on two pages
     do {
         const auto page = co_await run_call(ctx, settings, account, listing);
         if (!page) co_return page.error();
         const auto& items = page->items;
-        if (page->type != wire::reply::kind::array || items.size() == 1) co_return script_error(*page);
+        if (page->type != wire::reply::kind::array || items.size() % 2 == 0) co_return script_error(*page);
+        const std::string& fields = items.back().text;
+        const auto balance = parse_balance(field(fields, "balances"));
+        if (field(fields, "status") != (balance ? "ok" : "missing")) co_return wire::unexpected_reply(*page);
+        const bool is_first_page = listing.options.empty();
+        if (is_first_page) list.balance = balance;
         for (std::size_t i = 0; i + 1 < items.size(); i += 2) {
             auto found = decode_open_reservation(items[i].text, items[i + 1].text);
             if (!found) co_return wrong_type_error(keys.reservations());
-            if (members.insert(items[i].text).second) reservations.push_back(std::move(*found));
+            if (members.insert(items[i].text).second) list.reservations.push_back(std::move(*found));
         }
-        const bool has_next_page = items.size() % 2 != 0;
-        listing.options = has_next_page ? items.back().text : "";
+        const bool has_next_page = items.size() > 1 && !field(fields, "score").empty();
+        listing.options = has_next_page ? fields : "";
     } while (!listing.options.empty());
-    co_return reservations;
+    co_return list;
 }
 
 budget_outcome use_quota(engine::context& ctx, const settings& settings, const request& request,

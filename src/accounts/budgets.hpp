@@ -63,10 +63,14 @@ budget_outcome find(engine::context& ctx, const settings& settings, const reques
 /// missing or retry_later.
 budget_outcome move(engine::context& ctx, const settings& settings, const request& request);
 
-/// The reservations of an account that have not expired, the first to expire first. Reads them in pages.
-engine::task<result<std::vector<open_reservation>>> open_reservations(engine::context& ctx,
-                                                                      const settings& settings,
-                                                                      const account_keys& keys);
+struct reservation_list {
+    std::vector<open_reservation> reservations;  ///< the first to expire first
+    std::optional<amount> balance;               ///< at the time of the first page; empty without an account
+};
+
+/// The reservations of an account that have not expired, and its balance. Reads them in pages.
+engine::task<result<reservation_list>> open_reservations(engine::context& ctx, const settings& settings,
+                                                         const account_keys& keys);
 
 /// Uses the only quota of the request, unless it `only_peeks`. The request needs a random id, which is
 /// remembered for `settings.idempotency_ttl`. Status: ok, insufficient, missing or retry_later.

@@ -19,7 +19,7 @@ constexpr nanos min_creation_ttl = 60 * second;
 engine::task<result<wire::reply>> read_history(engine::context& ctx, const settings& settings,
                                                const account_keys& keys) {
     if (settings.client->uses_recovery()) {
-        const call listing{.script = &scripts::list, .action = "history", .policy = engine::resend::read};
+        const call listing{.script = &scripts::history, .action = "history", .policy = engine::resend::read};
         const request account = request_of(keys);
         co_return co_await run_call(ctx, settings, account, listing);
     }

@@ -29,14 +29,12 @@ py::object history_as_list(std::vector<accounts::history_entry> entries) {
     return py::cast(std::move(entries));
 }
 
-// A tuple of (id, amount, seconds until it expires) for each reservation.
-py::object reservations_as_tuples(const std::vector<accounts::open_reservation>& reservations) {
-    py::list list(reservations.size());
-    for (std::size_t i = 0; i < reservations.size(); ++i) {
-        const auto& each = reservations[i];
-        list[i] = py::make_tuple(decode(each.id), each.amount, seconds(each.expires_in));
-    }
-    return list;
+// A list with (id, amount, seconds until it expires) for each reservation, and the balance or None.
+py::object reservations_as_tuples(const accounts::reservation_list& found) {
+    py::list list;
+    for (const auto& [id, reserved, expires_in] : found.reservations)
+        list.append(py::make_tuple(decode(id), reserved, seconds(expires_in)));
+    return py::make_tuple(list, found.balance);
 }
 
 // The names of budgets that the caller does not know: for each a list of its sources, as (name, kind).

@@ -185,6 +185,8 @@ def test_user_who_cannot_write_sees_the_money_and_units_of_expired_reservations(
     time.sleep(EXPIRED_AFTER)
     reader = log_in("reader")
     assert (reader.balance("alice"), reader.stock("tee").level()) == (90, 90)
+    found = reader.reservations("alice")
+    assert (found.balance, found.total) == (90, 10)
 
 
 @pytest.mark.parametrize("denied", ["get", "set", "del"])

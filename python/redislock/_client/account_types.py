@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import inspect
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 
 class Account(NamedTuple):
@@ -22,10 +25,16 @@ class OpenReservation(NamedTuple):
     """Seconds until it expires."""
 
 
-class OpenReservations(tuple[OpenReservation, ...]):
+class OpenReservations(tuple[OpenReservation, ...]):  # noqa: SLOT001 - a tuple cannot have a slot for `balance`
     """The open reservations of an account, the first to expire first."""
 
-    __slots__ = ()
+    balance: int | None
+    """What can be spent, or None without an account. `Client.reservations` says when it was read."""
+
+    def __new__(cls, reservations: Iterable[OpenReservation] = (), balance: int | None = None) -> Self:
+        self = super().__new__(cls, reservations)
+        self.balance = balance
+        return self
 
     @property
     def total(self) -> int:

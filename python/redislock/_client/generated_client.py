@@ -1042,14 +1042,17 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         return found if found.replayed else None
 
     def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
-        """Return the open reservations of an account or a stock. Their `total` is not part of the balance.
+        """Return the open reservations of an account or a stock, together with its `balance`.
 
-        They are read in pages of 1,000, so the result is no snapshot. A reservation that stays open during
-        the call appears exactly once. One that begins or ends meanwhile may be missing. `expires_in` counts
-        from the first page. `timeout` is in seconds, for all pages together.
+        Their `total` is not part of the balance. With up to 999 reservations, both come from one moment, so
+        their sum is exact. `balance` is None without an account.
+
+        Reservations are read in pages of 1,000. The balance is read with the first page, and `expires_in`
+        counts from there. A reservation that stays open during the call appears exactly once. One that begins
+        or ends meanwhile may be missing. `timeout` is in seconds, for all pages together.
         """
-        found = self._run(self._accounts.reservations(user, timeout))
-        return OpenReservations(OpenReservation(*each) for each in found)
+        found, balance = self._run(self._accounts.reservations(user, timeout))
+        return OpenReservations((OpenReservation(*fields) for fields in found), balance)
 
     # ---- Stocks and quotas
 

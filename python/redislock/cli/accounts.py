@@ -128,8 +128,8 @@ def balance(client: redislock.Client, user: User) -> Output:
         redislock balance alice --json
         redislock balance 42 --balance-key 'balance:{user}'
     """
-    found = client.balance(user)
     reservations = client.reservations(user)
+    found = reservations.balance
 
     def print_balance() -> None:
         print_text(str(found))

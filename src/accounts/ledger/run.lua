@@ -3,7 +3,7 @@
 --   load           reads further data
 --   from_record    decides with the record alone; returns the result, or nil if the balances are needed
 --   from_balances  decides otherwise; returns the result
---   only_reads     true: do not save; list.lua then replies with the field `items` of its result
+--   only_reads     true: do not save; history.lua then replies with the field `items` of its result
 -- The functions that decide never call Redis. They change the accounts, and set `request.new_record`.
 -- include ledger/fields
 -- include ledger/guard
@@ -48,7 +48,7 @@ local function partly_applied(request, failure)
   return {err = 'PARTLYAPPLIED ' .. table.concat(names, ', ') .. ' (' .. (failure.err or failure) .. ')'}
 end
 
--- Returns the reply, and for ledger/change.lua the request. If a phase stops, its writes are undone.
+-- Returns the reply, and the request. If a phase stops, its writes are undone.
 local function run(operation)
   local request = read_request()
   local ok, outcome = pcall(load_decide_save, request, operation)

@@ -1,10 +1,11 @@
--- Lists the history of one account, or a page of its open reservations. The action says which.
+-- Lists a page of the open reservations of one account, together with its balance.
 --
--- A page has two items for each reservation: the member, and the ms from the first page until it expires. A full page has
--- one more item, the options for the next page:
+-- A page has two items for each reservation: the member, and the ms from the first page until it expires. The last item is
+-- the reply of balance.lua. After a full page, it has further fields, and is passed as the options of the next page:
 --   score, member  of the last reservation so far, which may be gone by then. The member is percent-encoded
 --   began_at       the time (ms) of the first page
 -- include ledger/run
+-- include ledger/read_balance
 
 local PAGE_SIZE = 1000
 
@@ -27,8 +28,8 @@ local function rank_after(key, score, member)
   return low
 end
 
-local function load_page(request, key)
-  local options = request.options
+local function load_page(request)
+  local options, key = request.options, request.accounts[1].reservations_key
   local began_at = tonumber(options.began_at or request.now)
   local first = call('ZCOUNT', key, '-inf', request.now_text)  -- those before it have expired
   if options.score then first = math.max(first, rank_after(key, options.score, percent_decode(options.member))) end
@@ -36,22 +37,13 @@ local function load_page(request, key)
   local last_member, last_score = items[#items - 1], items[#items]
   for i = 2, #items, 2 do items[i] = digits(items[i] - began_at) end
   if #items == 2 * PAGE_SIZE then
-    items[#items + 1] = 'score=' .. last_score .. ' member=' .. percent_encode(last_member) .. ' began_at=' .. digits(began_at)
+    request.next_page = ' score=' .. last_score .. ' member=' .. percent_encode(last_member) .. ' began_at=' .. digits(began_at)
   end
-  return items
+  request.items = items
 end
 
-local function load_items(request)
-  local account = request.accounts[1]
-  if request.action == 'history' then
-    request.items = call('LRANGE', account.history_key, '0', digits(request.history_limit - 1))
-  else
-    request.items = load_page(request, account.reservations_key)
-  end
-end
-
-local function report(request)
-  return {items = request.items}
-end
-
-return (run({load = load_items, from_record = report, only_reads = true}))
+local reply, request = read_balance(load_page)
+local status = type(reply) == 'string' and decode(reply).status
+if status ~= 'ok' and status ~= 'missing' then return reply end
+table.insert(request.items, reply .. (request.next_page or ''))
+return request.items

@@ -23,27 +23,30 @@ std::string to_text(const error& failure) {
     return std::string(to_string(failure.code)) + ": " + failure.message;
 }
 
-// "3 my id 1500": amount, id, and the time until it expires in milliseconds.
+// "70;3 my id 1500;": the balance. Then amount, id, and the time until it expires in milliseconds.
 std::string list_open(const wire::reply& reply) {
     const auto keys = keys_of("a");
     const settings settings;
     const auto function = [&](auto& ctx) { return open_reservations(ctx, settings, keys); };
-    const auto found = engine::answer_to<std::vector<open_reservation>>(function, {reply});
+    const auto found = engine::answer_to<reservation_list>(function, {reply});
     if (!found) return engine::code_of(to_text(found.error()));
-    std::string text;
-    for (const auto& [id, amount, expires_in] : *found) {
+    std::string text = (found->balance ? std::to_string(*found->balance) : "-") + ";";
+    for (const auto& [id, amount, expires_in] : found->reservations) {
         text += std::to_string(amount) + " " + id + " " + std::to_string(expires_in / millisecond) + ";";
     }
     return text;
 }
 
 TEST(open_reservations, are_listed_unless_a_reply_makes_no_sense) {
-    EXPECT_EQ(list_open(list({})), "");
-    EXPECT_EQ(list_open(list({bulk("3 my id"), bulk("1500"), bulk("4@last b"), bulk("1")})),
-              "3 my id 1500;4 b 1;");
+    const auto balance = bulk("status=ok balances=-70");
+    EXPECT_EQ(list_open(list({bulk("status=missing balances=-")})), "-;");
+    EXPECT_EQ(list_open(list({})), "protocol");
+    EXPECT_EQ(list_open(list({bulk("status=ok balances=x")})), "protocol");
+    EXPECT_EQ(list_open(list({bulk("3 my id"), bulk("1500"), bulk("4@last b"), bulk("1"), balance})),
+              "-70;3 my id 1500;4 b 1;");
     EXPECT_EQ(list_open(bulk("status=wrong_type key=p:{a}:reservations")), "wrong_type");
-    EXPECT_EQ(list_open(list({bulk("somebody's member"), bulk("1500")})), "wrong_type");
-    EXPECT_EQ(list_open(list({bulk("3 a"), bulk("-1")})), "wrong_type");
+    EXPECT_EQ(list_open(list({bulk("somebody's member"), bulk("1500"), balance})), "wrong_type");
+    EXPECT_EQ(list_open(list({bulk("3 a"), bulk("-1"), balance})), "wrong_type");
     EXPECT_EQ(list_open(number(3)), "protocol");
 }
 

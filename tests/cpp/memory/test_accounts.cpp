@@ -176,10 +176,11 @@ TEST_F(memory_accounts, extending_never_shortens_a_reservation) {
     EXPECT_EQ(call(&accounts::extend, "r", 0, 50 * second), "ok reserved");
     EXPECT_EQ(call(&accounts::extend, "r", 0, 10 * second), "ok reserved");
     advance(49 * second);
-    const auto open = runner.run<std::vector<accounts::open_reservation>>(
+    const auto open = runner.run<accounts::reservation_list>(
         [&](auto& ctx) { return accounts::open_reservations(ctx, ann.rules, ann.keys()); });
-    ASSERT_EQ(open->size(), 1U);
-    EXPECT_EQ((*open)[0].expires_in, second);
+    ASSERT_EQ(open->reservations.size(), 1U);
+    EXPECT_EQ(open->reservations[0].expires_in, second);
+    EXPECT_EQ(open->balance, 40);
     EXPECT_EQ(confirm("r"), "ok 40 confirmed");
 }
 

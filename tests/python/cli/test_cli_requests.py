@@ -33,6 +33,18 @@ def test_balance_shows_open_reservations(cli, application, user):
     assert 0 < expires_in["r-2"] <= 60 < expires_in["r-1"] <= 600
 
 
+def test_balance_and_reserved_money_come_from_one_moment(cli, application, user, monkeypatch):
+    read = redislock.Client.reservations
+
+    def reserve_and_read(client, name):
+        application.reserve(user, 30, "meanwhile")
+        return read(client, name)
+
+    monkeypatch.setattr(redislock.Client, "reservations", reserve_and_read)
+    found = json.loads(cli("balance", "USER", "--json").stdout)
+    assert (found["balance"], found["reserved"]) == (70, 30)
+
+
 def test_outcome_follows_a_reservation(cli, application, user):
     outcome = ("outcome", "USER", "r-1")
     application.reserve(user, 30, "r-1")

@@ -102,12 +102,13 @@ class Machine:
                     each
                 )
                 continue
-            assert client.balance(each) == model.balances.get(each), each
+            reservations = client.reservations(each)  # first, so that it finds the expired ones
+            assert reservations.balance == client.balance(each) == model.balances.get(each), each
             found, expected = client.expires_at(each), model.expirations.get(each)
             # memory:// converts between two clocks, and the process can be paused between reading them.
             assert found == expected or abs((found - expected).total_seconds()) < 10, (each, found, expected)
             reserved = [(request.name, source.reserved) for request, source in model.find_reserved(each)]
-            assert sorted((r.id, r.amount) for r in client.reservations(each)) == sorted(reserved), each
+            assert sorted((r.id, r.amount) for r in reservations) == sorted(reserved), each
             # The history of an account that expires begins with an entry of 0.
             history = [
                 (e.amount, e.balance, e.strategy, e.idempotency_key, e.memo)

@@ -47,6 +47,7 @@ class ReservationMachine(AccountMachine):
         for each in found:
             assert abs(each.expires_in - (expected[each.id].expires_at - self.now)) < 100
         self.compare_reservations(user)
+        assert found.balance == account.balance
         assert (account.balance or 0) + found.total == (account.money or 0)
 
     def compare_reservations(self, user):
