@@ -61,7 +61,7 @@ struct refusal {
     const char* message;
 };
 
-constexpr std::array<refusal, 10> refusals{{
+constexpr std::array<refusal, 12> refusals{{
     {"different_amounts", errc::invalid_argument,
      "the amounts of the budgets differ, so amount must be a dict with one for each, e.g. {tokens: 900}"},
     {"more_than_reserved", errc::invalid_argument,
@@ -71,12 +71,17 @@ constexpr std::array<refusal, 10> refusals{{
      "amount; cancel always ends the whole request"},
     {"several_stocks", errc::invalid_argument,
      "this order has several stocks, so amount must be a dict, e.g. {caps: 1}; omit it to confirm or refund "
-     "everything, which is the only refund if the order has also added to an account"},
+     "everything"},
     {"floor_for_order", errc::invalid_argument, no_floor_for_orders},
     {"different_sizes", errc::invalid_argument,
-     "this request has added to an account, so amount must not be a dict, and may be a number only if all "
-     "its "
-     "budgets have changed by the same size; omit it to refund everything"},
+     "amount can be a number only if all budgets have changed by the same size; omit it to refund "
+     "everything, or pass a dict if the changes sum to zero, e.g. {buyer: 500, seller: 450, fees: 50}"},
+    {"unbalanced_request", errc::invalid_argument,
+     "this request has added to an account, and its changes do not sum to zero, so amount must not be a "
+     "dict; omit it to refund everything, or pass a number if all budgets have changed by the same size"},
+    {"unbalanced_refund", errc::invalid_argument,
+     "in amount, the payers must get what the receivers return, e.g. {buyer: 500, seller: 450, fees: 50}; "
+     "stocks, and quotas outside tuples, do not count"},
     {"too_many_refunds", errc::invalid_argument,
      "this charge has 100 refunds with an idempotency_key; refund the rest without amount and key"},
     {"added_to_stock", errc::idempotency_mismatch,

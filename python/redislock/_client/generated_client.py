@@ -978,14 +978,18 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         reservations can still be confirmed. After a chargeback, cancel only those for goods that were not
         delivered; otherwise running work is never charged.
 
+        To refund a part of ``move({buyer: -1000, seller: 900, fees: 100})``, pass positive amounts in which
+        the payers get what the receivers return: ``{buyer: 500, seller: 450, fees: 50}``. These accounts must
+        count the same unit. Stocks, and quotas outside tuples, do not count in the sums.
+
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
             id: the idempotency key of the charge, or the id of its reservation or order.
             amount: a number for each budget, if all have paid the same, and at most one is a stock. Or a
                 dict: budgets that it does not name get nothing, except that the amount of a stock also
                 applies to the buyer's limit.
-                If the request has added to an account: only a number, if all budgets have changed by the same
-                size. Default: all that is left.
+                If the request has added to an account, a number needs changes of the same size, and a dict
+                needs changes that sum to zero. Default: all that is left.
             idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
                 can have 100 keys, which are forgotten together with it.
             floor: lowest balance that may be left in accounts that pay back. Default: the client's `floor`.

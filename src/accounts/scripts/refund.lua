@@ -49,6 +49,31 @@ local function set_refunds(request, state)
   if state == 'refunded' then return {status = 'insufficient', state = state, refused_by = 1} end
 end
 
+-- Lua would round a sum beyond 2^53, so the high and the low bits are added separately.
+local function sums_to_zero(numbers)
+  local high, low = 0, 0
+  for _, number in ipairs(numbers) do
+    local rest = number % 2^26
+    high, low = high + (number - rest), low + rest
+  end
+  return high + low == 0
+end
+
+-- A dict can reverse a part of a request that has only moved money between its budgets. The refund must do the same, so that
+-- the rest sums to zero again. Stocks, and quotas outside tuples, count other units. Returns the result if it is not allowed.
+local function refuse_dict(request)
+  local payments, refunds = {}, {}
+  for _, budget in ipairs(request.budgets) do
+    local is_money = budget.is_tuple or not budget.last.kind
+    if is_money then
+      for _, account in ipairs(budget.accounts) do payments[#payments + 1] = account.paid end
+      refunds[#refunds + 1] = budget.last.paid < 0 and -budget.amount or budget.amount
+    end
+  end
+  if not sums_to_zero(payments) then return {status = 'unbalanced_request'} end
+  if not sums_to_zero(refunds) then return {status = 'unbalanced_refund'} end
+end
+
 local function check_record(request)
   local refusal = require_record(request)
   if refusal then return refusal end
@@ -62,8 +87,7 @@ local function check_record(request)
   if has_other_amounts(request) then return {status = 'other_amounts'} end
   if has_one_amount_for_several_stocks(request) then return {status = 'several_stocks'} end
   local is_dict = request.budgets[1].amount and not request.options.same
-  if is_dict and request.is_reversal then return {status = 'different_sizes'} end
-  return answer_repetition(request) or set_refunds(request, state)
+  return is_dict and request.is_reversal and refuse_dict(request) or answer_repetition(request) or set_refunds(request, state)
 end
 
 -- Sets the `part` of each account. The last account that has paid is refunded first. The budget's `shortfall` is what is meant

@@ -48,7 +48,8 @@ TEST(codec, reads_every_error) {
     EXPECT_EQ(code_of("status=added_to_stock"), errc::idempotency_mismatch);
     for (const auto* reply :
          {"status=different_amounts", "status=more_than_reserved", "status=too_many_refunds",
-          "status=other_amounts", "status=floor_for_order", "status=different_sizes"})
+          "status=other_amounts", "status=floor_for_order", "status=different_sizes",
+          "status=unbalanced_request", "status=unbalanced_refund"})
         EXPECT_EQ(code_of(reply), errc::invalid_argument) << reply;
     for (const auto* reply : {"status=needs_recovery", "status=no_info", "status=other_layout"})
         EXPECT_EQ(code_of(reply), errc::configuration) << reply;

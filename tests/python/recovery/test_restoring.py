@@ -26,6 +26,18 @@ def lose_everything(relay, raw):
     return lose
 
 
+def test_partial_refund_of_a_sale_is_restored(bank, lose_everything, ann_has_100):
+    bank.init("bob", 0)
+    bank.init("fees", 0)
+    half = {"ann": 50, "bob": 45, "fees": 5}
+    assert bank.move({"ann": -100, "bob": 90, "fees": 10}, idempotency_key="sale")
+    assert bank.refund("ann", "sale", half, idempotency_key="half")
+    lose_everything()
+    assert bank.refund("ann", "sale", half, idempotency_key="half").replayed
+    assert bank.refund("ann", "sale").amounts == {"ann": 50, "bob": -45, "fees": -5}
+    assert [bank.reservations(name).balance for name in half] == [100, 0, 0]
+
+
 @on_both_databases
 def test_everything_about_accounts_is_restored(bank, lose_everything, ann_has_100):
     bank.init("{bank}:bob", -7)

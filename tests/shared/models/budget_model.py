@@ -335,7 +335,7 @@ class BudgetModel(BalanceModel):
         if any(kind_of(each) == "stock" and amount < 0 for each, amount in request.amounts.items()):
             raise IdempotencyMismatchError(request_id)
         if request.has_receiver and isinstance(amount, Mapping):
-            raise ValueError("a dict for a deposit or transfer")
+            self.check_sums(request, asked)
         if isinstance(budget, Mapping) and not request.has_amounts(budget):
             raise ValueError("the dict is not that of the charge")
         is_ambiguous = isinstance(amount, int) and list(map(kind_of, request.amounts)).count("stock") > 1
@@ -348,6 +348,20 @@ class BudgetModel(BalanceModel):
                 raise IdempotencyMismatchError(idempotency_key)
             return replace(result, replayed=True)
         return self.refund_once(request, amount, asked, idempotency_key, floor, memo)
+
+    def check_sums(self, request, asked):
+        """Raise ValueError unless a move, and the dict that refunds a part of it, both sum to zero."""
+        money = [budget for budget in request.budgets if budget.is_money]
+        has_sum = sum(budget.amount for budget in money) != 0
+        self.count("a dict for a request whose changes do not sum to zero", has_sum)
+        if has_sum:
+            raise ValueError("the changes do not sum to zero")
+        given = sum(asked[owner(budget.name)] for budget in money if budget.amount > 0)
+        returned = sum(asked[owner(budget.name)] for budget in money if budget.amount < 0)
+        self.count("payers would get more than receivers return", given > returned)
+        self.count("payers would get less than receivers return", given < returned)
+        if given != returned:
+            raise ValueError("the refund does not sum to zero")
 
     def refund_once(self, request, amount, asked, idempotency_key, floor, memo):
         """`asked` contains `amount` for each budget."""
@@ -373,6 +387,11 @@ class BudgetModel(BalanceModel):
         self.count("a deposit is refunded", request.has_receiver and len(parts) == 1)
         self.count("a transfer is refunded", request.has_receiver and len(parts) > 1)
         self.count("a part of a deposit or transfer is refunded", request.has_receiver and amount is not None)
+        is_by_dict = request.has_receiver and isinstance(amount, Mapping)
+        self.count("a sale is refunded by a second dict", is_by_dict and request.refunds)
+        for kind in ("tuple", "stock", "quota"):
+            has_part = any(part and kind_of(budget.name) == kind for budget, part in parts.items())
+            self.count(f"a dict refunds a sale with: {kind}", is_by_dict and has_part)
         result = self.refund_parts(request, parts)
         self.log(result.amounts, "refund", request.name, memo or request.memo)
         request.refunds[idempotency_key], request.kept_until = (asked, result), math.inf

@@ -54,6 +54,7 @@ WEIGHTS = {
     "end_block": 5,
     "lose_part": 3,
     "reverse": 6,
+    "refund_sale": 3,
     "overrun": 3,
     "name_one_item": 1,
 }
@@ -466,4 +467,25 @@ class Steps(Machine):
         for key in ("x", "x", "y", None):
             amount = key and self.pick([None, 1, 2, 2, {receiver: 1}])
             self.settle("refund", receiver, name, amount, idempotency_key=key, floor=self.pick([None, 0, -1]))
+        self.compare("init", "init", holder, 12)
+
+    def refund_sale(self):
+        """Refund a sale with a fee in parts, perhaps after an account was emptied or deleted."""
+        name, (buyer, seller, fees) = f"sale {len(self.calls)}", self.choose.sample(self.accounts, 3)
+        quota = self.make_quota("day")
+        payer, other = self.pick([(buyer, quota), (buyer, self.pick(self.stocks)), ((quota, buyer), None)])
+        self.compare("init", "init", buyer, 12)
+        changes = {payer: self.pick([-6, -6, -6, -7]), seller: 4, fees: 2} | ({other: -2} if other else {})
+        self.start(self.send_move, changes, name, None, self.floor)
+        holder = self.pick([buyer, seller, fees])
+        if self.pick([True, False, False]):
+            self.pick([self.delete, lambda account: self.compare("init", "init", account, 0)])(holder)
+        for key in "xxyz":
+            parts = {seller: self.pick([0, 1, 2, 2]), fees: self.pick([0, 1, 1, 2])}
+            parts[payer] = max(0, sum(parts.values()) + self.pick([0] * 6 + [-1, 1]))
+            parts |= {other: 1} if other and self.pick([True, False]) else {}
+            for _ in range(self.pick([1, 1, 2])):
+                self.settle("refund", seller, name, parts, idempotency_key=key, floor=self.pick([None, -1]))
+        if self.pick([True, False]):
+            self.settle("refund", seller, name)
         self.compare("init", "init", holder, 12)

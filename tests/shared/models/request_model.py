@@ -30,6 +30,10 @@ class Budget:
     def left(self):  # to be refunded
         return sum(abs(each.paid) - each.refunded for each in self.sources)
 
+    @property
+    def is_money(self):  # whether it counts in the sums of a partial refund
+        return kind_of(self.name) in ("account", "tuple")
+
 
 @dataclasses.dataclass(eq=False)
 class Request:
