@@ -46,9 +46,8 @@ void visit_keys(const commands& commands, Visitor visit) {
 }
 
 error cross_slot_error(std::string_view first, std::string_view second) {
-    return {errc::cross_slot, "the keys '" + std::string(first) + "' and '" + std::string(second) +
-                                  "' are in different hash slots of the cluster; give their names a common "
-                                  "hash tag, as in '{group}:a' and '{group}:b'"};
+    return {errc::cross_slot,
+            "the keys '" + std::string(first) + "' and '" + std::string(second) + "'" + cross_slot_advice};
 }
 
 }  // namespace

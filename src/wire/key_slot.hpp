@@ -11,6 +11,12 @@
 
 namespace redislock::wire {
 
+/// The end of each message of errc::cross_slot, after the keys.
+inline constexpr const char* cross_slot_advice =
+    " are in different hash slots of the cluster; give their names a common hash tag, as in '{group}:a' and "
+    "'{group}:b', or use separate calls; for money, see 'Transfers and orders across masters' in "
+    "docs/how-to/payments.md";
+
 /// The first key of these commands. Empty if there is none, as with PING.
 std::string_view first_key(const commands& commands) noexcept;
 

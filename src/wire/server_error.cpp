@@ -1,5 +1,7 @@
 #include "wire/server_error.hpp"
 
+#include "wire/key_slot.hpp"
+
 namespace redislock::wire {
 
 error to_error(const reply& failure) {
@@ -15,9 +17,7 @@ error to_error(const reply& failure) {
                                       failure.text + "); connect to that node, or remove cluster=no"};
     }
     if (failure.failed_with("CROSSSLOT") || failure.text.starts_with("ERR CROSSSLOT")) {
-        return {errc::cross_slot,
-                "the keys are in different hash slots of the cluster; give their names a "
-                "common hash tag, as in '{group}:a' and '{group}:b'"};
+        return {errc::cross_slot, std::string("the keys") + cross_slot_advice};
     }
     if (failure.failed_with("NOAUTH") || failure.failed_with("WRONGPASS")) {
         return {errc::authentication, "the server refused the user name or password: " + failure.text};

@@ -99,7 +99,7 @@ def test_moves_and_rules(client, names):
     # Without a common hash tag, nothing changes.
     client.init(names[0], 1)
     client.init(names[1], 1)
-    with pytest.raises(ValueError, match="hash tag"):
+    with pytest.raises(ValueError, match=r"hash tag.*separate calls.*payments\.md"):
         client.transfer(names[0], names[1], 1)
     assert [client.balance(each) for each in names[:2]] == [1, 1]
 
