@@ -10,7 +10,7 @@
 
 Three budgets limit each request: the credits of the API key, and the quotas of its team and organisation. The
 price is known only when the answer ends. Until then, the gateway reserves the highest possible price in all
-three, so concurrent requests cannot spend more than is left. docs/how-to/credits.md explains this, and
+three, so concurrent requests cannot spend more than is left. docs/how-to/metering.md explains this, and
 also which names you need on a cluster.
 
 A repeated Idempotency-Key gets 409, because answers are not stored, and the prompt may be a new one.

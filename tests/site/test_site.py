@@ -117,7 +117,9 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     links = list(dict.fromkeys(pages[site / "index.html"].links))
     guides = [each for each in links if each.startswith("how-to/")]
     assert links.index("tutorial.html") < links.index(guides[0])
-    assert guides[:3] == ["how-to/usage.html", "how-to/locust.html", "how-to/testing.html"]
+    assert guides[:6] == [
+        f"how-to/{name}.html" for name in ("usage", "metering", "payments", "stock", "locust", "testing")
+    ]
     assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
     assert links.index("reference/benchmarks.html") < links.index("explanation/architecture.html")
     assert links.index("reference/benchmarks.html") < links.index("explanation/protocols.html")
@@ -127,9 +129,9 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     ("words", "page"),
     [
         ("production", "production.html"),
-        ("chargeback", "how-to/credits.html"),
-        ("monthly fee", "how-to/credits.html"),
-        ("rollover", "how-to/credits.html"),
+        ("chargeback", "how-to/payments.html"),
+        ("monthly fee", "how-to/payments.html"),
+        ("rollover", "how-to/metering.html"),
         ("zero amount", "how-to/credits.html"),
     ],
 )

@@ -1,4 +1,4 @@
-"""docs/how-to/credits.md: the webhook, the monthly fee and the rollover, repeated at once and much later.
+"""The webhook and the monthly fee of payments.md, and the rollover of metering.md, with repetitions.
 
 test_recipes.py also kills each statement of these snippets after each of its calls.
 """
@@ -15,9 +15,10 @@ from shared.examples.recipes import DAY, TOP, section
 from redislock import Client, ReservationError
 
 DEFINITIONS = [
-    each
-    for each in section("docs/how-to/credits.md", "## One account", "## Known prices")
-    if re.match(r"def |from |import |[A-Z_]+ =", each)
+    statement
+    for statement in section("docs/how-to/metering.md", "## One account", "## Quotas")
+    + section("docs/how-to/payments.md", "## Refunds", "## Known prices")
+    if re.match(r"def |from |import |[A-Z_]+ =", statement)
 ]
 
 
@@ -128,9 +129,9 @@ def test_dispute_about_a_refunded_payment_moves_nothing(client, page, send):
 def test_memory_of_400_days_follows_from_the_benchmark():
     benchmarks = (TOP / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     (size,) = re.findall(r"\| withdrawal with an idempotency key \| (\d+) bytes", benchmarks)
-    credits_page = (TOP / "docs/how-to/credits.md").read_text(encoding="utf-8")
-    assert f"{size} bytes" in credits_page
-    assert f"{int(size) * 1_000 * 400 / 1e6:.0f} MB" in credits_page
+    payments_page = (TOP / "docs/how-to/payments.md").read_text(encoding="utf-8")
+    assert f"{size} bytes" in payments_page
+    assert f"{int(size) * 1_000 * 400 / 1e6:.0f} MB" in payments_page
 
 
 # --- the monthly fee --------------------------------------------------------------------------------

@@ -197,7 +197,7 @@ def test_gateway_charges_for_answers_that_its_shutdown_interrupts(gateway, bank,
 
 
 def test_guide_shows_the_code_of_the_gateway():
-    page = (EXAMPLES.parent / "docs" / "how-to" / "credits.md").read_text(encoding="utf-8")
+    page = (EXAMPLES.parent / "docs" / "how-to" / "metering.md").read_text(encoding="utf-8")
     core = re.search(r"## Streamed answers.*?```python\n(.*?)```", page, re.DOTALL)[1]
     assert core in (EXAMPLES / "metering_gateway.py").read_text(encoding="utf-8")
 

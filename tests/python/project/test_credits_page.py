@@ -1,4 +1,4 @@
-"""docs/how-to/credits.md: the documented permissions suffice for the snippets and for other calls."""
+"""The documented permissions suffice for the snippets of the guides on credits, and for other calls."""
 
 import re
 import time
@@ -11,7 +11,10 @@ from shared.examples.doc_snippets import run_snippets
 from redislock import Client
 
 DOCS = Path(__file__).parents[3] / "docs"
-PAGE = (DOCS / "how-to" / "credits.md").read_text(encoding="utf-8")
+METERING, PAYMENTS, CREDITS = (
+    (DOCS / "how-to" / f"{name}.md").read_text(encoding="utf-8")
+    for name in ("metering", "payments", "credits")
+)
 GUARANTEES = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 
 
@@ -25,10 +28,11 @@ def shop(own_server, own_raw):
 def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop):
     admin, url = shop
     monkeypatch.setenv("REDISLOCK_URL", url)
-    run_snippets(PAGE[: PAGE.index("## When the balance is low")])
+    for page in (METERING, CREDITS, PAYMENTS[: PAYMENTS.index("## When the balance is low")]):
+        run_snippets(page)
     for_once = [each for each in documented_rule("worker") if each[0] in "+&"]
     admin.execute_command("ACL", "SETUSER", "shop", "~low:*", "~user-*", "~{*", *for_once)
-    run_snippets(PAGE)
+    run_snippets(PAYMENTS)
 
 
 def test_documented_permissions_suffice_with_a_change_stream(shop):

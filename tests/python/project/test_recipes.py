@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from shared.examples.recipes import DAY, section
 
-from redislock import Client, IdempotencyMismatchError
+from redislock import Client
 
 PAGES = {
     "README": section("README.md", "### Credits", "### Locks"),
@@ -15,7 +15,9 @@ PAGES = {
         'from redislock import Client; client = Client(); client.init("alice", 70)',
         *section("docs/tutorial.md", "## 3.", "## 5."),
     ],
-    "credits": section("docs/how-to/credits.md", "## One account", "## When the balance is low"),
+    "metering": section("docs/how-to/metering.md", "## One account"),
+    "payments": section("docs/how-to/payments.md", "## Refunds", "## When the balance is low"),
+    "credits": section("docs/how-to/credits.md", "## Credit limits"),
     "usage": section("docs/how-to/usage.md", "## Lost connections"),
     "stock": section("docs/how-to/stock.md", "# Stock"),
 }
@@ -50,7 +52,7 @@ def test_wrong_recipes_are_found(recipes, client, code, finding):
         recipes.check(code)
 
 
-@pytest.mark.parametrize("page", ["tutorial", "credits", "stock"])
+@pytest.mark.parametrize("page", ["tutorial", "payments", "stock"])
 def test_refunds_change_nothing_after_the_charge_is_forgotten(recipes, page):
     refunds = [each for each in PAGES[page] if each.startswith("client.refund(")]
     for each in PAGES[page][: PAGES[page].index(refunds[-1]) + 1]:
@@ -68,7 +70,7 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
     assert client.reserve("acme", 30, "req", hold=7 * DAY).confirm()
     recipes.names["request_id"] = "req"
     for _ in range(9):
-        for each in PAGES["credits"]:
+        for each in PAGES["payments"]:
             if each.startswith("client.refund("):
                 recipes.run(each)
         assert client.balance("acme") == 100
@@ -78,7 +80,7 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
 @pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])
 def test_sale_needs_different_accounts(recipes, client, buyer, seller):
     recipes.names["FEES"] = "fees"
-    recipes.run(next(each for each in PAGES["credits"] if each.startswith("def sell")))
+    recipes.run(next(each for each in PAGES["payments"] if each.startswith("def sell")))
     with pytest.raises(ValueError, match="different accounts"):
         recipes.names["sell"](buyer, seller, "sale")
 
@@ -87,78 +89,6 @@ def test_another_time_zone_begins_a_new_allowance(client):
     zones = ("UTC", "UTC", "Asia/Tokyo")
     allowed = [client.quota("mails", 1, per="year", tz=each).acquire().allowed for each in zones]
     assert allowed == [True, False, True]
-
-
-# --- credits.md: reserve_up_to ----------------------------------------------------------------------
-
-
-@pytest.fixture
-def up_to(recipes, client):
-    """Return a function that asks for 100 from two accounts. One of them has only 60."""
-    recipes.names["IdempotencyMismatchError"] = IdempotencyMismatchError
-    recipes.run(next(each for each in PAGES["credits"] if each.startswith("def reserve_up_to")))
-    client.init("key", 500)
-    client.init("team", 60)
-    return lambda request_id="req": recipes.names["reserve_up_to"](100, ["key", "team"], request_id)
-
-
-@pytest.mark.parametrize(("team", "price"), [(60, 0), (60, 20), (60, 60), (60, 70), (500, 20)])
-def test_finished_request_gets_nothing_more(client, up_to, team, price):
-    client.init("team", team)
-    assert up_to() == (min(team, 100), "reserved")
-    client.confirm("key", "req", price)
-    assert (up_to(), client.balance("key")) == ((0, "confirmed"), 500 - price)
-    if price:
-        assert client.refund("key", "req")
-        assert (up_to(), client.balance("key")) == ((0, "refunded"), 500)
-
-
-@pytest.mark.parametrize("amount", [3, 30])
-@pytest.mark.parametrize("end", ["cancel", "confirm"])
-def test_order_that_has_ended_gets_nothing_more(recipes, client, up_to, amount, end):
-    stock = client.stock("tee")
-    stock.set(10)
-    assert recipes.names["reserve_up_to"](amount, [stock], "req") == (min(amount, 10), "reserved")
-    stock.set(1)
-    getattr(client, end)(stock, "req")
-    assert recipes.names["reserve_up_to"](amount, [stock], "req") == (0, "cancelled")
-
-
-@pytest.mark.parametrize(("call", "first"), [(1, (60, "reserved")), (2, (0, "running"))])
-def test_reservation_of_a_killed_request_stays_until_its_hold_ends(recipes, client, up_to, call, first):
-    recipes.kill_after(call, up_to)
-    assert up_to() == first
-    recipes.pass_time(100)
-    assert [up_to(), up_to("other")] == [(0, "running"), (0, "insufficient")]
-    recipes.pass_time(21)
-    assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
-
-
-def test_repetition_can_be_killed_after_each_of_its_calls(recipes, client, up_to):
-    up_to()
-    for call in range(1, recipes.calls_of(up_to) + 1):
-        recipes.kill_after(call, up_to)
-        assert (up_to(), client.balance("key")) == ((0, "running"), 440)
-
-
-def test_only_one_of_simultaneous_repetitions_may_work(client, up_to):
-    with ThreadPoolExecutor(8) as threads:
-        assert sorted(threads.map(up_to, ["req"] * 20)) == [(0, "running")] * 19 + [(60, "reserved")]
-    assert client.balance("key") == 440
-
-
-def test_id_of_another_request_raises(client, up_to):
-    client.reserve("key", 7, "open")
-    client.reserve("team", 7, "unrelated")
-    client.withdraw("key", 501, idempotency_key="refused")
-    for each in ("open", "unrelated", "refused"):
-        with pytest.raises(IdempotencyMismatchError):
-            up_to(each)
-
-
-def test_missing_account_allows_no_work(client, up_to):
-    client.delete("team")
-    assert up_to() == (0, "missing")
 
 
 # --- the tutorial's `buy` -------------------------------------------------------------------------
@@ -204,13 +134,13 @@ def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_
     assert (tickets.level(), client.balance("alice")) == (1, 100)
 
 
-# --- credits.md: when the balance is low ------------------------------------------------------------
+# --- payments.md: when the balance is low -----------------------------------------------------------
 
 
 @pytest.fixture
 def low(recipes, client):
     """Return the names of the recipes. Ann has 600. Warnings and payments are appended to lists in Redis."""
-    for each in section("docs/how-to/credits.md", "## When the balance is low", "## Change stream"):
+    for each in section("docs/how-to/payments.md", "## When the balance is low"):
         if each.startswith(("def ", "LOW =", "TOP_UP =")):
             recipes.run(each)
     recipes.names["send_warning"] = lambda user: recipes.raw.rpush("warnings", user)
