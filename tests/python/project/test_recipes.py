@@ -3,6 +3,7 @@
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from shared.examples.recipes import DAY, section
@@ -54,7 +55,7 @@ def test_wrong_recipes_are_found(recipes, client, code, finding):
 
 @pytest.mark.parametrize("page", ["tutorial", "payments", "stock"])
 def test_refunds_change_nothing_after_the_charge_is_forgotten(recipes, page):
-    refunds = [each for each in PAGES[page] if each.startswith("client.refund(")]
+    refunds = [code for code in PAGES[page] if code.startswith(("client.refund(", "return_ticket("))]
     for each in PAGES[page][: PAGES[page].index(refunds[-1]) + 1]:
         recipes.run(each)
     balances = recipes.balances()
@@ -94,34 +95,115 @@ def test_another_time_zone_begins_a_new_allowance(client):
 # --- the tutorial's `buy` -------------------------------------------------------------------------
 
 
+class Seats:
+    """The shop's table of seats. It outlasts a killed process, and each write counts as a call."""
+
+    def __init__(self, recipes):
+        self._recipes = recipes
+
+    def setdefault(self, order_id, mark):
+        self._recipes.raw.hsetnx("seats", order_id, mark)
+        self._recipes.count_call()
+
+    def __setitem__(self, order_id, mark):
+        self._recipes.raw.hset("seats", order_id, mark)
+        self._recipes.count_call()
+
+    def valid(self):
+        marks = self._recipes.raw.hgetall("seats")
+        return [order_id.decode() for order_id, mark in marks.items() if mark == b"valid"]
+
+
 @pytest.fixture
-def interrupted_buy(recipes, client):
-    """Return `buy`. A call of it for the last ticket was killed before `confirm`, and `hold` has ended."""
-    for each in PAGES["tutorial"]:
-        if each.startswith(("tickets =", "def buy")):
-            recipes.run(each)
-    client.stock("concert").set(1)
+def shop(recipes, client):
+    """The names of the tutorial. One ticket is left, and Alice and Bob have 100 credits each."""
+    for statement in PAGES["tutorial"]:
+        if statement.startswith(("tickets", "def ")):
+            recipes.run(statement)
+    recipes.names["seats"] = Seats(recipes)
     client.init("alice", 100)
     client.init("bob", 100)
-    recipes.kill_after(1, lambda: recipes.names["buy"]("alice", "order"))
+    return SimpleNamespace(**recipes.names)
+
+
+def assert_only_buyer(client, shop, buyer):
+    """Check that this buyer has the seat, and that nobody else has paid. Orders are named after buyers."""
+    assert (shop.seats.valid(), shop.tickets.level()) == ([buyer], 0)
+    for user in ("alice", "bob"):
+        assert client.balance(user) == (60 if user == buyer else 100)
+
+
+STEPS = [1, 2, 3]  # of a purchase, and of a return
+
+
+def test_purchase_and_return_are_killed_after_each_of_their_steps(recipes, shop):
+    assert recipes.calls_of(lambda: shop.buy("alice", "alice")) == len(STEPS)
+    assert recipes.calls_of(lambda: shop.return_ticket("alice")) == len(STEPS)
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("seconds", [0, 61])
+@pytest.mark.parametrize("is_killed_again", [False, True])
+def test_seat_is_sold_once_after_a_crash_at_any_step(recipes, client, shop, step, seconds, is_killed_again):
+    recipes.kill_after(step, lambda: shop.buy("alice", "alice"))
+    if is_killed_again:
+        recipes.kill_after(1, lambda: shop.buy("alice", "alice"))
+    recipes.pass_time(seconds)
+    assert not shop.seats.valid() or client.balance("alice") == 60, "a free seat"
+    buyer = "bob" if shop.buy("bob", "bob") == "ok" else "alice"
+    for _ in range(2):
+        assert shop.buy("alice", "alice") == ("ok" if buyer == "alice" else "insufficient")
+        assert_only_buyer(client, shop, buyer)
+
+
+@pytest.mark.parametrize("purchase_step", STEPS[1:])
+@pytest.mark.parametrize("return_step", STEPS)
+def test_seat_is_sold_once_after_a_crash_of_its_return(recipes, client, shop, purchase_step, return_step):
+    recipes.kill_after(purchase_step, lambda: shop.buy("alice", "alice"))
+    recipes.kill_after(return_step, lambda: shop.return_ticket("alice"))
+    shop.buy("alice", "alice")
+    shop.buy("bob", "bob")
+    assert len(shop.seats.valid()) <= 1
+    for _ in range(2):
+        assert shop.return_ticket("alice") == "ok"
+        assert (shop.buy("alice", "alice"), shop.buy("bob", "bob")) == ("refunded", "ok")
+        assert_only_buyer(client, shop, "bob")
+
+
+def test_paused_purchase_does_not_undo_a_return(client, shop, monkeypatch):
+    def save_after_a_return(order_id, mark):
+        monkeypatch.setattr(shop.seats, "setdefault", save)
+        assert (shop.return_ticket("alice"), shop.buy("bob", "bob")) == ("ok", "ok")
+        save(order_id, mark)
+
+    save = shop.seats.setdefault
+    monkeypatch.setattr(shop.seats, "setdefault", save_after_a_return)
+    shop.buy("alice", "alice")
+    assert_only_buyer(client, shop, "bob")
+
+
+def test_return_that_cannot_be_refunded_leaves_the_seat(recipes, client, shop):
+    recipes.kill_after(1, lambda: shop.buy("alice", "alice"))
+    assert shop.return_ticket("alice") == "missing"  # not paid yet
+    shop.buy("alice", "alice")
+    recipes.pass_time(2 * DAY)
+    assert shop.return_ticket("alice") == "missing"  # forgotten
+    assert_only_buyer(client, shop, "alice")
+
+
+@pytest.fixture
+def interrupted_buy(recipes, client, shop):
+    """Return `buy`. A call of it for the last ticket was killed before `confirm`, and `hold` has ended."""
+    recipes.kill_after(1, lambda: shop.buy("alice", "order"))
     assert client.balance("alice") == 60
     recipes.pass_time(61)
-    return recipes.names["buy"]
+    return shop.buy
 
 
 def test_buyer_whose_process_died_has_both_ticket_and_charge_or_neither(interrupted_buy, client):
     assert (client.stock("concert").level(), client.balance("alice")) == (1, 100)
     assert [interrupted_buy("alice", "order") for _ in range(2)] == ["ok", "ok"]
     assert (client.stock("concert").level(), client.balance("alice")) == (0, 60)
-
-
-def test_buyer_who_returns_gets_the_whole_hold(recipes, interrupted_buy, client):
-    recipes.kill_after(1, lambda: interrupted_buy("bob", "other order"))
-    recipes.pass_time(50)
-    recipes.kill_after(2, lambda: interrupted_buy("bob", "other order"))
-    assert client.outcome("bob", "other order").expires_in > 50
-    assert [interrupted_buy("bob", "other order") for _ in range(2)] == ["ok", "ok"]
-    assert (client.stock("concert").level(), client.balance("bob")) == (0, 60)
 
 
 def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_buy, client):
