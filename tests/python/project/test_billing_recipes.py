@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 from shared.examples.recipes import DAY, TOP, section
 
-from redislock import Client, ReservationError
+from redislock import Client, IdempotencyMismatchError, ReservationError
 
 DEFINITIONS = [
     statement
@@ -47,11 +47,11 @@ def concurrently(function):
 EVENTS = {
     "payment": ("paid", {"amount": 500}),
     "refund": ("refunded", {"amount": 100, "refund_id": "r1"}),
-    "chargeback": ("chargeback", {"dispute_id": "d1"}),
-    "win": ("dispute won", {"dispute_id": "d1"}),
+    "chargeback": ("chargeback", {"amount": 200, "dispute_id": "d1"}),
+    "win": ("dispute won", {"amount": 200, "dispute_id": "d1"}),
     "later refund": ("refunded", {"amount": 30, "refund_id": "r2"}),
-    "second chargeback": ("chargeback", {"dispute_id": "d2"}),
-    "second win": ("dispute won", {"dispute_id": "d2"}),
+    "second chargeback": ("chargeback", {"amount": 370, "dispute_id": "d2"}),
+    "second win": ("dispute won", {"amount": 370, "dispute_id": "d2"}),
 }
 
 
@@ -67,7 +67,7 @@ def send(page):
 def test_each_event_counts_once_although_the_credits_are_spent(recipes, client, send):
     send("payment")
     assert client.withdraw("ann", 500)
-    for count, balance in enumerate([0, -100, -500, -100, -130, -500, -130], 1):
+    for count, balance in enumerate([0, -100, -300, -100, -130, -500, -130], 1):
         *earlier, event = list(EVENTS)[:count]
         concurrently(lambda event=event: send(event))
         recipes.pass_time(60 * DAY)
@@ -76,22 +76,34 @@ def test_each_event_counts_once_although_the_credits_are_spent(recipes, client, 
         assert client.balance("ann") == balance, event
 
 
-def test_events_can_arrive_in_any_order(client, send):
-    for number, events in enumerate(itertools.permutations(list(EVENTS)[:5])):
+@pytest.mark.parametrize(
+    ("events", "balance"),
+    [
+        (("payment", "chargeback"), 300),
+        (("payment", "win"), 500),
+        (("payment", "refund", "chargeback", "later refund"), 170),
+        (("payment", "refund", "chargeback", "win", "later refund"), 370),
+        (("payment", "refund", "chargeback", "win", "second chargeback"), 30),
+        pytest.param([event for event in EVENTS if event != "later refund"], 400, marks=pytest.mark.ci),
+    ],
+)
+def test_events_can_arrive_in_any_order_and_several_times(client, send, events, balance):
+    for number, arrivals in enumerate(itertools.permutations(events)):
         user, failed = f"user-{number}", []
         client.init(user, 0)
-        for each in events:
+        for event in arrivals:
             try:
-                send(each, user)
+                send(event, user)
             except RuntimeError:
-                failed.append(each)
-        for each in sorted(failed, key=lambda each: "refund" in each):  # the provider repeats them
-            send(each, user)
-        assert client.balance(user) == 370, events
+                failed.append(event)
+        for repetitions in (failed, reversed(arrivals)):
+            for event in repetitions:
+                send(event, user)
+            assert client.balance(user) == balance, arrivals
 
 
 def test_late_dispute_can_be_won_after_the_400_days_of_its_payment(recipes, client, send):
-    for event, balance in [("payment", 500), ("chargeback", 0)]:
+    for event, balance in [("payment", 500), ("chargeback", 300)]:
         send(event)
         recipes.pass_time(399 * DAY)
         send(event)
@@ -116,14 +128,20 @@ def test_event_that_is_not_applied_raises(send, event):
         send(event, "nobody")
 
 
-def test_dispute_about_a_refunded_payment_moves_nothing(client, page, send):
+def test_chargeback_of_a_refunded_payment_is_a_debt_until_the_dispute_is_won(client, page, send):
     send("payment")
     page.on_event("refunded", "ann", "payment", 500, refund_id="all")
+    for event, balance in [("payment", 0), ("chargeback", -200), ("win", 0)]:
+        send(event)
+        assert client.balance("ann") == balance
+
+
+def test_refunds_above_the_payment_raise(client, page, send):
     send("payment")
-    for event in ("chargeback", "win"):
-        with pytest.raises(RuntimeError, match="insufficient"):
-            send(event)
-    assert client.balance("ann") == 0
+    send("refund")
+    with pytest.raises(RuntimeError, match="insufficient"):
+        page.on_event("refunded", "ann", "payment", 500, refund_id="all")
+    assert client.balance("ann") == 400
 
 
 def test_memory_of_400_days_follows_from_the_benchmark():
@@ -184,6 +202,14 @@ def test_each_repetition_reports_the_shortfall_of_a_paused_job(recipes, client, 
         client.deposit("ann", 1_000)
 
 
+def test_fee_can_be_repeated_only_with_the_stored_price(client, page, fee):
+    client.init("ann", 5_000)
+    fee()
+    with pytest.raises(IdempotencyMismatchError):
+        page.charge_fee("ann", "2027-01", 1_900)
+    assert (fee(), client.balance("ann")) == ("ok", 4_100)
+
+
 def test_refunded_fee_is_not_charged_again(client, fee):
     client.init("ann", 900)
     fee()
@@ -215,6 +241,24 @@ def test_request_that_is_repeated_in_the_next_month_pays_once(client, page, is_c
         "ann:paid": 0,
     }
     assert client.expires_at("ann:2099-12") == datetime(2100, 2, 1, tzinfo=UTC)
+
+
+def test_job_of_the_page_grants_the_next_month_before_it_begins(recipes, client):
+    for statement in section("docs/how-to/metering.md", "## One account", "## Quotas"):
+        recipes.run(statement)  # leaves 800 credits of this month
+    page = SimpleNamespace(**recipes.names)
+    paid = f"{page.user}:paid"
+    client.init(paid, 5_000)
+    next_month = page.credits_of(page.user, page.month_start(page.today, 1))
+    assert client.reserve(next_month, 1_800, "at midnight").confirm().amounts[paid] == 0
+
+
+def test_bought_credits_pay_while_a_reservation_holds_the_allowance(client):
+    client.init("ann", 1_000)
+    monthly = client.quota("monthly", 500, per=None)
+    first, second = (client.reserve((monthly, "ann"), 500, request_id) for request_id in ("a", "b"))
+    assert first.confirm(100)
+    assert second.confirm(100).amounts == {monthly: 0, "ann": 100}
 
 
 def test_late_job_does_not_grant_expired_credits_again(client, page):
