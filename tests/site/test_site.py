@@ -129,6 +129,11 @@ def test_sidebar_begins_with_what_readers_need_first(site, pages):
     ("words", "page"),
     [
         ("production", "production.html"),
+        ("LLM", "how-to/metering.html"),
+        ("Stripe", "how-to/payments.html"),
+        ("subscription", "how-to/payments.html"),
+        ("payout", "how-to/payments.html"),
+        ("marketplace", "how-to/payments.html"),
         ("chargeback", "how-to/payments.html"),
         ("monthly fee", "how-to/payments.html"),
         ("rollover", "how-to/metering.html"),
