@@ -1,7 +1,8 @@
 """A shop reserves all items of a cart, waits for the payment, and then confirms the order.
 
 The payment provider reports the result with a webhook, which can arrive late and more than once. Create the
-payment with the order's id as the provider's idempotency key, so that two browser tabs cannot pay twice.
+payment with the idempotency key f"pay:{order}", so that two browser tabs cannot pay twice. Stop checking out
+an id long before the provider forgets this key, which some do after one day.
 
 The shop creates the id, and stores the items with it. If the browser chooses a key, the id is
 f"order:{customer}:{key}". Ship once for each id, however often the answer is "ordered".
@@ -15,7 +16,7 @@ from redislock import Client, Stock
 
 TIME_TO_PAY = 15 * 60  # seconds
 
-client = Client(idempotency_ttl=30 * 86_400)  # knows an order for 30 days: never check out an older id
+client = Client(idempotency_ttl=30 * 86_400)  # a webhook can be 30 days late
 
 
 def stocks_of(items: dict[str, int]) -> dict[Stock, int]:
@@ -48,21 +49,22 @@ def check_out(order: str, items: dict[str, int]) -> str:
 def on_payment(order: str, items: dict[str, int], event: str) -> str:
     """Handle a webhook of the payment provider. A second webhook for the same payment changes nothing.
 
-    It gets the same answer, so return money with the order's id as the provider's idempotency key.
+    It gets the same answer, so return money with the idempotency key f"return:{order}". Let the webhook fail
+    unless you have saved the shipment or returned the money, so that the provider repeats it.
     `items` are all items of the order, as the shop has stored them.
     """
     if event not in ("paid", "abandoned"):  # after "declined", the customer can still pay with another card
         return "ignored"
     settle = client.confirm if event == "paid" else client.cancel
     match settle(stocks_of(items), order).state:
-        case None:  # it may have been sold long ago: look it up in your database, and return no money
-            return "unknown order"
         case "confirmed":  # also after TIME_TO_PAY, if the items were still there
             return "ordered"
         case "refunded":
             return "refunded"
-        case _:  # the order was cancelled, or others have bought the items
+        case "cancelled" | "expired":  # Redis has stored this refusal, so no later webhook can confirm
             return "return the money" if event == "paid" else "cancelled"
+        case _:  # it may have been sold long ago: leave it to a person, and return no money
+            return "unknown order"
 
 
 def main() -> None:
