@@ -25,8 +25,9 @@ def shop(own_server, own_raw):
     return own_raw, own_server.url.replace("://", "://shop:secret@")
 
 
-def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop):
+def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop, tmp_path):
     admin, url = shop
+    monkeypatch.chdir(tmp_path)  # for the database of payouts
     monkeypatch.setenv("REDISLOCK_URL", url)
     for page in (METERING, CREDITS, PAYMENTS[: PAYMENTS.index("## When the balance is low")]):
         run_snippets(page)

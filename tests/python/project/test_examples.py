@@ -20,6 +20,9 @@ EXAMPLES = Path(__file__).parents[3] / "examples"
 
 # The expected output. The number of attempts in the gevent example varies.
 PROGRAMS = {
+    "across_masters.py": (
+        r"ann sends 30: done\nbob buys a tee: refused\nann buys a tee: done\nann has 20, bob has 30\n"
+    ),
     "cart.py": (
         r"\{'tee': 1, 'cap': 1\} ignored ordered ordered\n\{'cap': 1, 'tee': 1\} cap is sold out\n"
         r"\{'tee': 2\} cancelled cancelled\n2 tees left\n"
@@ -52,11 +55,11 @@ def test_every_example_is_tested():
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_program(name, server):
+def test_program(name, server, tmp_path):
     if "gevent" in name:
         skip_without("gevent")
     for _ in range(2):
-        result = run([sys.executable, EXAMPLES / name], REDIS_CONN=server.url)
+        result = run([sys.executable, EXAMPLES / name], cwd=tmp_path, REDIS_CONN=server.url)
         assert re.fullmatch(PROGRAMS[name], result.stdout), result.stdout
         assert result.stderr == ""
 

@@ -29,6 +29,15 @@ def section(page, first, last=None):
     return statements(text[text.index(first) : last and text.index(last)])
 
 
+def pass_time(raw, seconds):
+    """Let stored results and reservations end earlier by this time."""
+    for key in raw.keys("*:once:*"):
+        raw.pexpire(key, raw.pttl(key) - seconds * 1000)
+    for key in raw.keys("*:reservations"):
+        for member in raw.zrange(key, 0, -1):
+            raw.zincrby(key, -seconds * 1000, member)
+
+
 class Recipes:
     """Runs code with clients of an empty server. `raw` is a redis-py client of this server."""
 
@@ -115,12 +124,7 @@ class Recipes:
         assert os.waitstatus_to_exitcode(status) == -signal.SIGKILL, f"there is no call {call}"
 
     def pass_time(self, seconds):
-        """Let stored results and reservations end earlier by this time."""
-        for key in self.raw.keys("*:once:*"):
-            self.raw.pexpire(key, self.raw.pttl(key) - seconds * 1000)
-        for key in self.raw.keys("*:reservations"):
-            for member in self.raw.zrange(key, 0, -1):
-                self.raw.zincrby(key, -seconds * 1000, member)
+        pass_time(self.raw, seconds)
 
     def balances(self):
         """Return the balances of all accounts, stocks and quotas by their keys, unless they are 0."""

@@ -1,0 +1,150 @@
+"""Transfers, and orders that are paid with credits, between different masters of a cluster.
+
+No single call can change two masters. So a payment is a row in SQLite, and takes two idempotent steps: the
+payer pays, and then the payee gets the money, or the buyer gets the goods. Any process can finish a pending
+row, also while another one works on it. Run `finish_pending` every minute.
+
+- Create a unique id for each payment. A repeated id continues the first payment, whatever its arguments.
+- After an exception, the payment may still be completed. Repeat the call with the same id.
+- If the masters have replicas, add `?acks=1` to the URL. Otherwise a failover can undo one of the steps.
+- Never delete the account of a payer who has a pending row: a refund would be lost.
+
+Connects to REDISLOCK_URL, else to localhost:6379, where `redislock serve` starts a server.
+"""
+
+import logging
+import sqlite3
+import time
+import uuid
+from typing import NamedTuple
+
+from redislock import Client
+
+DAY = 86_400  # seconds
+MAX_AGE = 15 * DAY  # an older row is left to a person, long before Redis forgets its keys
+
+log = logging.getLogger(__name__)
+client = Client(idempotency_ttl=30 * DAY)
+db = sqlite3.connect("payments.db", isolation_level=None)  # commits each statement; one for each thread
+db.execute(
+    """CREATE TABLE IF NOT EXISTS payments (
+        id TEXT PRIMARY KEY, status TEXT, created REAL, payer TEXT, amount INTEGER CHECK (amount > 0),
+        payee TEXT, sku TEXT, quantity INTEGER)"""
+)
+
+
+class Payment(NamedTuple):
+    id: str
+    status: str  # "pending", "done" or "refused"
+    created: float
+    payer: str
+    amount: int
+    payee: str | None = None  # of a transfer
+    sku: str | None = None  # of an order
+    quantity: int | None = None
+
+
+def transfer(payment_id: str, payer: str, payee: str, amount: int) -> str:
+    """Return the status of the payment."""
+    status = "pending" if exists(payer) and exists(payee) else "refused"
+    save(Payment(payment_id, status, time.time(), payer, amount, payee=payee))
+    return finish(payment_id)
+
+
+def order(payment_id: str, buyer: str, sku: str, quantity: int, price: int) -> str:
+    """Return the status of the payment. `price` is the total. Ship once for each row that is "done"."""
+    if load(payment_id) is None:
+        # Redis does not store a refusal of `reserve`. So it must come before the row, and before any charge.
+        is_reserved = exists(buyer) and client.reserve(client.stock(sku), quantity, f"get:{payment_id}")
+        status = "pending" if is_reserved else "refused"
+        save(Payment(payment_id, status, time.time(), buyer, price, sku=sku, quantity=quantity))
+    return finish(payment_id)
+
+
+def finish_pending() -> None:
+    """Finish the payments whose processes have died or failed."""
+    for (payment_id,) in db.execute("SELECT id FROM payments WHERE status = 'pending'").fetchall():
+        try:
+            finish(payment_id)
+        except Exception:  # one row, or one master that is down, must not stop the others
+            log.exception("payment %s is still pending", payment_id)
+
+
+def finish(payment_id: str) -> str:
+    """Continue the payment if it is pending, and return its status."""
+    payment = load(payment_id)
+    if payment.status != "pending":
+        return payment.status
+    if time.time() - payment.created > MAX_AGE:
+        log.error("payment %s is too old to repeat: finish it by hand", payment.id)
+        return "pending"
+    return run_steps(payment)
+
+
+def run_steps(payment: Payment) -> str:
+    """Run all steps from the beginning. Those that have run before only return their stored result."""
+    withdrawal = client.withdraw(payment.payer, payment.amount, idempotency_key=f"pay:{payment.id}")
+    if withdrawal.status in ("insufficient", "refunded"):  # refunded: by an earlier attempt, see below
+        if payment.sku:
+            client.cancel(client.stock(payment.sku), f"get:{payment.id}")
+        return end(payment, "refused")
+    if not withdrawal:
+        return "pending"
+
+    status = confirm_goods(payment) if payment.sku else pay_payee(payment)
+    if status == "done":
+        return end(payment, "done")
+    if status == "refused" and client.refund(payment.payer, f"pay:{payment.id}"):  # a refund can overflow
+        return end(payment, "refused")
+    return "pending"
+
+
+def pay_payee(payment: Payment) -> str:
+    deposit = client.deposit(payment.payee, payment.amount, idempotency_key=f"get:{payment.id}")
+    if deposit:
+        return "done"
+    # Redis stores `overflow`, but not `missing`: another process can deposit once the account exists.
+    return "refused" if deposit.status == "overflow" else "pending"
+
+
+def confirm_goods(payment: Payment) -> str:
+    confirmation = client.confirm(client.stock(payment.sku), f"get:{payment.id}")
+    if confirmation:  # also after the reservation has expired, if the goods were still there
+        return "done"
+    # A cancelled order can never be confirmed. Its status can be `insufficient` or `missing`.
+    return "refused" if confirmation.state == "cancelled" else "pending"
+
+
+def exists(account: str) -> bool:
+    return client.balance(account) is not None
+
+
+def save(payment: Payment) -> None:
+    """Insert the row, unless its id exists: the first caller decides."""
+    db.execute("INSERT INTO payments VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", payment)
+
+
+def load(payment_id: str) -> Payment | None:
+    row = db.execute("SELECT * FROM payments WHERE id = ?", (payment_id,)).fetchone()
+    return Payment(*row) if row else None
+
+
+def end(payment: Payment, status: str) -> str:
+    db.execute("UPDATE payments SET status = ? WHERE id = ? AND status = 'pending'", (status, payment.id))
+    return status
+
+
+def main() -> None:
+    client.init("ann", 100)
+    client.init("bob", 0)
+    client.stock("tee").set(1)
+    print("ann sends 30:", transfer(str(uuid.uuid4()), "ann", "bob", 30))
+    for buyer in ("bob", "ann"):
+        print(f"{buyer} buys a tee:", order(str(uuid.uuid4()), buyer, "tee", quantity=1, price=50))
+    finish_pending()
+    print(f"ann has {client.balance('ann')}, bob has {client.balance('bob')}")
+    db.close()
+
+
+if __name__ == "__main__":
+    main()
