@@ -3,11 +3,12 @@
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from shared.examples.recipes import DAY, section
 
-from redislock import Client, IdempotencyMismatchError
+from redislock import Client
 
 PAGES = {
     "README": section("README.md", "### Credits", "### Locks"),
@@ -15,7 +16,9 @@ PAGES = {
         'from redislock import Client; client = Client(); client.init("alice", 70)',
         *section("docs/tutorial.md", "## 3.", "## 5."),
     ],
-    "credits": section("docs/how-to/credits.md", "## One account", "## When the balance is low"),
+    "metering": section("docs/how-to/metering.md", "## One account"),
+    "payments": section("docs/how-to/payments.md", "## Refunds", "## When the balance is low"),
+    "credits": section("docs/how-to/credits.md", "## Credit limits"),
     "usage": section("docs/how-to/usage.md", "## Lost connections"),
     "stock": section("docs/how-to/stock.md", "# Stock"),
 }
@@ -50,9 +53,9 @@ def test_wrong_recipes_are_found(recipes, client, code, finding):
         recipes.check(code)
 
 
-@pytest.mark.parametrize("page", ["tutorial", "credits", "stock"])
+@pytest.mark.parametrize("page", ["tutorial", "payments", "stock"])
 def test_refunds_change_nothing_after_the_charge_is_forgotten(recipes, page):
-    refunds = [each for each in PAGES[page] if each.startswith("client.refund(")]
+    refunds = [code for code in PAGES[page] if code.startswith(("client.refund(", "return_ticket("))]
     for each in PAGES[page][: PAGES[page].index(refunds[-1]) + 1]:
         recipes.run(each)
     balances = recipes.balances()
@@ -68,7 +71,7 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
     assert client.reserve("acme", 30, "req", hold=7 * DAY).confirm()
     recipes.names["request_id"] = "req"
     for _ in range(9):
-        for each in PAGES["credits"]:
+        for each in PAGES["payments"]:
             if each.startswith("client.refund("):
                 recipes.run(each)
         assert client.balance("acme") == 100
@@ -78,7 +81,7 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
 @pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])
 def test_sale_needs_different_accounts(recipes, client, buyer, seller):
     recipes.names["FEES"] = "fees"
-    recipes.run(next(each for each in PAGES["credits"] if each.startswith("def sell")))
+    recipes.run(next(each for each in PAGES["payments"] if each.startswith("def sell")))
     with pytest.raises(ValueError, match="different accounts"):
         recipes.names["sell"](buyer, seller, "sale")
 
@@ -89,109 +92,118 @@ def test_another_time_zone_begins_a_new_allowance(client):
     assert allowed == [True, False, True]
 
 
-# --- credits.md: reserve_up_to ----------------------------------------------------------------------
-
-
-@pytest.fixture
-def up_to(recipes, client):
-    """Return a function that asks for 100 from two accounts. One of them has only 60."""
-    recipes.names["IdempotencyMismatchError"] = IdempotencyMismatchError
-    recipes.run(next(each for each in PAGES["credits"] if each.startswith("def reserve_up_to")))
-    client.init("key", 500)
-    client.init("team", 60)
-    return lambda request_id="req": recipes.names["reserve_up_to"](100, ["key", "team"], request_id)
-
-
-@pytest.mark.parametrize(("team", "price"), [(60, 0), (60, 20), (60, 60), (60, 70), (500, 20)])
-def test_finished_request_gets_nothing_more(client, up_to, team, price):
-    client.init("team", team)
-    assert up_to() == (min(team, 100), "reserved")
-    client.confirm("key", "req", price)
-    assert (up_to(), client.balance("key")) == ((0, "confirmed"), 500 - price)
-    if price:
-        assert client.refund("key", "req")
-        assert (up_to(), client.balance("key")) == ((0, "refunded"), 500)
-
-
-@pytest.mark.parametrize("amount", [3, 30])
-@pytest.mark.parametrize("end", ["cancel", "confirm"])
-def test_order_that_has_ended_gets_nothing_more(recipes, client, up_to, amount, end):
-    stock = client.stock("tee")
-    stock.set(10)
-    assert recipes.names["reserve_up_to"](amount, [stock], "req") == (min(amount, 10), "reserved")
-    stock.set(1)
-    getattr(client, end)(stock, "req")
-    assert recipes.names["reserve_up_to"](amount, [stock], "req") == (0, "cancelled")
-
-
-@pytest.mark.parametrize(("call", "first"), [(1, (60, "reserved")), (2, (0, "running"))])
-def test_reservation_of_a_killed_request_stays_until_its_hold_ends(recipes, client, up_to, call, first):
-    recipes.kill_after(call, up_to)
-    assert up_to() == first
-    recipes.pass_time(100)
-    assert [up_to(), up_to("other")] == [(0, "running"), (0, "insufficient")]
-    recipes.pass_time(21)
-    assert (up_to(), client.balance("key")) == ((60, "reserved"), 440)
-
-
-def test_repetition_can_be_killed_after_each_of_its_calls(recipes, client, up_to):
-    up_to()
-    for call in range(1, recipes.calls_of(up_to) + 1):
-        recipes.kill_after(call, up_to)
-        assert (up_to(), client.balance("key")) == ((0, "running"), 440)
-
-
-def test_only_one_of_simultaneous_repetitions_may_work(client, up_to):
-    with ThreadPoolExecutor(8) as threads:
-        assert sorted(threads.map(up_to, ["req"] * 20)) == [(0, "running")] * 19 + [(60, "reserved")]
-    assert client.balance("key") == 440
-
-
-def test_id_of_another_request_raises(client, up_to):
-    client.reserve("key", 7, "open")
-    client.reserve("team", 7, "unrelated")
-    client.withdraw("key", 501, idempotency_key="refused")
-    for each in ("open", "unrelated", "refused"):
-        with pytest.raises(IdempotencyMismatchError):
-            up_to(each)
-
-
-def test_missing_account_allows_no_work(client, up_to):
-    client.delete("team")
-    assert up_to() == (0, "missing")
-
-
 # --- the tutorial's `buy` -------------------------------------------------------------------------
 
 
+class Seats:
+    """The shop's table of seats. It outlasts a killed process, and each write counts as a call."""
+
+    def __init__(self, recipes):
+        self._recipes = recipes
+
+    def setdefault(self, order_id, mark):
+        self._recipes.raw.hsetnx("seats", order_id, mark)
+        self._recipes.count_call()
+
+    def __setitem__(self, order_id, mark):
+        self._recipes.raw.hset("seats", order_id, mark)
+        self._recipes.count_call()
+
+    def valid(self):
+        marks = self._recipes.raw.hgetall("seats")
+        return [order_id.decode() for order_id, mark in marks.items() if mark == b"valid"]
+
+
 @pytest.fixture
-def interrupted_buy(recipes, client):
-    """Return `buy`. A call of it for the last ticket was killed before `confirm`, and `hold` has ended."""
-    for each in PAGES["tutorial"]:
-        if each.startswith(("tickets =", "def buy")):
-            recipes.run(each)
-    client.stock("concert").set(1)
+def shop(recipes, client):
+    """The names of the tutorial. One ticket is left, and Alice and Bob have 100 credits each."""
+    for statement in PAGES["tutorial"]:
+        if statement.startswith(("tickets", "def ")):
+            recipes.run(statement)
+    recipes.names["seats"] = Seats(recipes)
     client.init("alice", 100)
     client.init("bob", 100)
-    recipes.kill_after(1, lambda: recipes.names["buy"]("alice", "order"))
+    return SimpleNamespace(**recipes.names)
+
+
+def assert_only_buyer(client, shop, buyer):
+    """Check that this buyer has the seat, and that nobody else has paid. Orders are named after buyers."""
+    assert (shop.seats.valid(), shop.tickets.level()) == ([buyer], 0)
+    for user in ("alice", "bob"):
+        assert client.balance(user) == (60 if user == buyer else 100)
+
+
+STEPS = [1, 2, 3]  # of a purchase, and of a return
+
+
+def test_purchase_and_return_are_killed_after_each_of_their_steps(recipes, shop):
+    assert recipes.calls_of(lambda: shop.buy("alice", "alice")) == len(STEPS)
+    assert recipes.calls_of(lambda: shop.return_ticket("alice")) == len(STEPS)
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("seconds", [0, 61])
+@pytest.mark.parametrize("is_killed_again", [False, True])
+def test_seat_is_sold_once_after_a_crash_at_any_step(recipes, client, shop, step, seconds, is_killed_again):
+    recipes.kill_after(step, lambda: shop.buy("alice", "alice"))
+    if is_killed_again:
+        recipes.kill_after(1, lambda: shop.buy("alice", "alice"))
+    recipes.pass_time(seconds)
+    assert not shop.seats.valid() or client.balance("alice") == 60, "a free seat"
+    buyer = "bob" if shop.buy("bob", "bob") == "ok" else "alice"
+    for _ in range(2):
+        assert shop.buy("alice", "alice") == ("ok" if buyer == "alice" else "insufficient")
+        assert_only_buyer(client, shop, buyer)
+
+
+@pytest.mark.parametrize("purchase_step", STEPS[1:])
+@pytest.mark.parametrize("return_step", STEPS)
+def test_seat_is_sold_once_after_a_crash_of_its_return(recipes, client, shop, purchase_step, return_step):
+    recipes.kill_after(purchase_step, lambda: shop.buy("alice", "alice"))
+    recipes.kill_after(return_step, lambda: shop.return_ticket("alice"))
+    shop.buy("alice", "alice")
+    shop.buy("bob", "bob")
+    assert len(shop.seats.valid()) <= 1
+    for _ in range(2):
+        assert shop.return_ticket("alice") == "ok"
+        assert (shop.buy("alice", "alice"), shop.buy("bob", "bob")) == ("refunded", "ok")
+        assert_only_buyer(client, shop, "bob")
+
+
+def test_paused_purchase_does_not_undo_a_return(client, shop, monkeypatch):
+    def save_after_a_return(order_id, mark):
+        monkeypatch.setattr(shop.seats, "setdefault", save)
+        assert (shop.return_ticket("alice"), shop.buy("bob", "bob")) == ("ok", "ok")
+        save(order_id, mark)
+
+    save = shop.seats.setdefault
+    monkeypatch.setattr(shop.seats, "setdefault", save_after_a_return)
+    shop.buy("alice", "alice")
+    assert_only_buyer(client, shop, "bob")
+
+
+def test_return_that_cannot_be_refunded_leaves_the_seat(recipes, client, shop):
+    recipes.kill_after(1, lambda: shop.buy("alice", "alice"))
+    assert shop.return_ticket("alice") == "missing"  # not paid yet
+    shop.buy("alice", "alice")
+    recipes.pass_time(2 * DAY)
+    assert shop.return_ticket("alice") == "missing"  # forgotten
+    assert_only_buyer(client, shop, "alice")
+
+
+@pytest.fixture
+def interrupted_buy(recipes, client, shop):
+    """Return `buy`. A call of it for the last ticket was killed before `confirm`, and `hold` has ended."""
+    recipes.kill_after(1, lambda: shop.buy("alice", "order"))
     assert client.balance("alice") == 60
     recipes.pass_time(61)
-    return recipes.names["buy"]
+    return shop.buy
 
 
 def test_buyer_whose_process_died_has_both_ticket_and_charge_or_neither(interrupted_buy, client):
     assert (client.stock("concert").level(), client.balance("alice")) == (1, 100)
     assert [interrupted_buy("alice", "order") for _ in range(2)] == ["ok", "ok"]
     assert (client.stock("concert").level(), client.balance("alice")) == (0, 60)
-
-
-def test_buyer_who_returns_gets_the_whole_hold(recipes, interrupted_buy, client):
-    recipes.kill_after(1, lambda: interrupted_buy("bob", "other order"))
-    recipes.pass_time(50)
-    recipes.kill_after(2, lambda: interrupted_buy("bob", "other order"))
-    assert client.outcome("bob", "other order").expires_in > 50
-    assert [interrupted_buy("bob", "other order") for _ in range(2)] == ["ok", "ok"]
-    assert (client.stock("concert").level(), client.balance("bob")) == (0, 60)
 
 
 def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_buy, client):
@@ -204,13 +216,13 @@ def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_
     assert (tickets.level(), client.balance("alice")) == (1, 100)
 
 
-# --- credits.md: when the balance is low ------------------------------------------------------------
+# --- payments.md: when the balance is low -----------------------------------------------------------
 
 
 @pytest.fixture
 def low(recipes, client):
     """Return the names of the recipes. Ann has 600. Warnings and payments are appended to lists in Redis."""
-    for each in section("docs/how-to/credits.md", "## When the balance is low", "## Change stream"):
+    for each in section("docs/how-to/payments.md", "## When the balance is low"):
         if each.startswith(("def ", "LOW =", "TOP_UP =")):
             recipes.run(each)
     recipes.names["send_warning"] = lambda user: recipes.raw.rpush("warnings", user)
