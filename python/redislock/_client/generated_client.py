@@ -612,7 +612,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 reservation.confirm(answer.usage.total_tokens)
 
         The block runs only if this call has reserved the money, so not for a repeated id. If it ends without
-        `confirm`, the money returns.
+        `confirm`, the money returns. **Never call a bank or charge a card in the block:** an exception
+        cancels the reservation, even if only the bank's reply was lost. docs/how-to/payments.md has recipes
+        for payouts and card payments.
 
         A request can reserve in several budgets, in all or in none: ``client.reserve({"key:k1": 5_000,
         "team:ml": 5_000}, "req-81")``. A budget is an account, a stock, a quota, or a tuple of accounts and
@@ -978,14 +980,18 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         reservations can still be confirmed. After a chargeback, cancel only those for goods that were not
         delivered; otherwise running work is never charged.
 
+        To refund a part of ``move({buyer: -1000, seller: 900, fees: 100})``, pass positive amounts in which
+        the payers get what the receivers return: ``{buyer: 500, seller: 450, fees: 50}``. These accounts must
+        count the same unit. Stocks, and quotas outside tuples, do not count in the sums.
+
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
             id: the idempotency key of the charge, or the id of its reservation or order.
             amount: a number for each budget, if all have paid the same, and at most one is a stock. Or a
                 dict: budgets that it does not name get nothing, except that the amount of a stock also
                 applies to the buyer's limit.
-                If the request has added to an account: only a number, if all budgets have changed by the same
-                size. Default: all that is left.
+                If the request has added to an account, a number needs changes of the same size, and a dict
+                needs changes that sum to zero. Default: all that is left.
             idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
                 can have 100 keys, which are forgotten together with it.
             floor: lowest balance that may be left in accounts that pay back. Default: the client's `floor`.
@@ -1042,14 +1048,17 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         return found if found.replayed else None
 
     def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
-        """Return the open reservations of an account or a stock. Their `total` is not part of the balance.
+        """Return the open reservations of an account or a stock, together with its `balance`.
 
-        They are read in pages of 1,000, so the result is no snapshot. A reservation that stays open during
-        the call appears exactly once. One that begins or ends meanwhile may be missing. `expires_in` counts
-        from the first page. `timeout` is in seconds, for all pages together.
+        Their `total` is not part of the balance. With up to 999 reservations, both come from one moment, so
+        their sum is exact. `balance` is None without an account.
+
+        Reservations are read in pages of 1,000. The balance is read with the first page, and `expires_in`
+        counts from there. A reservation that stays open during the call appears exactly once. One that begins
+        or ends meanwhile may be missing. `timeout` is in seconds, for all pages together.
         """
-        found = self._run(self._accounts.reservations(user, timeout))
-        return OpenReservations(OpenReservation(*each) for each in found)
+        found, balance = self._run(self._accounts.reservations(user, timeout))
+        return OpenReservations((OpenReservation(*fields) for fields in found), balance)
 
     # ---- Stocks and quotas
 
