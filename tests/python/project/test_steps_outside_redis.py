@@ -212,6 +212,20 @@ def test_payout_is_charged_exactly_if_the_bank_pays(payouts):
     assert statuses.keys() >= {"done", "refused", "pending"}
 
 
+def test_person_can_refund_a_payout_that_the_job_has_left(payouts):
+    schedule = payouts.schedule()
+    payouts.client.init("ann", 100)
+    assert payouts.pay_out("id", "ann", PRICE) == "pending"  # the page's bank gives no answer
+    schedule.pass_time(29 * DAY)
+    assert payouts.client.refund("ann", "payout:id").balance == 100
+
+
+def test_bank_pays_nothing_for_an_unknown_account(payouts):
+    bank = Bank(payouts.schedule())
+    payouts.names["send_to_bank"] = bank.send
+    assert (payouts.pay_out("id", "nobody", PRICE), bank.paid) == ("pending", 0)
+
+
 # --- a card payment -------------------------------------------------------------------------------
 
 
@@ -354,6 +368,13 @@ def test_unknown_accounts_are_refused(shop):
     assert shop.transfer("2", "nobody", PAYEE, PRICE) == "refused"
     assert shop.order("3", "nobody", SKU, 1, PRICE) == "refused"
     assert (shop.client.balance(PAYER), shop.client.stock(SKU).level()) == (100, 1)
+
+
+@pytest.mark.ci
+def test_payee_gets_nothing_from_a_deleted_account(shop):
+    shop.save(shop.Payment("id", "pending", 0, PAYER, PRICE, payee=PAYEE))
+    shop.client.delete(PAYER)
+    assert (shop.finish("id"), shop.client.balance(PAYEE)) == ("pending", 100)
 
 
 @pytest.mark.ci
