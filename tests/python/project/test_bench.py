@@ -266,3 +266,19 @@ def test_the_table_of_growth_shows_the_saved_result(bench):
     table = growth.render("<!-- growth -->\n<!-- growth end -->", saved)
     assert "`withdraw`" in table
     assert table in growth.PAGE.read_text(encoding="utf-8")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads the CPU time of other processes")
+def test_clusters_are_measured(bench):
+    rates = bench("masters").measure((1, 2), rounds=1, seconds=0)["rates"]
+    assert [list(by_size) for by_size in rates.values()] == [["1", "2"]] * 2
+    assert all(rate > 0 for by_size in rates.values() for [rate] in by_size.values())
+
+
+def test_the_table_of_masters_shows_the_saved_result(bench):
+    masters = bench("masters")
+    saved = json.loads(masters.RESULT.read_text(encoding="utf-8"))
+    assert (saved["rounds"], saved["seconds"]) == (5, 3)
+    table = masters.render("<!-- masters -->\n<!-- masters end -->", saved)
+    assert "| masters | 1 | 2 | 4 | 8 |" in table
+    assert table in masters.PAGE.read_text(encoding="utf-8")
