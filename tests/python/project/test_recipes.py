@@ -86,6 +86,26 @@ def test_sale_needs_different_accounts(recipes, client, buyer, seller):
         recipes.names["sell"](buyer, seller, "sale")
 
 
+def test_sale_is_refunded_in_two_halves_and_no_more(recipes, client):
+    recipes.names["FEES"] = "fees"
+    for code in PAGES["payments"]:
+        if code.startswith(("def sell", "def refund_half")):
+            recipes.run(code)
+    accounts = {"ann": 1_000, "bob": 0, "fees": 0}
+    for name, balance in accounts.items():
+        client.init(name, balance)
+    assert recipes.names["sell"]("ann", "bob", "sale")
+    for return_id, status, left in (
+        ("a", "ok", 450),
+        ("a", "ok", 450),
+        ("b", "ok", 0),
+        ("c", "insufficient", 0),
+    ):
+        assert recipes.names["refund_half"]("ann", "bob", "sale", return_id).status == status
+        assert client.balance("bob") == left
+    assert {name: client.balance(name) for name in accounts} == accounts
+
+
 def test_another_time_zone_begins_a_new_allowance(client):
     zones = ("UTC", "UTC", "Asia/Tokyo")
     allowed = [client.quota("mails", 1, per="year", tz=each).acquire().allowed for each in zones]
