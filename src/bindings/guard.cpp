@@ -76,7 +76,9 @@ py::object make_guarded(const py::object& method, const py::object& undo, const 
                                   reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&call_guarded)),
                                   METH_FASTCALL, nullptr};
     const py::tuple parts = py::make_tuple(method, undo, call_type);
-    const auto function = py::reinterpret_steal<py::object>(PyCFunction_New(&definition, parts.ptr()));
+    const py::object module = method.attr("__module__");
+    const auto function =
+        py::reinterpret_steal<py::object>(PyCFunction_NewEx(&definition, parts.ptr(), module.ptr()));
     auto bindable =
         py::reinterpret_steal<py::object>(function ? PyInstanceMethod_New(function.ptr()) : nullptr);
     if (!bindable) throw py::error_already_set();

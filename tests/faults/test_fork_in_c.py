@@ -41,7 +41,9 @@ FIRST_STEP = """
     do(reservation.__aenter__ if api == "asyncio" else reservation.__enter__)
     do(held.__aenter__ if api == "asyncio" else held.__enter__)
 
-    def watched():  # on Linux, a child can remove descriptors from the epoll sets of its parent
+    def watched():  # a child can remove descriptors from the epoll sets of its parent
+        if sys.platform != "linux":
+            return set()
         files = [file for file in pathlib.Path("/proc/self/fdinfo").glob("*") if file.exists()]
         return {(file, fd) for file in files for fd in re.findall(r"tfd: *(\\d+)", file.read_text())}
 

@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Union, get_args,
 from uuid import UUID
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, MutableMapping
+    from collections.abc import Callable, Iterable
 
     from redislock._coordination.entity_base import Codec
 
@@ -306,8 +306,9 @@ def return_hint(function: Any, codec: Codec) -> Any:
     function = inspect.unwrap(getattr(function, "__func__", function))  # of a method
     if not isinstance(function, FunctionType):
         return Any
-    if function in _hints[codec]:
-        return _hints[codec][function]
+    hints = _hints[codec]
+    if (reference := weakref.ref(function, hints.pop)) in hints:
+        return hints[reference]
     try:
         hint = _evaluate_return(function)
     except _ANNOTATION_ERRORS:
@@ -321,14 +322,12 @@ def return_hint(function: Any, codec: Codec) -> Any:
             f"{function.__qualname__} returns {refused} which codec={codec!r} cannot store: return only its "
             "data, for example as a dict"
         )
-    _hints[codec][function] = hint
+    hints[reference] = hint
     return hint
 
 
-_hints: Final[dict[str, MutableMapping[FunctionType, Any]]] = {
-    "json": weakref.WeakKeyDictionary(),
-    "bytes": weakref.WeakKeyDictionary(),
-}
+# Not a `WeakKeyDictionary`, whose Python callback would ignore the exception of a signal handler.
+_hints: Final[dict[str, dict[weakref.ref[FunctionType], Any]]] = {"json": {}, "bytes": {}}
 
 
 def _evaluate_return(function: FunctionType) -> Any:

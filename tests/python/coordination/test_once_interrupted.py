@@ -1,6 +1,7 @@
 """The exception of a signal handler leaves no lock of `once`, and loses no result that it has received."""
 
 import asyncio
+import gc
 import sys
 
 import pytest
@@ -95,6 +96,7 @@ def test_result_is_stored_if_the_signal_arrives_during_the_last_operation_of_the
 @pytest.mark.parametrize(
     "place", ["with_time_limit", "run_in_own_task", "start_task", "use_in_task", "_work"]
 )
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
     def interrupt(frame, event, _):
         if event == "call" and frame.f_code.co_name == place:
@@ -111,6 +113,7 @@ def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
             assert await client.once("job", ttl=60, wait=10).run(work) == (1, True), kept
 
     asyncio.run(main())
+    gc.collect()  # of the coroutine that has not started
 
 
 @pytest.mark.parametrize("step", ["encode", "decode"])
