@@ -71,14 +71,15 @@ constexpr std::array<refusal, 12> refusals{{
      "amount; cancel always ends the whole request"},
     {"several_stocks", errc::invalid_argument,
      "this order has several stocks, so amount must be a dict, e.g. {caps: 1}; omit it to confirm or refund "
-     "everything"},
+     "everything, which is the only refund if it has added to an account and its changes do not sum to zero"},
     {"floor_for_order", errc::invalid_argument, no_floor_for_orders},
     {"different_sizes", errc::invalid_argument,
      "amount can be a number only if all budgets have changed by the same size; omit it to refund "
      "everything, or pass a dict if the changes sum to zero, e.g. {buyer: 500, seller: 450, fees: 50}"},
     {"unbalanced_request", errc::invalid_argument,
      "this request has added to an account, and its changes do not sum to zero, so amount must not be a "
-     "dict; omit it to refund everything, or pass a number if all budgets have changed by the same size"},
+     "dict; omit it to refund everything, or pass a number if all budgets have changed by the same size, and "
+     "at most one is a stock"},
     {"unbalanced_refund", errc::invalid_argument,
      "in amount, the payers must get what the receivers return, e.g. {buyer: 500, seller: 450, fees: 50}; "
      "stocks, and quotas outside tuples, do not count"},
