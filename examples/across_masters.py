@@ -4,7 +4,7 @@ No single call can change two masters. So a payment is a row in SQLite, and take
 payer pays, and then the payee gets the money, or the buyer gets the goods. Any process can finish a pending
 row, also while another one works on it. Run `finish_pending` every minute.
 
-- Create a unique id for each payment. A repeated id continues the first payment, whatever its arguments.
+- Create a unique id for each payment. A repeated id continues the first payment.
 - After an exception, the payment may still be completed. Repeat the call with the same id.
 - If the masters have replicas, add `?acks=1` to the URL. Otherwise a failover can undo one of the steps.
 - Never delete the account of a payer who has a pending row: a refund would be lost.
@@ -48,6 +48,7 @@ def transfer(payment_id: str, payer: str, payee: str, amount: int) -> str:
     """Return the status of the payment."""
     status = "pending" if exists(payer) and exists(payee) else "refused"
     save(Payment(payment_id, status, time.time(), payer, amount, payee=payee))
+    check_same(payment_id, payer=payer, amount=amount, payee=payee)
     return finish(payment_id)
 
 
@@ -58,6 +59,7 @@ def order(payment_id: str, buyer: str, sku: str, quantity: int, price: int) -> s
         is_reserved = exists(buyer) and client.reserve(client.stock(sku), quantity, f"get:{payment_id}")
         status = "pending" if is_reserved else "refused"
         save(Payment(payment_id, status, time.time(), buyer, price, sku=sku, quantity=quantity))
+    check_same(payment_id, payer=buyer, amount=price, sku=sku, quantity=quantity)
     return finish(payment_id)
 
 
@@ -122,6 +124,13 @@ def exists(account: str) -> bool:
 def save(payment: Payment) -> None:
     """Insert the row, unless its id exists: the first caller decides."""
     db.execute("INSERT INTO payments VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", payment)
+
+
+def check_same(payment_id: str, **fields: object) -> None:
+    """Refuse the id of another payment, whose status would be taken for that of this one."""
+    saved = load(payment_id)
+    if saved != saved._replace(**fields):
+        raise ValueError(f"{payment_id!r} is the id of another payment")
 
 
 def load(payment_id: str) -> Payment | None:

@@ -203,6 +203,16 @@ def run_payout(program, schedule):
     return status
 
 
+def test_id_of_another_payout_is_refused(payouts):
+    payouts.schedule()
+    payouts.names["send_to_bank"] = lambda *_: "paid"
+    payouts.client.init("ann", 100)
+    assert payouts.pay_out("id", "ann", PRICE) == "done"
+    for user, amount in (("bob", PRICE), ("ann", PRICE + 1)):
+        with pytest.raises(ValueError, match="another payout"):
+            payouts.pay_out("id", user, amount)
+
+
 @pytest.mark.ci
 def test_payout_is_charged_exactly_if_the_bank_pays(payouts):
     statuses = Counter()
@@ -360,6 +370,15 @@ def test_accounts_and_stock_are_on_different_masters(shop, own_cluster):
 @pytest.mark.ci
 def test_transfer_to_oneself_changes_nothing(shop):
     assert (shop.transfer("id", PAYER, PAYER, PRICE), shop.client.balance(PAYER)) == ("done", 100)
+
+
+@pytest.mark.ci
+def test_id_of_another_payment_is_refused(shop):
+    assert shop.order("id", PAYER, SKU, 1, PRICE) == "done"
+    with pytest.raises(ValueError, match="another payment"):
+        shop.order("id", PAYEE, SKU, 1, PRICE)
+    with pytest.raises(ValueError, match="another payment"):
+        shop.transfer("id", PAYER, PAYEE, PRICE)
 
 
 @pytest.mark.ci
