@@ -61,8 +61,8 @@ _PANELS: Final = {
 for panel, modules in _PANELS.items():
     for module in modules:
         app.add_typer(module.app)
-        for each in module.app.registered_commands:
-            each.rich_help_panel = panel
+        for command_info in module.app.registered_commands:
+            command_info.rich_help_panel = panel
 app.add_typer(stock.app, name="stock", rich_help_panel="Accounts and stock")
 app.add_typer(recovery.switch, name="recovery", rich_help_panel="Database")
 
@@ -73,12 +73,12 @@ def _read_docstrings(group: typer.Typer) -> None:
         if command.cls is TyperCommand:
             command.cls = Command
         text, _, examples = (inspect.getdoc(command.callback) or "").partition("\n\nExamples:\n")
-        command.help = "\n\n".join(" ".join(each.split()) for each in text.split("\n\n"))
+        command.help = "\n\n".join(" ".join(paragraph.split()) for paragraph in text.split("\n\n"))
         command.short_help = command.help.partition("\n\n")[0]  # otherwise, the site would cut it off
         command.epilog = "\b\nExamples:\n" + textwrap.indent(textwrap.dedent(examples), "  ")
-    for each in group.registered_groups:
-        if each.typer_instance is not None:
-            _read_docstrings(each.typer_instance)
+    for subgroup in group.registered_groups:
+        if subgroup.typer_instance is not None:
+            _read_docstrings(subgroup.typer_instance)
 
 
 _read_docstrings(app)

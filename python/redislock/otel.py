@@ -125,7 +125,7 @@ class _Recorder:
         self._durations = durations
         self._place = place
         self._names = names
-        address = [str(place[each]) for each in ("server.address", "server.port") if each in place]
+        address = [str(place[key]) for key in ("server.address", "server.port") if key in place]
         self._suffix = f" {':'.join(address)}" if address else ""
 
     @contextlib.contextmanager
@@ -187,9 +187,9 @@ class _Meters:
     def _observe(self, name: str, _options: object) -> Iterator[Observation]:
         # A proxy and its provider each have a `_Meters`, but the provider keeps only the first callback.
         totals: Counter[_Series] = Counter()
-        for each in list(_meters.values()):
-            if each.provider() is self.provider():
-                totals.update(each.figures.read())
+        for meters in list(_meters.values()):
+            if meters.provider() is self.provider():
+                totals.update(meters.figures.read())
         return (
             Observation(total, dict(place)) for (metric, place), total in totals.items() if metric == name
         )
@@ -234,7 +234,7 @@ class _Figures:
     def reset_after_fork(self) -> None:
         """Forget the deleted clients of the parent. The other clients begin at 0 by themselves."""
         self._lock = threading.Lock()
-        self._clients = {key: each for key, each in self._clients.items() if key() is not None}
+        self._clients = {key: client for key, client in self._clients.items() if key() is not None}
         self._of_deleted.clear()
 
 
@@ -247,8 +247,8 @@ _instrumented: weakref.WeakSet[Any] = weakref.WeakSet()  # the clients
 
 
 def _after_fork_in_child() -> None:
-    for each in list(_meters.values()):
-        each.figures.reset_after_fork()
+    for meters in list(_meters.values()):
+        meters.figures.reset_after_fork()
 
 
 reset_in_child(_after_fork_in_child)

@@ -79,7 +79,7 @@ class BackgroundConfirmations:
 
     def is_confirming(self, names: frozenset[Hashable]) -> bool:
         """Return whether a confirmation with one of these names is unfinished."""
-        return any(each in self._unfinished for each in names)
+        return any(name in self._unfinished for name in names)
 
     def close(self) -> None:
         """Wait for all confirmations, each within its timeout. Other greenlets continue meanwhile."""
@@ -184,13 +184,13 @@ def _at_exit() -> None:
     notice_fork()
     with state_lock:
         _is_exiting, unfinished = True, list(_in_use)
-    for each in unfinished:
-        each.close()
+    for confirmations in unfinished:
+        confirmations.close()
 
 
 def _after_fork_in_child() -> None:
-    for each in list(_in_use):
-        each.abandon_after_fork()
+    for confirmations in list(_in_use):
+        confirmations.abandon_after_fork()
 
 
 atexit.register(_at_exit)

@@ -231,8 +231,8 @@ class _Done:
 def _after_fork_in_child() -> None:
     global _lock  # noqa: PLW0603  # another thread of the parent may have held it
     _lock = find_unpatched("allocate_lock")()
-    for each in list(_threads.values()):
-        each.abandon_after_fork()
+    for thread in list(_threads.values()):
+        thread.abandon_after_fork()
 
 
 reset_in_child(_after_fork_in_child)

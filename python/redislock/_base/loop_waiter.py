@@ -107,7 +107,9 @@ class AsyncWaiter:
             has_ended = other is None or other.is_closed()
             if has_ended and (unused := self._loops.pop(reference, None)) is not None:
                 unused.close()
-                for task in [each for each in list(self._tasks) if each.get_loop() is other]:
+                for task in [
+                    known_task for known_task in list(self._tasks) if known_task.get_loop() is other
+                ]:
                     self._tasks.pop(task, None)
         waiter = self._loops.get(weakref.ref(loop))
         if waiter is None:
@@ -184,7 +186,7 @@ def _end_if_closed(
     loop, waiter = loop_reference(), waiter_reference()
     if loop is None or loop.is_closed():  # otherwise only the client was closed
         lifetime.end()
-        _tasks.difference_update([each for each in list(_tasks) if each.get_loop().is_closed()])
+        _tasks.difference_update([task for task in list(_tasks) if task.get_loop().is_closed()])
         if waiter is not None:  # calls that still wait refer to the client, and would keep it open
             waiter.close()
 

@@ -152,10 +152,14 @@ F = TypeVar("F", bound="Callable[..., None]")
 def list_options(constructor: F) -> F:
     """Decorate a constructor so that `help()` and interactive completion list all `ClientOptions`."""
     signature = inspect.signature(constructor)
-    own = [each for each in signature.parameters.values() if each.kind is not each.VAR_KEYWORD]
+    own = [
+        parameter
+        for parameter in signature.parameters.values()
+        if parameter.kind is not parameter.VAR_KEYWORD
+    ]
     options = [
-        inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=each.__forward_arg__)
-        for name, each in ClientOptions.__annotations__.items()
+        inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=hint.__forward_arg__)
+        for name, hint in ClientOptions.__annotations__.items()
     ]
     constructor.__signature__ = signature.replace(parameters=[*own, *options])  # type: ignore[attr-defined]
     return constructor
@@ -239,7 +243,7 @@ def _to_text(name: str, value: object) -> str:
         known = "known are " + ", ".join((*_ACCOUNT_OPTIONS, *CONNECTION_OPTIONS))
         raise TypeError(f"unknown option {name!r}; {_HINTS.get(name, known)}")
     if not isinstance(value, allowed) or (isinstance(value, bool) and bool not in allowed):
-        names = " or ".join(each.__name__ for each in allowed)
+        names = " or ".join(kind.__name__ for kind in allowed)
         raise TypeError(f"{name} must be {names}, not {type(value).__name__}")
     if isinstance(value, (float, timedelta)):
         return repr(to_seconds(name, value))
@@ -254,7 +258,7 @@ def _check_encoding(name: str, text: str) -> str:
 
     Otherwise pybind11 would raise an error that repeats all arguments, and with them the password.
     """
-    if not text.isascii() and any("\ud800" <= each <= "\udfff" for each in text):
+    if not text.isascii() and any("\ud800" <= character <= "\udfff" for character in text):
         raise ConfigurationError(f"{name} contains characters that cannot be encoded in UTF-8")
     return text
 
@@ -270,7 +274,7 @@ def make_options(
         credentials: replaces the user name and the password.
     """
     overrides = [(name, _to_text(name, value)) for name, value in given.items() if value is not None]
-    overrides.sort(key=lambda each: each[0] != "sentinel_ssl")  # the core rejects sentinel_ssl_... without it
+    overrides.sort(key=lambda pair: pair[0] != "sentinel_ssl")  # the core rejects sentinel_ssl_... without it
     if url is not None:
         if not isinstance(url, str):
             raise TypeError(f"url must be a str, not {type(url).__name__}")
@@ -292,7 +296,7 @@ def read_default(option: str) -> tuple[str | None, str]:
     The first variable in `VARIABLES` that is set and not empty counts.
     """
     variables, default = VARIABLES[option]
-    variable = next((each for each in variables if os.environ.get(each)), None)
+    variable = next((name for name in variables if os.environ.get(name)), None)
     return variable, default if variable is None else os.environ[variable]
 
 

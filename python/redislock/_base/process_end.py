@@ -36,7 +36,7 @@ def _finalize() -> None:
         return
     _finalized_process = os.getpid()
     ending = threading.current_thread(), threading.main_thread()
-    if all(each.daemon or each in ending for each in threading.enumerate()):
+    if all(thread.daemon or thread in ending for thread in threading.enumerate()):
         _run_functions()
         return
     # Older versions of Python run finalizers first, and then wait for the threads, which may still use locks.

@@ -61,7 +61,7 @@ def url_from_redis(client: Any, *, remap: bool, authenticate: bool) -> tuple[str
         "credentials": provider and ProviderOfRedisPy(provider, _encoding_of(connection_class, settings)),
     }
     if (nodes := getattr(client, "nodes_manager", None)) is not None:
-        addresses = ((each.host, each.port) for each in nodes.startup_nodes.values())
+        addresses = ((node.host, node.port) for node in nodes.startup_nodes.values())
         url = f"{scheme}+cluster://{userinfo}{_join(addresses)}"
         if remap and nodes.address_remap is not None:
             options["address_map"] = _address_map(client, nodes.address_remap)
@@ -139,7 +139,7 @@ def _check_connection(connection_class: type[Any], settings: Mapping[str, Any]) 
                 f"from_redis does not support {name}, which the redis-py client sets; "
                 "create a client from a URL and the ssl_* options"
             )
-    return any("SSL" in each.__name__ for each in connection_class.__mro__)
+    return any("SSL" in base.__name__ for base in connection_class.__mro__)
 
 
 def _check_own_methods(definition: Any, names: tuple[str, ...]) -> None:
@@ -148,8 +148,8 @@ def _check_own_methods(definition: Any, names: tuple[str, ...]) -> None:
     Commands may then reach another server or other keys than the settings say, as in fakeredis.
     """
     classes = getattr(definition, "__mro__", ())  # a function has none
-    owners = [next((each for each in classes if name in vars(each)), None) for name in names]
-    if not classes or not all(each is None or _is_of_redis_py(each) for each in owners):
+    owners = [next((base for base in classes if name in vars(base)), None) for name in names]
+    if not classes or not all(owner is None or _is_of_redis_py(owner) for owner in owners):
         name = getattr(definition, "__qualname__", type(definition).__qualname__)
         raise ConfigurationError(
             f"from_redis does not support {name}, which reaches the server in its own way; use a URL "
@@ -174,10 +174,10 @@ def _address_map(client: Any, remap: Any) -> dict[str, str]:
         )
     named = {
         tuple(node)
-        for each in client.cluster_slots().values()
-        for node in (each["primary"], *each["replicas"])
+        for slot_range in client.cluster_slots().values()
+        for node in (slot_range["primary"], *slot_range["replicas"])
     }
-    return {_join([each]): _join([remap(each)]) for each in named}
+    return {_join([node_address]): _join([remap(node_address)]) for node_address in named}
 
 
 def _sentinels(pool: Any, *, secure: bool) -> tuple[str, dict[str, object]]:
@@ -194,7 +194,7 @@ def _sentinels(pool: Any, *, secure: bool) -> tuple[str, dict[str, object]]:
                 f"from_redis does not support {name}; create a client with a URL like "
                 "redis+sentinel://host:26379/service, and address_map= to replace addresses"
             )
-    pools = [each.connection_pool for each in manager.sentinels]
+    pools = [sentinel.connection_pool for sentinel in manager.sentinels]
     settings = pools[0].connection_kwargs
     if _check_connection(pools[0].connection_class, settings) != secure:
         raise ConfigurationError(
@@ -206,7 +206,10 @@ def _sentinels(pool: Any, *, secure: bool) -> tuple[str, dict[str, object]]:
             "create a client from a URL, with sentinel_username= and sentinel_password="
         )
     username, password = _credentials(pools[0].connection_class, settings)
-    addresses = _join((each.connection_kwargs["host"], each.connection_kwargs["port"]) for each in pools)
+    addresses = _join(
+        (sentinel_pool.connection_kwargs["host"], sentinel_pool.connection_kwargs["port"])
+        for sentinel_pool in pools
+    )
     location = (
         f"{addresses}/{_quote(pool.service_name)}?sentinel_username={username}&sentinel_password={password}"
     )
@@ -242,7 +245,8 @@ def _credentials(connection_class: type[Any], settings: Mapping[str, Any]) -> tu
     encoding = _encoding_of(connection_class, settings)
     try:
         username, password = (
-            _quote(each if isinstance(each, bytes) else str(each or "").encode(*encoding)) for each in given
+            _quote(credential if isinstance(credential, bytes) else str(credential or "").encode(*encoding))
+            for credential in given
         )
     except UnicodeEncodeError:
         raise ConfigurationError(f"user name or password cannot be encoded in {encoding[0]}") from None

@@ -49,19 +49,23 @@ _ALL: Final = (
     ),
 )
 
-STRATEGIES: Final = {each.name: each for each in _ALL}
+STRATEGIES: Final = {strategy.name: strategy for strategy in _ALL}
 """All strategies by name."""
 
 
 def names_on(*backends: Backend) -> tuple[str, ...]:
     """Return the strategies for all changes on any of these backends; those that can lose money come last."""
-    return tuple(each.name for each in _ALL if each.writes_history and set(backends) & set(each.backends))
+    return tuple(
+        strategy.name
+        for strategy in _ALL
+        if strategy.writes_history and set(backends) & set(strategy.backends)
+    )
 
 
 FOR_ALL_CHANGES: Final = names_on(*_REDIS, *_SQL)
 ON_REDIS: Final = names_on("redis")
 ON_SQL_ONLY: Final = tuple(name for name in names_on(*_SQL) if name not in ON_REDIS)
-UNSAFE: Final = frozenset(each.name for each in _ALL if each.can_lose)
+UNSAFE: Final = frozenset(strategy.name for strategy in _ALL if strategy.can_lose)
 """The strategies that are expected to lose money under contention."""
 
 
@@ -100,7 +104,7 @@ def backend_of(url: str) -> Backend | None:
 
 def runs_on_sqlite(names: Iterable[str]) -> bool:
     """Return whether all these strategies run on SQLite."""
-    return all("sqlite" in STRATEGIES[each].backends for each in names)
+    return all("sqlite" in STRATEGIES[name].backends for name in names)
 
 
 def is_sql_url(url: str | None) -> bool:

@@ -295,7 +295,7 @@ class BlockingWaiter:
         with self._lock:
             if self._closed:
                 raise closed_error()
-            for key in [key for key, each in self._hubs.items() if each.hub.loop is None or each.hub.dead]:
+            for key in [key for key, other in self._hubs.items() if other.hub.loop is None or other.hub.dead]:
                 self._hubs.pop(key).close()  # the thread of this hub has ended
             if self.credentials is not None:
                 self.credentials.start()

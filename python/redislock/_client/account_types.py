@@ -39,7 +39,7 @@ class OpenReservations(tuple[OpenReservation, ...]):  # noqa: SLOT001 - a tuple 
     @property
     def total(self) -> int:
         """The sum of their amounts."""
-        return sum(each.amount for each in self)
+        return sum(reservation.amount for reservation in self)
 
 
 def check_rule(rule: Any, strategy: str, *, awaits: bool) -> None:

@@ -889,7 +889,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             return
         budget, reservation_id, amount, overrides, acks, timeout = call
         # The caller may change its dicts.
-        budget, amount = (dict(each) if isinstance(each, Mapping) else each for each in (budget, amount))
+        budget, amount = (
+            dict(argument) if isinstance(argument, Mapping) else argument for argument in (budget, amount)
+        )
 
         def make_operation(time_left: float) -> _core.Operation:
             operation, _ = self._accounts.confirm(budget, reservation_id, amount, time_left, overrides)
@@ -1119,7 +1121,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         """
         try:
             factories = {self._locks, self._locks_without_prefix}
-            for release in [each.close(_CLOSE_TIMEOUT / len(factories)) for each in factories]:
+            for release in [factory.close(_CLOSE_TIMEOUT / len(factories)) for factory in factories]:
                 if release is not None:
                     with contextlib.suppress(Error):
                         await self._run(release)  # asyncio only

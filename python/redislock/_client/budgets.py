@@ -21,21 +21,21 @@ Budget: TypeAlias = str | int | BudgetName | tuple[str | int | BaseQuota, ...]
 
 def sources_of(budgets: Sequence[Any]) -> list[Any]:
     """Return the accounts, stocks and quotas in budgets."""
-    return [source for each in budgets for source in (each if isinstance(each, tuple) else (each,))]
+    return [source for budget in budgets for source in (budget if isinstance(budget, tuple) else (budget,))]
 
 
 def check_payers(budgets: Sequence[Any]) -> None:
     """Raise TypeError for the mere name of a quota, because it has neither a limit nor a period."""
-    for each in sources_of(budgets):
-        if type(each) is BudgetName and each.kind != "stock":
-            raise TypeError(f"{each!r} cannot pay; pass the quota from client.quota() or stock.limit()")
+    for source in sources_of(budgets):
+        if type(source) is BudgetName and source.kind != "stock":
+            raise TypeError(f"{source!r} cannot pay; pass the quota from client.quota() or stock.limit()")
 
 
 def update_quotas(budgets: Sequence[Any], server_ms: int) -> None:
     """Find the period of each quota at the server's time."""
-    for each in sources_of(budgets):
-        if isinstance(each, BaseQuota):
-            each._set_time(server_ms // 1000)
+    for source in sources_of(budgets):
+        if isinstance(source, BaseQuota):
+            source._set_time(server_ms // 1000)
 
 
 def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
@@ -43,7 +43,7 @@ def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
     budgets, sources, stored = passed, sources_of(passed), reply.stored_budgets
     if stored is not None:  # the caller did not name all budgets, or named other accounts in a tuple
         budgets, sources = _find_stored(stored, passed)
-    own = passed if len(passed) == 1 else [each for each in passed if not _is_limit(each)]
+    own = passed if len(passed) == 1 else [budget for budget in passed if not _is_limit(budget)]
     result: Result = reply.to_result(budgets, sources, own[0] if len(own) == 1 else None)
     return result
 
@@ -51,7 +51,7 @@ def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
 def names_of_request(budget: Any, request_id: str | int) -> frozenset[Hashable]:
     """Return the id with each account, stock and quota, because other budgets can use the same id."""
     sources = sources_of(list(budget) if isinstance(budget, dict) else [budget])
-    return frozenset((_name_of(each), _name_of(request_id)) for each in sources)
+    return frozenset((_name_of(source), _name_of(request_id)) for source in sources)
 
 
 def _name_of(source: Any) -> Any:
@@ -65,9 +65,9 @@ def _is_limit(budget: Any) -> bool:
 def _find_stored(stored: list[list[tuple[str, str]]], passed: Sequence[Any]) -> tuple[list[Any], list[Any]]:
     """Return budgets and sources of a stored request, as the caller has named them if possible."""
     names = [[BudgetName(name, kind) if kind else name for name, kind in budget] for budget in stored]
-    sources = {_name_of(each): each for each in sources_of(passed)}
-    budgets = {_name_of(sources_of([each])[-1]): each for each in passed}
+    sources = {_name_of(source): source for source in sources_of(passed)}
+    budgets = {_name_of(sources_of([budget])[-1]): budget for budget in passed}
     return (
-        [budgets.get(each[-1], each[-1]) for each in names],
-        [sources.get(each, each) for budget in names for each in budget],
+        [budgets.get(budget[-1], budget[-1]) for budget in names],
+        [sources.get(name, name) for budget in names for name in budget],
     )

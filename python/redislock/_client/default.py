@@ -77,7 +77,7 @@ def _on_default(method: Callable[Concatenate[Client, P], R]) -> Callable[P, R]:
         return method(default_client(), *args, **kwargs)
 
     signature = inspect.signature(method)
-    parameters = [each for each in signature.parameters.values() if each.name != "self"]
+    parameters = [parameter for parameter in signature.parameters.values() if parameter.name != "self"]
     call.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]  # for help()
     call.__module__, call.__qualname__ = "redislock", method.__name__
     return call

@@ -227,10 +227,10 @@ class Once(BaseOnce[T]):
 
     async def _is_held_by(self, locks: list[_core.HeldLock], *, has_sent: bool) -> bool:
         """Return whether this server stores one of these locks."""
-        tokens = {each.token for each in locks}
+        tokens = {lock.token for lock in locks}
         operation = self._locks.list([self._lock_key], first=0, tokens=tokens)
         [listed] = await self._run(operation.continuing(has_sent))
-        return not tokens.isdisjoint(each["token"] for each in listed["holders"])
+        return not tokens.isdisjoint(holder["token"] for holder in listed["holders"])
 
     async def _start_turn(self, turn: OnceTurn[T]) -> None:
         """Give the turn the stored result, or the lock. After an exception, call `_abandon`."""

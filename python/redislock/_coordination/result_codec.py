@@ -61,7 +61,7 @@ _RESTORE: Final = {
     **{marker: restore for marker, (_, _, restore) in _MARKED.items()},
 }
 _JSON: Final = (NoneType, str, int, float, list, dict)
-_STORABLE: Final = (*_JSON, *(each[0] for each in _MARKED.values()))
+_STORABLE: Final = (*_JSON, *(conversion[0] for conversion in _MARKED.values()))
 _BYTES: Final = (bytes, bytearray, memoryview)
 
 
@@ -80,7 +80,7 @@ def encode(value: Any, hint: Any) -> bytes:
     if not classes:
         return text
     restored = decode(text, hint)
-    names = ", ".join(sorted({each.__qualname__ for each in classes}))
+    names = ", ".join(sorted({kind.__qualname__ for kind in classes}))
     if Counter(_dump(restored)[1]) != Counter(classes):
         raise TypeError(f"no return annotation tells how to restore {names}")
     if any(map(_is_model, classes)) and not _is_same(value, restored):
@@ -113,7 +113,7 @@ def _to_json(value: Any, classes: list[type], other: Callable[[Any], Any]) -> An
         return value
     convert = functools.partial(_to_json, classes=classes, other=other)
     if isinstance(value, list):
-        return [convert(each) for each in value]
+        return [convert(element) for element in value]
     if isinstance(value, dict):
         return _dict_to_json(value, convert)
     if _is_restored_by_hint(kind):
@@ -133,8 +133,8 @@ def _to_json(value: Any, classes: list[type], other: Callable[[Any], Any]) -> An
 def _dict_to_json(value: dict[Any, Any], convert: Callable[[Any], Any]) -> dict[str, Any]:
     looks_marked = len(value) == 1 and str(next(iter(value))).startswith("$")
     if looks_marked or any(type(key) is not str for key in value):
-        return {"$dict": [[convert(key), convert(each)] for key, each in value.items()]}
-    return {key: convert(each) for key, each in value.items()}
+        return {"$dict": [[convert(key), convert(member)] for key, member in value.items()]}
+    return {key: convert(member) for key, member in value.items()}
 
 
 def _object_to_json(value: Any, kind: Any, convert: Callable[[Any], Any]) -> Any:
@@ -143,7 +143,7 @@ def _object_to_json(value: Any, kind: Any, convert: Callable[[Any], Any]) -> Any
     if issubclass(kind, tuple):
         return {"$tuple": convert(list(value))}
     if dataclasses.is_dataclass(kind):
-        names = [each.name for each in dataclasses.fields(kind)]
+        names = [field.name for field in dataclasses.fields(kind)]
         return {"$object": convert({name: getattr(value, name) for name in names})}
     content = value.model_dump(round_trip=True)
     return {"$object": convert({"root": content} if kind.__pydantic_root_model__ else content)}
@@ -185,8 +185,8 @@ def _find_classes(value: Any) -> list[type]:
     if isinstance(value, dict):
         value = [*value, *value.values()]
     if isinstance(value, (list, tuple, set, frozenset)):
-        for each in value:
-            found += _find_classes(each)
+        for element in value:
+            found += _find_classes(element)
     return found
 
 
@@ -213,7 +213,7 @@ def _content_of(value: Any) -> Any:
         fields = {name: vars(value).get(name) for name in kind.model_fields}
         return fields | (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
     if dataclasses.is_dataclass(kind):
-        return {each.name: getattr(value, each.name) for each in dataclasses.fields(kind)}
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind)}
     return value
 
 
@@ -250,22 +250,23 @@ def _restore_items(value: Any, kind: Any, arguments: tuple[Any, ...], fields: di
         return tuple(map(_restore, value, arguments))
     if isinstance(value, (list, set, frozenset)):
         item = arguments[0] if arguments else Any
-        return type(value)(_restore(each, item) for each in value)
+        return type(value)(_restore(element, item) for element in value)
     if isinstance(value, dict):
         of_key, of_value = arguments if len(arguments) == 2 else (Any, Any)  # noqa: PLR2004
         return {
-            _restore(key, of_key): _restore(each, fields.get(key, of_value)) for key, each in value.items()
+            _restore(key, of_key): _restore(member, fields.get(key, of_value))
+            for key, member in value.items()
         }
     return value
 
 
 def _restore_one_of(value: Any, hints: tuple[Any, ...]) -> Any:
     if isinstance(value, Fields):  # a class with exactly these fields comes first
-        hints = tuple(sorted(hints, key=lambda each: _fields_of(each).keys() != value.keys()))
-    for each in hints:
-        kind = get_origin(_without_alias(each)) or _without_alias(each)
+        hints = tuple(sorted(hints, key=lambda hint: _fields_of(hint).keys() != value.keys()))
+    for hint in hints:
+        kind = get_origin(_without_alias(hint)) or _without_alias(hint)
         try:
-            restored = _restore(value, each)
+            restored = _restore(value, hint)
             if isinstance(restored, kind):
                 return restored
         except CONVERSION_ERRORS:  # this class does not accept the fields of another one
@@ -283,14 +284,14 @@ def _restore_object(fields: Fields, kind: Any, hint: Any) -> Any:
     if not hasattr(kind, "__dataclass_fields__"):
         return fields
     hints = _fields_of(hint)
-    for name, each in hints.items():
-        if get_origin(each) is Literal and fields.get(name) not in get_args(each):
-            raise ValueError(f"{name} is none of {get_args(each)}")  # another class of a union fits
-    values = {name: _restore(each, hints[name]) for name, each in fields.items() if name in hints}
-    arguments = {each.name for each in dataclasses.fields(kind) if each.init} & values.keys()
+    for name, field_hint in hints.items():
+        if get_origin(field_hint) is Literal and fields.get(name) not in get_args(field_hint):
+            raise ValueError(f"{name} is none of {get_args(field_hint)}")  # another class of a union fits
+    values = {name: _restore(value, hints[name]) for name, value in fields.items() if name in hints}
+    arguments = {field.name for field in dataclasses.fields(kind) if field.init} & values.keys()
     made = kind(**{name: values[name] for name in arguments})
-    for name, each in values.items():  # also what __init__ or __post_init__ has changed
-        object.__setattr__(made, name, each)
+    for name, value in values.items():  # also what __init__ or __post_init__ has changed
+        object.__setattr__(made, name, value)
     return made
 
 
@@ -360,12 +361,12 @@ def _fields_of(hint: Any) -> dict[str, Any]:
     """Return the annotations of the fields of a class by name; empty if it has no fields."""
     kind = get_origin(hint) or hint
     if _is_model(kind):
-        return {name: each.annotation for name, each in kind.model_fields.items()}
+        return {name: field.annotation for name, field in kind.model_fields.items()}
     names: Iterable[str] = getattr(kind, "_fields", ())
     if typing.is_typeddict(kind):
         names = [*kind.__required_keys__, *kind.__optional_keys__]
     elif dataclasses.is_dataclass(kind):
-        names = [each.name for each in dataclasses.fields(kind)]
+        names = [field.name for field in dataclasses.fields(kind)]
     try:
         hints = typing.get_type_hints(kind) if names else {}
     except _ANNOTATION_ERRORS:
@@ -379,7 +380,7 @@ def _with_arguments(hint: Any, given: dict[Any, Any]) -> Any:
     if isinstance(hint, TypeVar):
         return given.get(hint, Any)
     parameters = () if isinstance(hint, type) else getattr(hint, "__parameters__", ())
-    return hint[tuple(given.get(each, Any) for each in parameters)] if parameters else hint
+    return hint[tuple(given.get(parameter, Any) for parameter in parameters)] if parameters else hint
 
 
 def _find_unstorable(hint: Any, storable: tuple[type, ...], seen: set[Any]) -> str | None:
@@ -394,25 +395,25 @@ def _find_unstorable(hint: Any, storable: tuple[type, ...], seen: set[Any]) -> s
     elif not (
         (storable is _STORABLE and _is_restored_by_hint(kind))
         or issubclass(kind, storable)
-        or any(issubclass(each, kind) for each in storable)
+        or any(issubclass(storable_type, kind) for storable_type in storable)
     ):
         return f"{kind.__qualname__},"
     fields = {} if _is_model(kind) else _fields_of(hint)
     if fields:
         seen.add(kind)
-    found = (_find_unstorable(each, storable, seen) for each in (*get_args(hint), *fields.values()))
+    found = (_find_unstorable(part, storable, seen) for part in (*get_args(hint), *fields.values()))
     return next(filter(None, found), None)
 
 
 def _find_alike(hints: tuple[Any, ...]) -> str | None:
     """Return two classes that cannot be distinguished, because they have the same fields."""
     known: dict[frozenset[tuple[str, Any]], str] = {}
-    for each in hints:
-        if not (_is_model(each) or dataclasses.is_dataclass(each)):
+    for alternative in hints:
+        if not (_is_model(alternative) or dataclasses.is_dataclass(alternative)):
             continue
-        fields = _fields_of(each).items()
+        fields = _fields_of(alternative).items()
         key = frozenset((name, hint if get_origin(hint) is Literal else None) for name, hint in fields)
-        named = each.__qualname__
+        named = alternative.__qualname__
         if key in known:
             return f"{known[key]} or {named}, with the same fields and no different Literal,"
         known[key] = named

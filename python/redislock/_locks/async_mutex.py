@@ -168,9 +168,9 @@ class BaseLock(NotPicklable):
         target = self._target
         holders = await self._held_tokens({lock.token for lock in own + stopped})
         for name, tokens in zip(target.names, holders, strict=False):
-            if len(tokens.intersection(each.token for each in own)) >= target.limit:
+            if len(tokens.intersection(lock.token for lock in own)) >= target.limit:
                 raise target.own_lock_error(name, own[0], party.id)
-            if len(tokens.intersection(each.token for each in own + stopped)) >= target.limit:
+            if len(tokens.intersection(lock.token for lock in own + stopped)) >= target.limit:
                 held = f"permits of {name!r}" if target.kind == "p" else f"lock {name!r}"
                 raise stopped_loop_error(f"holds {held}", target.make_token(party.id), target.label)
 
@@ -257,7 +257,7 @@ class BaseLock(NotPicklable):
         """Return whether any caller holds the lock; for a semaphore, whether all permits are taken."""
         target = self._target
         listing = await target.run(target.locks.list(target.keys, first=0))
-        return any(each["holding"] >= target.limit for each in listing)
+        return any(lock["holding"] >= target.limit for lock in listing)
 
     @for_caller
     async def owned(self) -> bool:
@@ -269,7 +269,7 @@ class BaseLock(NotPicklable):
         """Return for each name which of these tokens hold it."""
         target = self._target
         listing = await target.run(target.locks.list(target.keys, first=0, tokens=tokens))
-        return [tokens & {each["token"] for each in lock["holders"]} for lock in listing]
+        return [tokens & {holder["token"] for holder in lock["holders"]} for lock in listing]
 
     async def __aenter__(self) -> HeldLock:
         block = Block(sys._getframe().f_back)

@@ -57,7 +57,7 @@ def client_for(api: str, given: Any) -> ClientParts:
         )
     clients = _by_pool.setdefault(pool, {})
     settings = getattr(pool, "connection_kwargs", {})  # programs change them, for example the password
-    server = [settings.get(each) for each in ("host", "port", "path", "db", "username", "password")]
+    server = [settings.get(name) for name in ("host", "port", "path", "db", "username", "password")]
     known = clients.get(api)
     if known is None or known[0] != server:
         client = client_class.from_redis(given)  # may wait for a cluster

@@ -237,9 +237,9 @@ class LockFactory(ClientParts):
         Without names, return all locks with the client's `prefix` that are held or waited for. This reads the
         names of all keys on the server, in small steps.
         """
-        keys = [to_key(each, self._encoding) for each in names] or None
+        keys = [to_key(name, self._encoding) for name in names] or None
         listing = self._run(self._locks.list(keys))
-        return [read_lock(each) for each in listing]
+        return [read_lock(listed) for listed in listing]
 
     def unlock(self, name: Name, holder: LockHolder | None = None) -> list[LockHolder]:
         """Release a lock on behalf of its holder. The next waiter gets it.
@@ -261,12 +261,12 @@ class LockFactory(ClientParts):
             holders = [holder]
         else:
             lock = choose_held(*self.locks(key, _core.Coordination.once_lock_name(key)))
-            key, holders = lock.key, [each for each in lock.holders if each.looks_like_a_lock]
+            key, holders = lock.key, [candidate for candidate in lock.holders if candidate.looks_like_a_lock]
         released = []
-        for each in holders:
-            operation = self._locks.release_token([key], each.kind[0], each.owner.token)
+        for chosen in holders:
+            operation = self._locks.release_token([key], chosen.kind[0], chosen.owner.token)
             if self._run(operation):
-                released.append(each)
+                released.append(chosen)
         return released
 
 

@@ -86,7 +86,7 @@ def _describe_lock(lock: Mapping[str, Any]) -> str:
     name, holders = f"'{readable(lock['name'])}'", lock["holders"]
     if not holders:
         return f"{name} is free now"
-    named = [_describe_holder(each, lock["now"]) for each in holders]
+    named = [_describe_holder(holder, lock["now"]) for holder in holders]
     if (others := lock["holding"] - len(holders)) > 0:
         named.append(f"{others:,} more")
     return f"{name} is held by {' and '.join(named)}"

@@ -83,9 +83,9 @@ class ListedLock(NamedTuple):
         return {
             "name": self.name,
             **exact,
-            "holders": [each.as_dict() for each in self.holders],
+            "holders": [holder.as_dict() for holder in self.holders],
             "waiting": self.waiting,
-            "waiters": [each.as_dict() for each in self.waiters],
+            "waiters": [waiter.as_dict() for waiter in self.waiters],
         }
 
 
@@ -101,10 +101,10 @@ def _as_dict(caller: LockHolder | LockWaiter) -> dict[str, Any]:
 def read_lock(listed: Mapping[str, Any]) -> ListedLock:
     """Convert one lock from the reply of the core."""
     now = listed["now"]
-    holders = tuple(_read_holder(each, now) for each in listed["holders"])
+    holders = tuple(_read_holder(holder, now) for holder in listed["holders"])
     waiters = tuple(
-        LockWaiter(parse_owner(each["token"]), _KINDS[each["kind"]], max(now - each["since"], 0.0))
-        for each in listed["waiters"]
+        LockWaiter(parse_owner(waiter["token"]), _KINDS[waiter["kind"]], max(now - waiter["since"], 0.0))
+        for waiter in listed["waiters"]
     )
     return ListedLock(listed["name"], now, holders, waiters, listed["waiting"])
 
@@ -127,5 +127,5 @@ def rounded(seconds: float | None) -> float | None:
 
 def choose_held(lock: ListedLock, work: ListedLock) -> ListedLock:
     """Return `lock` if it is held, else the lock of the running `once` with the same key."""
-    runs = any(each.kind == "writer" for each in work.holders)
-    return work if runs and not any(each.looks_like_a_lock for each in lock.holders) else lock
+    runs = any(holder.kind == "writer" for holder in work.holders)
+    return work if runs and not any(holder.looks_like_a_lock for holder in lock.holders) else lock

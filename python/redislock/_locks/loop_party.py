@@ -61,7 +61,7 @@ class TaskParty(Party):
         return self._task is not None and is_cell(self._task)
 
     def acquired(self, key: bytes) -> list[Acquisition]:
-        return [each for each in self._context.acquired(key) if self._is_own(each)]
+        return [acquisition for acquisition in self._context.acquired(key) if self._is_own(acquisition)]
 
     def remember(self, acquisition: Acquisition, keys: Iterable[bytes]) -> None:
         self._context.remember(acquisition, keys)
@@ -71,19 +71,19 @@ class TaskParty(Party):
             tasks[weakref.ref(acquisition, tasks.pop)] = weakref.ref(self._task)
 
     def blocking_locks(self, keys: Iterable[bytes], kind: str) -> list[_core.HeldLock]:
-        in_context = [each for key in keys for each in self._context.acquired(key)]
-        of_others = [each._endless() for each in in_context if not self._is_own(each)]
-        return [each for each in self._context.blocking_locks(keys, kind) if each not in of_others]
+        in_context = [acquisition for key in keys for acquisition in self._context.acquired(key)]
+        of_others = [acquisition._endless() for acquisition in in_context if not self._is_own(acquisition)]
+        return [lock for lock in self._context.blocking_locks(keys, kind) if lock not in of_others]
 
     def locks_of_other_tasks(self, keys: Iterable[bytes], kind: str) -> list[_core.HeldLock]:
         # While a greenlet waits, the loop may continue in another one.
         with_asyncio_client = parties_of_tasks(self._loop.loop()) if self._is_thread else []
         own = self.blocking_locks(keys, kind)
         return [
-            each
+            lock
             for party in (self._loop, *with_asyncio_client)
-            for each in party.blocking_locks(keys, kind)
-            if each not in own
+            for lock in party.blocking_locks(keys, kind)
+            if lock not in own
         ]
 
 

@@ -47,10 +47,10 @@ def explain_timeout(method: F) -> F:
         try:
             return method(*args, **kwargs)
         except TypeError:
-            for each in ("timeout", "blocking_timeout", "blocking"):
-                if each in kwargs:
+            for name in ("timeout", "blocking_timeout", "blocking"):
+                if name in kwargs:
                     raise TypeError(
-                        f"{method.__name__}() has no argument {each!r}: lease= is how long the lock lives "
+                        f"{method.__name__}() has no argument {name!r}: lease= is how long the lock lives "
                         "without renewal, wait= how long to wait for it (0: do not wait)"
                     ) from None
             raise
@@ -66,15 +66,19 @@ def with_options_of(
     It then refuses other names, and `help()` shows each option.
     """
     options = {
-        name: each.replace(default=defaults.get(name, each.default))
-        for name, each in inspect.signature(lock).parameters.items()
-        if each.kind is each.KEYWORD_ONLY and name not in without
+        name: parameter.replace(default=defaults.get(name, parameter.default))
+        for name, parameter in inspect.signature(lock).parameters.items()
+        if parameter.kind is parameter.KEYWORD_ONLY and name not in without
     }
 
     def decorate(method: F) -> F:
         signature = inspect.signature(method)
-        parameters = [each for each in signature.parameters.values() if each.kind is not each.VAR_KEYWORD]
-        known = {each.name for each in parameters} | options.keys()
+        parameters = [
+            parameter
+            for parameter in signature.parameters.values()
+            if parameter.kind is not parameter.VAR_KEYWORD
+        ]
+        known = {parameter.name for parameter in parameters} | options.keys()
 
         @functools.wraps(method)
         def call(*args: Any, **kwargs: Any) -> Any:
@@ -142,7 +146,9 @@ def _format_placeholder(field: str, spec: str, conversion: str | None, arguments
 def _is_unordered(value: object, outer: tuple[int, ...] = ()) -> bool:
     """Return whether a value is or contains a dict or set. `outer` has the ids of the lists around it."""
     if isinstance(value, (list, tuple)):
-        return id(value) not in outer and any(_is_unordered(each, (*outer, id(value))) for each in value)
+        return id(value) not in outer and any(
+            _is_unordered(element, (*outer, id(value))) for element in value
+        )
     if isinstance(value, (dict, set, frozenset, MappingProxyType)):
         return True
     return isinstance(value, (Mapping, AbstractSet)) and type(value).__str__ is object.__str__
@@ -276,7 +282,10 @@ def _is_stream(result: Any) -> bool:
     attributes = getattr(result, "__dict__", None)
     return isinstance(attributes, dict) and (
         "body_iterator" in attributes  # Starlette: any asynchronous iterable
-        or any(isinstance(each, (GeneratorType, AsyncGeneratorType)) for each in list(attributes.values()))
+        or any(
+            isinstance(attribute, (GeneratorType, AsyncGeneratorType))
+            for attribute in list(attributes.values())
+        )
     )
 
 

@@ -66,18 +66,24 @@ class Party:
         """Return what the party may use with this name. Some of it may have been released."""
         lender = party_of(self.lender) if self.lender else None
         lent = lender.acquired(key) if lender and lender.borrower is self else []
-        return lent + [each for reference in self._acquired.get(key, ()) if (each := reference()) is not None]
+        return lent + [
+            acquisition
+            for reference in self._acquired.get(key, ())
+            if (acquisition := reference()) is not None
+        ]
 
     def remember(self, acquisition: Acquisition, keys: Iterable[bytes]) -> None:
         """Remember that the party has acquired a lock."""
         new = weakref.ref(acquisition)
         for key in keys:
             self._acquired[key] = references = [
-                each for each in self._acquired.get(key, ()) if each() is not None
+                reference for reference in self._acquired.get(key, ()) if reference() is not None
             ]
             references.append(new)
         if len(self._acquired) > self._cleanup_size:
-            self._acquired = {key: each for key, each in self._acquired.items() if self.acquired(key)}
+            self._acquired = {
+                key: key_references for key, key_references in self._acquired.items() if self.acquired(key)
+            }
             self._cleanup_size = max(_CLEANUP_SIZE, 2 * len(self._acquired))
 
     def blocking_locks(self, keys: Iterable[bytes], kind: str) -> list[_core.HeldLock]:
@@ -189,11 +195,12 @@ def is_cell(task: Any) -> bool:
 
 def parties_of_tasks(loop: Any) -> list[Party]:
     """Return the parties that use the asyncio client in this loop: its unfinished tasks, and its cells."""
-    runners: list[Any] = [each() for each in _tasks.keyrefs()]  # a copy, because other threads add tasks
+    # A copy, because other threads add tasks.
+    runners: list[Any] = [reference() for reference in _tasks.keyrefs()]
     return [
-        party_of(_tasks[each])
-        for each in runners
-        if each is loop or (hasattr(each, "get_loop") and each.get_loop() is loop and not each.done())
+        party_of(_tasks[runner])
+        for runner in runners
+        if runner is loop or (hasattr(runner, "get_loop") and runner.get_loop() is loop and not runner.done())
     ]
 
 

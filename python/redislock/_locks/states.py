@@ -69,16 +69,16 @@ class State(dict[Any, str]):
 
     def remove_lost(self, caller_id: str) -> None:
         """Forget what this caller has acquired and no longer holds."""
-        for held, each in self.copy().items():
-            if each == caller_id and held.remaining == 0.0:
+        for held, holder_id in self.copy().items():
+            if holder_id == caller_id and held.remaining == 0.0:
                 self.pop(held, None)
 
     def next_to_release(self, caller_id: str) -> Any:
         """Return the latest permit that nobody is releasing, if possible one of the caller; or None."""
         of_other = None
-        for held, each in reversed(self.copy().items()):
+        for held, holder_id in reversed(self.copy().items()):
             if held._unclaimed:
-                if each == caller_id:
+                if holder_id == caller_id:
                     return held
                 of_other = of_other or held
         return of_other
@@ -103,7 +103,7 @@ class States(dict["weakref.ref[Owner]", State]):
             # Keep the states of living owners, even if empty: an owner may be waiting for the lock. Of
             # owners that have ended, keep only locks that are still held, and those of open blocks.
             for key, state in self.copy().items():
-                if key() is None and not state.blocks and all(each.remaining == 0.0 for each in state.copy()):
+                if key() is None and not state.blocks and all(held.remaining == 0.0 for held in state.copy()):
                     self.pop(key, None)
             self.cleanup_size = max(_CLEANUP_SIZE, 2 * len(self))
         return self.setdefault(owner.key, State())

@@ -146,7 +146,7 @@ class Target:
         run: Callable[[Operation], Any] | None = None,
     ) -> None:
         self.names = names
-        self.keys = tuple(to_key(each, client._encoding) for each in names)
+        self.keys = tuple(to_key(name, client._encoding) for name in names)
         for key in self.keys:
             _core.check_lock_name(key)
         self.kind = kind

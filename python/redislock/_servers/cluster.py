@@ -64,8 +64,8 @@ class TemporaryCluster(ServerGroup):
         self._masters = masters
         settings = {**_SETTINGS, **(config or {})}
         self.nodes = self.servers = [
-            _Node(list(self._layout(each)), port=each, config=settings, program=self.program)
-            for each in self._ports
+            _Node(list(self._layout(node_port)), port=node_port, config=settings, program=self.program)
+            for node_port in self._ports
         ]
         """The masters, then the replicas, as they were at the start."""
 
@@ -80,7 +80,7 @@ class TemporaryCluster(ServerGroup):
             master = index % self._masters
             flags = "myself," if port == own_port else ""
             if index == master:
-                first, end = (_SLOTS * each // self._masters for each in (index, index + 1))
+                first, end = (_SLOTS * master_index // self._masters for master_index in (index, index + 1))
                 role, slots = "master -", f" {first}-{end - 1}"
             else:
                 role, slots = f"slave {_node_id(master)}", ""

@@ -46,9 +46,9 @@ class PrivateFolder:
 def _remove_abandoned(parent: Path) -> None:
     """Remove the folders of this user whose owners have ended."""
     with contextlib.suppress(OSError):
-        for each in parent.glob(f"{_PREFIX}*"):
+        for folder in parent.glob(f"{_PREFIX}*"):
             with contextlib.suppress(OSError):
-                _remove_if_abandoned(each)
+                _remove_if_abandoned(folder)
 
 
 def _remove_if_abandoned(folder: Path) -> None:

@@ -56,8 +56,8 @@ class ServerGroup:
     def start(self) -> Self:
         """Start the servers that are not running, and wait until the group is healthy."""
         try:
-            for each in self.servers:
-                each.start()
+            for server in self.servers:
+                server.start()
             self._await_healthy()
         except BaseException:
             self.stop()
@@ -66,9 +66,9 @@ class ServerGroup:
 
     def stop(self) -> None:
         """Stop all servers and delete their data. The next `start()` uses the same ports."""
-        for each in self.servers:
-            each.kill()  # a master that is stopped normally waits for its replicas
-            each.stop()
+        for server in self.servers:
+            server.kill()  # a master that is stopped normally waits for its replicas
+            server.stop()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -111,7 +111,7 @@ def _find_free_ports(size: int) -> range:
         first = secrets.choice(_FREE_PORTS)
         ports = range(first, first + size)
         with contextlib.suppress(PortInUseError):
-            for each in ports:
-                check_port(each)
-                check_port(each + BUS_OFFSET)
+            for port in ports:
+                check_port(port)
+                check_port(port + BUS_OFFSET)
             return ports

@@ -74,7 +74,7 @@ def find_postgres() -> PostgresProgram:
     if found := shutil.which("postgres"):
         folders.insert(0, Path(found).resolve().parent)  # it may be a symlink; initdb is in the real folder
     for folder in folders:
-        if all(os.access(folder / each, os.X_OK) for each in ("postgres", "initdb")):
+        if all(os.access(folder / program, os.X_OK) for program in ("postgres", "initdb")):
             return PostgresProgram(folder)
     raise ServerNotFoundError("postgresql")
 
@@ -214,9 +214,9 @@ def libpq_overrides() -> dict[str, str]:
     from psycopg import pq
 
     return {
-        (name := each.keyword.decode()): _LIBPQ_DEFAULTS.get(name, (each.compiled or b"").decode())
-        for each in pq.Conninfo.get_defaults()
-        if (each.val or None) != (each.compiled or None)
+        (name := parameter.keyword.decode()): _LIBPQ_DEFAULTS.get(name, (parameter.compiled or b"").decode())
+        for parameter in pq.Conninfo.get_defaults()
+        if (parameter.val or None) != (parameter.compiled or None)
     }
 
 

@@ -129,7 +129,7 @@ def launcher(user: int = 0, group: int = 0, *, death_signal: int = 0) -> list[st
     if not has_python or not (user or parent):
         return []
     numbers = (parent, death_signal, user, group)
-    return [sys.executable, "-I", "-S", "-c", _LAUNCHER, *(f"{each:d}" for each in numbers)]
+    return [sys.executable, "-I", "-S", "-c", _LAUNCHER, *(f"{number:d}" for number in numbers)]
 
 
 def read_version(program: str) -> str:

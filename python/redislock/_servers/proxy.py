@@ -130,20 +130,20 @@ class Proxy:
             self.disconnect(request)
         else:
             self.answer(request, replies)
-        return [each.value for each in replies]
+        return [reply.value for reply in replies]
 
     def answer(self, request: Request, replies: Sequence[Message]) -> None:
         """Send the replies of a held request to its client, which may have left."""
         with self.changed, contextlib.suppress(OSError):
             self.release(request)
-            request.client.socket.sendall(b"".join(each.raw for each in replies))
+            request.client.socket.sendall(b"".join(reply.raw for reply in replies))
 
     def hold(self, request: Any, *, is_harmless: bool = False) -> bool:
         """Hold a request if it is to be held, or if its reply must follow that of a held one."""
         if not self.holding and not self.held:  # no lock: the finalizer that has sent it may have this lock
             return False
         with self.changed:
-            must_follow = any(each.client is request.client for each in self.held)
+            must_follow = any(other.client is request.client for other in self.held)
             if must_follow or (self.holding and not is_harmless):
                 self.held = [*self.held, request]
                 self.changed.notify_all()
@@ -153,12 +153,12 @@ class Proxy:
     def release(self, request: object) -> None:
         """Stop holding a request."""
         with self.changed:
-            self.held = [each for each in self.held if each is not request]
+            self.held = [other for other in self.held if other is not request]
 
     def disconnect(self, request: Request) -> None:
         """Close the connection of a request. None of its held requests gets an answer."""
         with self.changed:
-            self.held = [each for each in self.held if each.client is not request.client]
+            self.held = [other for other in self.held if other.client is not request.client]
             _shut_down(request.client.socket)
 
     def _accept(self) -> None:
@@ -191,7 +191,7 @@ class Proxy:
         try:
             while True:
                 sent = _read_commands(client)
-                commands = [each if self.ignored.isdisjoint(each) else (b"PING",) for each in sent]
+                commands = [command if self.ignored.isdisjoint(command) else (b"PING",) for command in sent]
                 request = Request(commands, client, server, queued)
                 self._note_scripts(request.commands)
                 names = {name.upper() for name, *_ in request.commands}
@@ -199,13 +199,13 @@ class Proxy:
                     names -= {b"MULTI", b"EXEC"}
                 is_in_multi = queued or request.commands[0][0].upper() == b"MULTI"
                 only_queues = is_in_multi and all(
-                    each[0].upper() not in _ENDS_OF_MULTI for each in request.commands
+                    command[0].upper() not in _ENDS_OF_MULTI for command in request.commands
                 )
                 queued = [*queued, *request.commands] if only_queues else []
                 if names & _SUBSCRIBE:
                     _pass_all(request)
                 elif not self.hold(request, is_harmless=bool(only_queues) or names <= _HANDSHAKE):
-                    client.socket.sendall(b"".join(each.raw for each in request.execute()))
+                    client.socket.sendall(b"".join(reply.raw for reply in request.execute()))
         finally:
             self.disconnect(request)
             _shut_down(server.socket)
@@ -250,9 +250,9 @@ def _copy(source: Stream, target: Stream) -> None:
 
 def _shut_down(*sockets: socket.socket) -> None:
     """End the connections. The threads that read from them close the sockets."""
-    for each in sockets:
+    for connection in sockets:
         with contextlib.suppress(OSError):
-            each.shutdown(socket.SHUT_RDWR)
+            connection.shutdown(socket.SHUT_RDWR)
 
 
 def _start(function: Callable[..., object], *arguments: object) -> threading.Thread:

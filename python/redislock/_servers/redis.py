@@ -172,8 +172,8 @@ class TemporaryServer(BaseServer):
         }
         for key, value in (config | self._config).items():
             values = [value] if isinstance(value, (str, int)) else value
-            for each in values:
-                line = f"{key} {each}" if each != "" else f'{key} ""'
+            for single_value in values:
+                line = f"{key} {single_value}" if single_value != "" else f'{key} ""'
                 if "\n" in line or "\r" in line:
                     raise ValueError(f"config: {key!r} and its value must not contain line breaks")
                 yield line

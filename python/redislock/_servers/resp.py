@@ -49,7 +49,7 @@ class Stream:
         """Send commands together."""
         parts = []
         for command in commands:
-            parts += [b"*%d\r\n" % len(command), *(b"$%d\r\n%b\r\n" % (len(each), each) for each in command)]
+            parts += [b"*%d\r\n" % len(command), *(b"$%d\r\n%b\r\n" % (len(word), word) for word in command)]
         self.socket.sendall(b"".join(parts))
 
     def call(self, *command: bytes) -> Any:
@@ -111,7 +111,7 @@ def connect(address: Address, timeout: float | None) -> Stream:
 def decode(value: Any) -> Any:
     """Return commands or replies with text instead of bytes."""
     if isinstance(value, (list, tuple)):
-        return [decode(each) for each in value]
+        return [decode(part) for part in value]
     return value.decode(errors="backslashreplace") if isinstance(value, bytes) else value
 
 

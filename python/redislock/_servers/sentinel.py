@@ -64,11 +64,15 @@ class TemporarySentinel(ServerGroup):
         settings = {"repl-diskless-sync-delay": 0, **(config or {})}
         self.master = self._create(master, settings)
         """The master at the start."""
-        self.replicas = [self._create(each, {**settings, "replicaof": f"{HOST} {master}"}) for each in others]
+        self.replicas = [
+            self._create(replica_port, {**settings, "replicaof": f"{HOST} {master}"})
+            for replica_port in others
+        ]
         """The replicas at the start."""
         times = {"down-after-milliseconds": down_after, "failover-timeout": failover_timeout}
         self.sentinels = [
-            self._create(each, {"sentinel": [*self._monitor(each, times)]}) for each in self._sentinel_ports
+            self._create(sentinel_port, {"sentinel": [*self._monitor(sentinel_port, times)]})
+            for sentinel_port in self._sentinel_ports
         ]
         self.servers = [self.master, *self.replicas, *self.sentinels]
 

@@ -68,10 +68,10 @@ def find_refusal(relay: Relay, state: State | None, view: View) -> str:
     try:
         relay.check(state, view)
         # During a restore, the cursor changes with each batch, so a second read would fail.
-        for each in [view] if view.cursor else read_batches(relay, view):
+        for batch in [view] if view.cursor else read_batches(relay, view):
             if state is not None:
-                refusals.check_gap(relay.stream, state, each)
-            images_of(each.entries)
+                refusals.check_gap(relay.stream, state, batch)
+            images_of(batch.entries)
     except RefusedError as error:
         return str(error)
     return str(refusals.stale_copy(relay.tables, state.stale)) if state and state.stale else ""

@@ -110,7 +110,7 @@ def _compare_keys(relay: Relay, view: View, keys: Collection[str]) -> Comparison
             if not _are_equal(both.on_redis, both.in_database):
                 different[key] = both
     changed = _find_changed(relay, state, view, different) if state and different else set()
-    found.differences = [each for key, each in different.items() if key not in changed]
+    found.differences = [difference for key, difference in different.items() if key not in changed]
     found.changing = [key for key in different if key in changed]
     return found
 
@@ -131,7 +131,7 @@ def _read_waiting(relay: Relay, expected: View) -> Iterator[View]:
     state, view = commands.retry(commands.read, relay, expected, any_owner=True)
     if state is not None and refusals.follows(state, view):
         yield from itertools.takewhile(
-            lambda each: not refusals.has_gap(each), commands.read_batches(relay, view)
+            lambda batch: not refusals.has_gap(batch), commands.read_batches(relay, view)
         )
 
 

@@ -44,7 +44,7 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object], *, force: bool =
     if found.differences and _may_lack_changes(state, view) and not found.refusal:
         warnings.append("Redis has lost changes that a relay would restore: start one instead.")
     warnings += _count_missing(
-        "The copy", (each.in_database for each in found.differences if not each.on_redis)
+        "The copy", (difference.in_database for difference in found.differences if not difference.on_redis)
     )
     if state is None and not found.on_redis:
         warnings.append("Neither side has accounts. If Redis has lost them, check --database.")
@@ -63,13 +63,13 @@ def trust_redis(relay: Relay, confirm: Callable[[str], object], *, force: bool =
 def _find_losses(state: State | None, found: Comparison) -> list[str]:
     """Return a reason for `--force` if a key differs, unless the first copy has not reached it yet."""
     is_complete = state is not None and state.complete
-    differs = any(is_complete or each.is_known for each in found.differences)
+    differs = any(is_complete or difference.is_known for difference in found.differences)
     return [_DIFFERS] if differs else []
 
 
 def _count_missing(side: str, only_there: Iterable[Image | None]) -> list[str]:
     """Return a warning if the side that will be replaced has keys without an expiry that the other lacks."""
-    count = sum(each is not None and each.expires is None for each in only_there)
+    count = sum(image is not None and image.expires is None for image in only_there)
     return [f"{side} has {count:,} keys without an expiry that will be lost."] if count else []
 
 
@@ -170,7 +170,9 @@ def trust_database(relay: Relay, confirm: Callable[[str], object], *, force: boo
     stream = relay.stream
     state, view = retry(read_complete, relay)
     found = compare_without_copying(relay, state, view)
-    missing = _count_missing("Redis", (each.on_redis for each in found.differences if not each.is_known))
+    missing = _count_missing(
+        "Redis", (difference.on_redis for difference in found.differences if not difference.is_known)
+    )
     losses = _find_losses(state, found)
     if state.stale:
         losses.append("The copy is stale: what was paid since then can be paid again.")

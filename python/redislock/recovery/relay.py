@@ -222,7 +222,7 @@ class Relay:
         self.tables.check(state)
         if images:
             self.stream.restore(view, images, " ".join(("keys", *after)))  # 5
-            count = sum(each.replaces for each in images.values())
+            count = sum(image.replaces for image in images.values())
             self._restored += count
             self.progress.add("restoring", count)
         else:

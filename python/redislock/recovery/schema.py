@@ -162,8 +162,8 @@ def check_existing_tables(connection: Connection, url: str) -> None:
     inspector = inspect(connection)
     existing = [table for name, table in metadata.tables.items() if inspector.has_table(name)]
     for table in existing:
-        columns = {each["name"] for each in inspector.get_columns(table.name)}
-        if missing := [each.name for each in table.c if each.name not in columns]:
+        columns = {column["name"] for column in inspector.get_columns(table.name)}
+        if missing := [column.name for column in table.c if column.name not in columns]:
             raise FormatError(url, f"{table.name} lacks these columns: {', '.join(missing)}")
     if relay_state in existing:
         for stored in connection.scalars(select(relay_state.c.format)).all():

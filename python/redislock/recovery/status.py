@@ -42,7 +42,7 @@ class RelayStatus(NamedTuple):
     def warnings(self, stream: str | None = None) -> list[str]:
         """Return what somebody should look at. `stream` is the name of the stream, if it has one."""
         options = f"--database URL --stream {shlex.quote(stream)}" if stream else "--database URL"
-        found = [f"a relay cannot work: {each}" for each in self.problems] + self.notices
+        found = [f"a relay cannot work: {problem}" for problem in self.problems] + self.notices
         if self.waiting:
             found.append("all calls wait until a relay has restored the accounts")
         if not self.running:
@@ -72,16 +72,16 @@ def read_status(client: redislock.Client, stream: str | None = None) -> RelaySta
         return None
     reports, guard = list(found["reports"]), Guard(*found["guard"].split(":", 2))
     # After a loss, the hash is missing, but the relays know that they have a copy.
-    recovery = found["has_hash"] or any("restorable" in each for each in reports)
-    times = [to_integer(parse_entry(*each).fields.get("at")) for each in found["oldest"]]
+    recovery = found["has_hash"] or any("restorable" in report for report in reports)
+    times = [to_integer(parse_entry(*entry).fields.get("at")) for entry in found["oldest"]]
     return RelayStatus(
         running=len(reports),
         recovery=recovery,
         waiting=recovery and (guard.mode, guard.server) != ("open", found["server"]),
-        restorable=any(each.get("restorable") for each in reports),
+        restorable=any(report.get("restorable") for report in reports),
         behind=found["length"],
-        delay=max([0, *(found["now"] - each for each in times if each)]) / 1000,
-        late=max((each.get("late", 0) for each in reports), default=0),
-        problems=sorted({json.loads(each["problem"]) for each in reports} - {""}),
-        notices=sorted({json.loads(each["warning"]) for each in reports if "warning" in each} - {""}),
+        delay=max([0, *(found["now"] - written_at for written_at in times if written_at)]) / 1000,
+        late=max((report.get("late", 0) for report in reports), default=0),
+        problems=sorted({json.loads(report["problem"]) for report in reports} - {""}),
+        notices=sorted({json.loads(report["warning"]) for report in reports if "warning" in report} - {""}),
     )

@@ -107,10 +107,10 @@ class Stream:
         if view is not None:
             guard = ":".join(view.guard) if view.guard.mode else ""
             request["expected"] = {"server": view.server, "guard": guard, "cursor": view.cursor}
-        names = [each.encode() for each in (self.key, self.hash, f"{self.key}:status")]
+        names = [key.encode() for key in (self.key, self.hash, f"{self.key}:status")]
         if operation not in _SAFE_DURING_MIGRATION:
             names.append(f"{self.key}:absent".encode())
-        names += [each.encode("latin-1") for each in keys]
+        names += [key.encode("latin-1") for key in keys]
         call = self._make.call(names, json.dumps(request, ensure_ascii=False).encode("latin-1"))
         try:
             reply = self._run(call)
@@ -143,7 +143,7 @@ class Stream:
         found["token"], _, copied = found["copied"].removeprefix(_INCOMPLETE).partition(":")
         found["copied"], found["last"] = to_position(copied), to_position(found["last"])
         found["guard"] = Guard(*found["guard"].split(":", 2))
-        found["entries"] = [parse_entry(*each) for each in found["entries"]]
+        found["entries"] = [parse_entry(*entry) for entry in found["entries"]]
         return View(**found)
 
     def read_again(self, view: View) -> View:
@@ -169,12 +169,12 @@ class Stream:
         """Write keys, and store how far the restore has come."""
         page = [
             {
-                "value": each.value,
-                "members": each.members,
-                "expires": None if each.expires is None else str(each.expires),
-                "replaces": each.replaces,
+                "value": image.value,
+                "members": image.members,
+                "expires": None if image.expires is None else str(image.expires),
+                "replaces": image.replaces,
             }
-            for each in images.values()
+            for image in images.values()
         ]
         self.call("restore", view, images, images=page, cursor=cursor, restoring=view.guard.token)
 
@@ -203,7 +203,7 @@ class Stream:
             found = self.call("scan", view, cursor=cursor or "0", pattern=patterns.common)
             cursor = found["cursor"]
             matching = filter(patterns.matches, found["keys"])
-            if keys := [each for each in matching if not self.tag or _hash_tag(each) == self.tag]:
+            if keys := [key for key in matching if not self.tag or _hash_tag(key) == self.tag]:
                 yield keys
 
     def has_keys(self, view: View, layout: str) -> bool:
@@ -227,10 +227,10 @@ def find_streams(client: redislock.Client) -> list[str]:
     names, cursor = set(), ""
     while True:
         keys, cursor = client._run(client._accounts.scan_keys(pattern, cursor))
-        ours = (each for each in keys if each.endswith((":changes:recovery", ":changes:status")))
-        names |= {client._accounts.owner_of(each.encode()) for each in ours}
+        ours = (key for key in keys if key.endswith((":changes:recovery", ":changes:status")))
+        names |= {client._accounts.owner_of(key.encode()) for key in ours}
         if not cursor:
-            return sorted(each for each in names if each)
+            return sorted(name for name in names if name)
 
 
 def quote_pattern(text: str) -> str:
@@ -246,9 +246,9 @@ class _Patterns:
     """
 
     def __init__(self, layout: str) -> None:
-        texts = [urllib.parse.unquote_to_bytes(each).decode("latin-1") for each in layout.split(",")]
+        texts = [urllib.parse.unquote_to_bytes(encoded).decode("latin-1") for encoded in layout.split(",")]
         # A symbol is one character, with the backslash that quotes it.
-        patterns: list[list[str]] = [re.findall(r"\\?.", each, re.DOTALL) for each in texts]
+        patterns: list[list[str]] = [re.findall(r"\\?.", text, re.DOTALL) for text in texts]
         if any("[" in symbols for symbols in patterns):
             raise redislock.ConfigurationError(f"the layout {layout!r} is damaged: a '[' is not quoted")
         start = "".join(os.path.commonprefix(patterns))  # noqa: RUF071  # these are not paths
@@ -273,7 +273,7 @@ def _to_regex(symbols: list[str]) -> str:
         return parts[0]
     first, *middle, last = parts
     # An atomic group keeps the first occurrence of its part. Trying later ones would be slow for long keys.
-    return first + "".join(f"(?>.*?{each})" for each in middle) + ".*" + last
+    return first + "".join(f"(?>.*?{part})" for part in middle) + ".*" + last
 
 
 def _hash_tag(key: str) -> str:

@@ -136,7 +136,7 @@ class Tables:
     def copy(self, state: State, entries: Sequence[Entry]) -> State:
         """Store the entries that follow the position, and delete some old rows. Return the new state."""
         last = entries[-1]
-        complete = next((each.position for each in entries if "complete" in each.fields), "")
+        complete = next((entry.position for entry in entries if "complete" in entry.fields), "")
         new = state._replace(position=last.position, digest=last.digest, complete=state.complete or complete)
         images, changes = self._by_id(images_of(entries)), self._change_rows(entries)
         with self._change(state, new) as db:
@@ -187,7 +187,7 @@ class Tables:
         rows = db.execute(_OLD_KEYS, {"stream": self._stream, "limit": limit, **times}).all()
         if rows:
             self._cleaned = rows[-1].keep
-        ids = [each.id for each in rows]
+        ids = [row.id for row in rows]
         _delete(db, _DELETE_ALL_MEMBERS, ids)
         _delete(db, _DELETE_KEYS, ids)
 
@@ -250,10 +250,10 @@ class Tables:
         copied = {(row.entry_id, row.digest) for row in self.database.read(query)}
         used = {position for position, _ in copied}
         return [
-            each
-            for each in entries
-            if (each.position, each.digest) not in copied
-            and (each.position in used or each.position > ends.get(epoch_of(each.position), ZERO))
+            entry
+            for entry in entries
+            if (entry.position, entry.digest) not in copied
+            and (entry.position in used or entry.position > ends.get(epoch_of(entry.position), ZERO))
         ]
 
     def count_late(self) -> int:
@@ -285,7 +285,7 @@ class Tables:
     def _members_of(
         self, keys: Sequence[sa.Row[Any]], after: str, limit: int | None
     ) -> Sequence[sa.Row[Any]]:
-        columns, ids = redis_members.c, [each.id for each in keys if each.value is None]
+        columns, ids = redis_members.c, [key.id for key in keys if key.value is None]
         query = sa.select(redis_members).where(columns.key_id.in_(ids), columns.id > bytes.fromhex(after))
         return self.database.read(query.order_by(columns.key_id, columns.id).limit(limit)) if ids else []
 
@@ -298,7 +298,7 @@ class Tables:
 
     def written_after(self, names: Sequence[str], position: str) -> set[str]:
         """Return those of the keys that were written after a position."""
-        return {each.name.decode("latin-1") for each in self._rows_of(names) if each.position > position}
+        return {row.name.decode("latin-1") for row in self._rows_of(names) if row.position > position}
 
     def _rows_of(self, names: Sequence[str]) -> Sequence[sa.Row[Any]]:
         return self.database.read(
@@ -310,7 +310,7 @@ class Tables:
         columns, last = redis_keys.c, b""
         query = sa.select(columns.stream, columns.id, columns.name).order_by(columns.id).limit(KEYS_PER_PAGE)
         while rows := self.database.read(query.where(columns.id > last)):
-            yield [each.name.decode("latin-1") for each in rows if each.stream == self._stream]
+            yield [row.name.decode("latin-1") for row in rows if row.stream == self._stream]
             last = rows[-1].id
 
 
@@ -321,8 +321,8 @@ def _to_images(
     for key in keys:
         value = None if key.value is None else key.value.decode("latin-1")
         images[key.id] = Image(value, expires=key.expires, replaces=replaces)
-    for each in members:
-        images[each.key_id].members[each.member.decode("latin-1")] = each.score
+    for row in members:
+        images[row.key_id].members[row.member.decode("latin-1")] = row.score
     return {key.name.decode("latin-1"): images[key.id] for key in keys}
 
 

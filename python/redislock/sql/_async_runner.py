@@ -117,8 +117,8 @@ class Runner:
 
 
 async def _close(*pools: sa.Pool | None) -> None:
-    for each in filter(None, pools):
-        await greenlet_spawn(each.dispose)
+    for pool in filter(None, pools):
+        await greenlet_spawn(pool.dispose)
 
 
 async def _run_in(call: Call[T], connection: Connection) -> T:

@@ -47,7 +47,7 @@ _EXPECTED: Final = (*FAILURES, Error, TransactionEndedError)  # these leave no s
 
 # The first and the longest pause in seconds. After conflicts, the limits are those of the Redis strategies.
 _CONFLICT_PAUSES: Final = tuple(
-    _core.default_settings()[f"{each}_conflict_pause"] for each in ("least", "most")
+    _core.default_settings()[f"{limit}_conflict_pause"] for limit in ("least", "most")
 )
 _RECONNECT_PAUSES: Final = (0.01, 1.0)
 _ROLLED_BACK: Final = (*CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT)  # a COMMIT with these errors applied nothing

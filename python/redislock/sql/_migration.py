@@ -53,10 +53,11 @@ def has_tables(transaction: Transaction) -> bool:
 
 def _matches(table: sa.Table, inspector: sa.Inspector, namespace: str | None) -> bool:
     """Return whether the table in the database has the same columns, types and primary key."""
-    types = {each["name"]: str(each["type"]) for each in inspector.get_columns(table.name, namespace)}
+    types = {column["name"]: str(column["type"]) for column in inspector.get_columns(table.name, namespace)}
     key = inspector.get_pk_constraint(table.name, namespace)["constrained_columns"]
     return (
-        types == {each.name: str(each.type) for each in table.c} and key == table.primary_key.columns.keys()
+        types == {column.name: str(column.type) for column in table.c}
+        and key == table.primary_key.columns.keys()
     )
 
 

@@ -26,13 +26,13 @@ def to_result(
         users: the accounts as the caller has named them. The result uses these names: 7 instead of "7".
         changes: what the request adds to each balance. Empty for `init` and `delete`.
     """
-    named = {to_name("user", each): each for each in users}
+    named = {to_name("user", user): user for user in users}
     involved = changes or dict.fromkeys(named, 0)
     balances = {
-        named.get(each, each): outcome.balances[each] for each in involved if each in outcome.balances
+        named.get(name, name): outcome.balances[name] for name in involved if name in outcome.balances
     }
     applied = changes if outcome.status == "ok" else {}
-    amounts = {named.get(each, each): change for each, change in applied.items()}
+    amounts = {named.get(name, name): change for name, change in applied.items()}
     refusing = _find_refusing(outcome, involved)
     only, *others = users
     return Result(
@@ -54,7 +54,7 @@ def to_stored_result(
 ) -> Result:
     """Return the result of `Client.outcome`."""
     result = to_result(call, outcome, [user], changes)
-    paid = {each: max(0, -change) for each, change in result.amounts.items()}
+    paid = {account: max(0, -change) for account, change in result.amounts.items()}
     state = "confirmed" if result else None
     return result._replace(state=state, paid=paid, refunded=dict.fromkeys(paid, 0))
 

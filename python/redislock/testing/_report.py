@@ -64,9 +64,9 @@ class StrategyReport:
                 f"withdrawn: {self.withdrawn:,}, deducted: {self.deducted:,}; {self.accounts:,} accounts"
             )
             first, *more = self.consistency.detail.split("; account ")
-            lines.extend([first, *(f"account {each}" for each in more)])
+            lines.extend([first, *(f"account {detail}" for detail in more)])
         lines.extend(
-            f"{kind}, {each['count']:,} times: {each['first']}" for kind, each in self.errors.items()
+            f"{kind}, {error['count']:,} times: {error['first']}" for kind, error in self.errors.items()
         )
         lines.extend(self.notes)
         return "\n  ".join(lines)

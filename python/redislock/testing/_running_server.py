@@ -97,7 +97,7 @@ def _error(reason: str) -> BaseException:
 def _select(url: str, database: int) -> str:
     """Return a URL with another database."""
     address, _, query = url.partition("?")
-    options = [each for each in query.split("&") if each and not each.startswith("db=")]
+    options = [option for option in query.split("&") if option and not option.startswith("db=")]
     if address.startswith("unix:"):
         options.append(f"db={database}")
     else:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from types import FrameType
 
-_LIBRARIES: Final = (*(sysconfig.get_path(each) for each in ("stdlib", "purelib", "platlib")), "<frozen")
+_LIBRARIES: Final = (*(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")), "<frozen")
 _RESUMABLE: Final = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _running: ContextVar[Caller | None] = ContextVar("caller", default=None)  # of this thread or task
 

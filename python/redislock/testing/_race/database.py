@@ -77,7 +77,7 @@ class Database:
             ]
         else:
             members = value if kind == b"set" else [value]
-        return (Entry(to_text(key), show_value(each), expires) for each in members)
+        return (Entry(to_text(key), show_value(member), expires) for member in members)
 
     def _expires(self, key: bytes) -> bool:
         return bool(self._call(b"PTTL", key) != -1)

@@ -29,7 +29,7 @@ def never_mixes(runs: Sequence[Run], changed: Iterable[str]) -> bool:
     `changed` are the keys and tables that differ after a serial run. Scripts and triggers need not name them.
     """
     written = {name for run in runs for step in run.steps for name in _written_by(step)}
-    written.update(name for each in changed for name in (each, _table_name(each)))
+    written.update(name for key_or_table in changed for name in (key_or_table, _table_name(key_or_table)))
     # The first test remains necessary, because a read through a view looks like one of other data.
     return _never_alternate(runs, _is_rollback) or _never_alternate(
         runs, lambda step: _reads_only_other_data(step, written)
@@ -67,7 +67,7 @@ def _reads_only_other_data(step: Step, written: set[str]) -> bool:
         return not (_WRITTEN_TABLE.search(text) or _LOCK.search(text)) and written.isdisjoint(names)
     commands = [name.upper() for name, *_ in step.commands]
     is_plain_transaction = b"EXEC" in commands and not any(
-        each.startswith((b"EVAL", b"FCALL")) for each in commands
+        command.startswith((b"EVAL", b"FCALL")) for command in commands
     )
     return (step.keys is not None or is_plain_transaction) and written.isdisjoint(_possible_keys(step))
 
@@ -79,12 +79,14 @@ def _written_by(step: Step) -> set[str]:
 
 
 def _possible_keys(step: Step) -> set[str]:
-    return step.keys or {to_text(each) for _, *arguments in step.commands for each in arguments}
+    return step.keys or {to_text(argument) for _, *arguments in step.commands for argument in arguments}
 
 
 def _sql_of(step: Step) -> str:
     """Return the statements of a step in lower case and without strings. For Redis, the result is empty."""
-    return _LITERAL.sub("''", "; ".join(each[1].decode() for each in step.commands if each[0] == SQL)).lower()
+    return _LITERAL.sub(
+        "''", "; ".join(command[1].decode() for command in step.commands if command[0] == SQL)
+    ).lower()
 
 
 def _table_name(name: str) -> str:

@@ -43,7 +43,7 @@ def parse_order(order: str, names: str) -> Plan:
     """Return the moves of an order such as ``AAB?B``."""
     if not re.fullmatch(f"(?:[{names}][?!~]?)*", str(order)):
         raise ValueError(f"order must consist of the letters {names}, each with an optional ?, ! or ~")
-    return tuple(Move(*each) for each in re.findall(r"(\w)(\W?)", order))
+    return tuple(Move(*match) for match in re.findall(r"(\w)(\W?)", order))
 
 
 def show_value(value: Any) -> str:
@@ -134,15 +134,15 @@ class Run:
     @property
     def steps(self) -> list[Step]:
         """The timeline without its events."""
-        return [each for each in self.timeline if isinstance(each, Step)]
+        return [step for step in self.timeline if isinstance(step, Step)]
 
     @property
     def fault(self) -> Step | None:
         """The first step with a fault."""
-        return next((each for each in self.steps if each.move.fault), None)
+        return next((step for step in self.steps if step.move.fault), None)
 
     @property
     def order(self) -> str:
         """The order that repeats this run. It ends at the first wait, as the number of polls can vary."""
-        later = [each.move for each in self.steps[len(self.plan) :] if not (each.after_wait or self.hanging)]
+        later = [step.move for step in self.steps[len(self.plan) :] if not (step.after_wait or self.hanging)]
         return "".join(map("".join, [*self.plan, *later]))

@@ -95,7 +95,7 @@ class Message(NamedTuple):
     def texts(self, count: int) -> tuple[list[str], Fields]:
         """Return the strings with which the body begins, and the rest."""
         *texts, rest = self.body.split(b"\0", count)
-        return [each.decode(errors="replace") for each in texts], Fields(rest)
+        return [text.decode(errors="replace") for text in texts], Fields(rest)
 
 
 class Fields:
@@ -178,8 +178,8 @@ class Session:
     def read_request(self) -> list[Message]:
         """Return the client's messages up to one after which it waits. Meanwhile, forward notifications."""
         poll = select.poll()
-        for each in (self.client, self.server):
-            poll.register(each.socket, select.POLLIN)
+        for channel in (self.client, self.server):
+            poll.register(channel.socket, select.POLLIN)
         while not self.client.buffer and (
             self.server.buffer or self.client.socket.fileno() not in dict(poll.poll())
         ):
@@ -211,21 +211,24 @@ class Session:
 
     def needs_turn(self, statements: Sequence[str]) -> bool:
         """Return whether these statements can affect other callers, or be affected by them."""
-        parts = [part for each in statements for part in each.split(";") if not _HARMLESS.match(part)]
-        needs = any(self._has_statements or not _END.match(each) for each in parts)
+        parts = [
+            part for statement in statements for part in statement.split(";") if not _HARMLESS.match(part)
+        ]
+        needs = any(self._has_statements or not _END.match(part) for part in parts)
         self._has_statements |= needs
         return needs
 
     def exchange(self, request: Sequence[Message], timeout: float | None = None) -> list[Message]:
         """Send a request to the server, and return its replies. `timeout` is in seconds, for each reply."""
         self.server.socket.settimeout(timeout)
-        if sum(len(each.body) + 5 for each in request) > _LARGE_REQUEST:  # the replies could block the server
+        if sum(len(message.body) + 5 for message in request) > _LARGE_REQUEST:
+            # The replies could block the server.
             threading.Thread(target=self._send_quietly, args=[request], daemon=True).start()
         else:
             self.server.send(request)
         # After Flush, the server does not say that it is ready. Then each message gets one final reply.
         is_flush = request[-1].kind == Frontend.FLUSH
-        missing = 0 if self._has_failed else sum(each.kind in _EXTENDED_QUERY for each in request)
+        missing = 0 if self._has_failed else sum(message.kind in _EXTENDED_QUERY for message in request)
         replies: list[Message] = []
         while missing > 0 or not is_flush:
             replies.append(reply := self.server.read())
@@ -240,7 +243,7 @@ class Session:
         """Return the rows or the error in the last replies, or an empty string."""
         for kind, body in replies:
             if kind == Backend.ERROR_RESPONSE:
-                fields = {each[:1]: each[1:] for each in body.decode(errors="replace").split("\0")}
+                fields = {field[:1]: field[1:] for field in body.decode(errors="replace").split("\0")}
                 return f"ERROR {fields['C']}: {fields['M']}"
         rows = [
             _show(list(Fields(body).values()), self._columns)
@@ -248,7 +251,7 @@ class Session:
             if kind == Backend.DATA_ROW
         ]
         has_none = any(kind == Backend.COMMAND_COMPLETE and body.endswith(b" 0\0") for kind, body in replies)
-        return "; ".join(", ".join(each) for each in rows) or "no rows" * has_none
+        return "; ".join(", ".join(row) for row in rows) or "no rows" * has_none
 
     def _send_quietly(self, request: Sequence[Message]) -> None:
         with contextlib.suppress(OSError):  # the reader gets an error, too
@@ -270,7 +273,7 @@ class Session:
                 self._described.parameter_types = Fields(body).numbers(4)
             elif kind == Backend.ROW_DESCRIPTION:
                 self._columns = list(Fields(body).columns())
-                self._described.column_types = [each for each, _ in self._columns]
+                self._described.column_types = [oid for oid, _ in self._columns]
             elif kind == Backend.COPY_IN_RESPONSE and request[-1].kind == Frontend.QUERY:
                 self._ends = {Frontend.COPY_DONE, Frontend.COPY_FAIL}  # the client now sends rows
             elif kind == Backend.READY_FOR_QUERY:
@@ -286,7 +289,8 @@ def _pair(types: Sequence[int], formats: Sequence[int]) -> list[tuple[int, int]]
 def _show(values: Sequence[bytes | None], types: Sequence[tuple[int, int]]) -> list[str]:
     """Return values as they would stand in a statement."""
     return [
-        _literal(value, *each) for value, each in zip(values, [*types, *[(0, 0)] * len(values)], strict=False)
+        _literal(value, *type_and_format)
+        for value, type_and_format in zip(values, [*types, *[(0, 0)] * len(values)], strict=False)
     ]
 
 

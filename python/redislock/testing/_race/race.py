@@ -119,7 +119,7 @@ class Race:
         depth = check_integer("depth", depth, 1, sys.maxsize)
         max_runs = check_integer("max_runs", max_runs, 1, sys.maxsize)
         timeout = check_seconds("timeout", timeout)
-        functions = {name: _bind(self._loop, each) for name, each in zip(_NAMES, callers, strict=False)}
+        functions = {name: _bind(self._loop, caller) for name, caller in zip(_NAMES, callers, strict=False)}
 
         def execute(names: str, plan: Plan, baseline: Baseline) -> Run:
             gc.collect(0)  # the objects of the last run
@@ -212,8 +212,10 @@ def _start_loop(resources: contextlib.ExitStack) -> asyncio.AbstractEventLoop:
 def _check_arguments(callers: Collection[object], faults: Collection[str], **optional: object) -> None:
     if len(callers) not in {2, 3}:
         raise ValueError(f"race needs two or three callers, not {len(callers)}")
-    given = [("each caller", each) for each in callers]
-    for name, value in given + [(name, each) for name, each in optional.items() if each is not None]:
+    given = [("each caller", caller) for caller in callers]
+    for name, value in given + [
+        (name, function) for name, function in optional.items() if function is not None
+    ]:
         if not callable(value):
             raise TypeError(f"{name} must be a function, such as lambda: shop.buy(1), not {value!r}")
     if not isinstance(faults, (list, tuple, set, frozenset)) or not set(faults) <= set(FAULTS):

@@ -52,7 +52,11 @@ def describe(
     problem: str, run: Run, ends: str, faults: Collection[str], scripts: Mapping[bytes, bytes]
 ) -> str:
     """Return the message of a failure. `ends` is from `describe_ends`; `faults` are the active ones."""
-    shown = [each for each in run.timeline if isinstance(each, Event) or each.commands or each.move.fault]
+    shown = [
+        step_or_event
+        for step_or_event in run.timeline
+        if isinstance(step_or_event, Event) or step_or_event.commands or step_or_event.move.fault
+    ]
     line_of = functools.partial(_line, run=run, requests=_Requests(run, scripts))
     # Polls repeat a line.
     groups = [(line, list(group)) for line, group in itertools.groupby(shown, line_of)]
@@ -70,13 +74,20 @@ def describe(
 
 def describe_ends(run: Run, serial: SerialRuns, orders: Mapping[str, Run], *, shows_orders: bool) -> str:
     """Return the results and data of a run, and of serial orders. Of long data, show only what differs."""
-    ends = {"this run": run} | {" then ".join(order): each for order, each in orders.items()}
-    lengths = [[len(str(entry)) + 2 for entry in each.data] for each in ends.values()]
-    if not orders or all(sum(each) <= _MAX_DATA and max(each, default=0) <= _MAX_ENTRY for each in lengths):
+    ends = {"this run": run} | {" then ".join(order): serial_run for order, serial_run in orders.items()}
+    lengths = [[len(str(entry)) + 2 for entry in compared_run.data] for compared_run in ends.values()]
+    if not orders or all(
+        sum(entry_lengths) <= _MAX_DATA and max(entry_lengths, default=0) <= _MAX_ENTRY
+        for entry_lengths in lengths
+    ):
         shown = ends if shows_orders else {"this run": run}
-        return "\n".join(_end(name, each, list(map(str, each.data))) for name, each in shown.items())
+        return "\n".join(
+            _end(name, shown_run, list(map(str, shown_run.data))) for name, shown_run in shown.items()
+        )
     own = serial.masked_data(run)
-    others = {name: serial.masked_data(each) for name, each in ends.items() if each is not run}
+    others = {
+        name: serial.masked_data(serial_run) for name, serial_run in ends.items() if serial_run is not run
+    }
     nearest = min(others, key=lambda name: len(_only_in(own, others[name]) + _only_in(others[name], own)))
     return "\n".join(
         [
@@ -93,7 +104,7 @@ def _only_in(data: Sequence[tuple[str, Entry]], other: Sequence[tuple[str, Entry
     for text, entry in data:
         left[text] -= 1
         if left[text] < 0:
-            start = _first_difference(text, [each for each, _ in other]) - _MAX_ENTRY // 3
+            start = _first_difference(text, [other_text for other_text, _ in other]) - _MAX_ENTRY // 3
             is_cut = len(str(entry)) > _MAX_ENTRY and start > len(entry.key)
             rest = text.partition("\0")[0][max(text.rfind(" ", 0, start), start - _MAX_ENTRY // 10) :]
             found.append(f"{entry.key} = ...{rest}" if is_cut else str(entry))
@@ -102,7 +113,7 @@ def _only_in(data: Sequence[tuple[str, Entry]], other: Sequence[tuple[str, Entry
 
 def _end(name: str, run: Run, entries: Sequence[str]) -> str:
     results = ", ".join(f"{name} {outcome}" for name, outcome in sorted(run.outcomes.items()))
-    data = ", ".join(_shorten(each, _MAX_ENTRY) for each in entries) or "no data"
+    data = ", ".join(_shorten(entry, _MAX_ENTRY) for entry in entries) or "no data"
     return f"  {name}: {results or 'no results'}; {_shorten(data, _MAX_DATA)}"
 
 
@@ -114,8 +125,8 @@ def _line(item: Step | Event, run: Run, requests: _Requests) -> str:
         caller, fault = item.move
         commands = requests.show(item)
         is_transaction = bool(item.commands) and item.commands[-1][0].upper() == b"EXEC"
-        shown = [to_text(each) for each in (item.replies[-1:] if is_transaction else item.replies)]
-        replies = " | ".join(_shorten(each, 40 if len(shown) > 1 else 80) for each in shown or ["waits"])
+        shown = [to_text(reply) for reply in (item.replies[-1:] if is_transaction else item.replies)]
+        replies = " | ".join(_shorten(reply, 40 if len(shown) > 1 else 80) for reply in shown or ["waits"])
         text = _MARKS.get(fault) or f"{commands}{replies and ' -> '}{replies}{' (reply lost)' * bool(fault)}"
     return f"{'    ' * 'ABC'.index(caller)}{caller or '-'}  {text}"
 
@@ -128,10 +139,10 @@ class _Requests:
         steps = run.steps
         words = [word for step in steps for command in step.commands for word in command]
         replies = [reply for step in steps for reply in step.replies]
-        texts = {_one_line(to_text(each)) for each in [*words, *replies]}
-        literals = {value for each in texts for value in _LITERAL.findall(each)}
+        texts = {_one_line(to_text(word_or_reply)) for word_or_reply in [*words, *replies]}
+        literals = {value for text in texts for value in _LITERAL.findall(text)}
         self._values = sorted(texts | literals)
-        self._requests = sorted({self._request(each) for each in steps})
+        self._requests = sorted({self._request(step) for step in steps})
 
     def show(self, step: Step) -> str:
         """Return the commands of a step as one line."""
@@ -152,9 +163,9 @@ class _Requests:
             script = to_text(self._scripts.get(command[1].lower(), command[1]))
             first_line, *more = script.strip().splitlines() or [""]
             title = f'"{_shorten(first_line, 60)}{" ..." * bool(more)}"'
-            arguments = [_shorten(each, _MAX_ARGUMENT) for each in words[1:]]
+            arguments = [_shorten(word, _MAX_ARGUMENT) for word in words[1:]]
             return _shorten(" ".join([name, title, *arguments]), _MAX_SCRIPT_CALL)
-        return " ".join([name, *(_excerpt(each, _MAX_ARGUMENT, self._values) for each in words)])
+        return " ".join([name, *(_excerpt(word, _MAX_ARGUMENT, self._values) for word in words)])
 
     def _literal(self, found: re.Match[str]) -> str:
         return f"'{_excerpt(found['value'], _MAX_LITERAL, self._values)}'" if found["value"] else found[0]
@@ -164,7 +175,7 @@ def _excerpt(text: str, width: int, sorted_texts: Sequence[str], end: int = 0) -
     """Return a text's start, its first difference from the most similar text, and `end` last characters."""
     text = _one_line(text)
     place = bisect.bisect_left(sorted_texts, text)
-    neighbours = [each for each in sorted_texts[max(0, place - 1) : place + 2] if each != text]
+    neighbours = [other for other in sorted_texts[max(0, place - 1) : place + 2] if other != text]
     difference = _first_difference(text, neighbours)
     spans = [(len(text) - end, len(text))]
     if difference >= width // 2:  # otherwise, the start shows it
@@ -179,15 +190,15 @@ def _excerpt(text: str, width: int, sorted_texts: Sequence[str], end: int = 0) -
 
 def _first_difference(text: str, others: Sequence[str]) -> int:
     """Return the length of the longest start that a text shares with another one."""
-    return max((len(os.path.commonprefix([text, each])) for each in others), default=0)  # noqa: RUF071 - no paths
+    return max((len(os.path.commonprefix([text, other])) for other in others), default=0)  # noqa: RUF071 - no paths
 
 
 def _explain(run: Run, step: Step, number: int, faults: Collection[str]) -> str:
     caller, fault = step.move
     later = run.steps[run.steps.index(step) + 1 :]
-    commands = [each.commands for each in later if each.move.caller == caller]
+    commands = [later_step.commands for later_step in later if later_step.move.caller == caller]
     retry = ", and the client sent the command again" if step.commands in commands else ""
-    has_sql = any(command[0] == SQL for each in run.steps for command in each.commands)
+    has_sql = any(command[0] == SQL for any_step in run.steps for command in any_step.commands)
     remedies = _REMEDIES | _SQL_REMEDIES if has_sql else _REMEDIES
     others = [name for name in faults if FAULTS[name] != fault]
     return (

@@ -37,7 +37,7 @@ _SLICE: Final = 0.05  # seconds
 
 def signature(commands: Sequence[Command]) -> tuple[Command, ...]:
     """Return the names and first arguments of commands. They stay the same when a caller polls."""
-    return tuple(each[:2] for each in commands)
+    return tuple(command[:2] for command in commands)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -72,14 +72,14 @@ class Scheduler:
     def execute(self, functions: Mapping[str, Callable[[], Any]], plan: Plan) -> Run:
         """Run the functions until all have ended, or the time is up."""
         # This list also keeps the results, whose finalizers must not send requests during the run.
-        callers = [Caller(*each) for each in functions.items()]
+        callers = [Caller(*name_and_function) for name_and_function in functions.items()]
         # Only waiting releases this lock. Otherwise the proxy could close the connection of a request in the
         # middle of a step, because its client has left.
         with self._proxy.changed:
             self._schedule(callers, plan)
-        for each in callers:
-            if each.outcome and each.thread:
-                each.thread.join()  # or it could release its result during the next run
+        for caller in callers:
+            if caller.outcome and caller.thread:
+                caller.thread.join()  # or it could release its result during the next run
         return self._run
 
     def _schedule(self, callers: Sequence[Caller], plan: Plan) -> None:
@@ -94,39 +94,40 @@ class Scheduler:
                 if move := moves.popleft() if moves else self._choose():
                     self._move(move)
                 self._note_ends()
-                for each in callers:  # on a shared connection, a caller that has crashed delays the others
-                    if each not in self._callers and self._is_ready(each):
-                        self._crash(each, 0)
+                for caller in callers:  # on a shared connection, a caller that has crashed delays the others
+                    if caller not in self._callers and self._is_ready(caller):
+                        self._crash(caller, 0)
             self._run.left_plan |= bool(moves)
-            self._run.hanging = [each.name for each in self._callers if each.started]
+            self._run.hanging = [caller.name for caller in self._callers if caller.started]
             self._run.data = self._database.read()
-            for each in self._callers:  # one that hangs can have locked a table
-                self._roll_back(each)
+            for caller in self._callers:  # one that hangs can have locked a table
+                self._roll_back(caller)
             self._sql.read(self._run)
         finally:
             self._end(callers)
 
     def _is_overdue(self) -> bool:
-        return monotonic() > self._deadline and any(each.started for each in self._callers)
+        return monotonic() > self._deadline and any(caller.started for caller in self._callers)
 
     def _waits_for_ever(self) -> bool:
         """Return whether only waiters are left, in blocking commands. A serial run starts no others."""
-        left = [each for each in self._callers if each.started or self._baseline.repeats is not None]
+        left = [caller for caller in self._callers if caller.started or self._baseline.repeats is not None]
         return bool(left) and all(
-            each.name in self._baseline.waiters and each.blocked and not each.has_timeout for each in left
+            caller.name in self._baseline.waiters and caller.blocked and not caller.has_timeout
+            for caller in left
         )
 
     def _end(self, callers: Sequence[Caller]) -> None:
         """Let callers that hang or have crashed end if they can, so that they do not disturb the next run."""
-        for each in [each for each in self._callers if each.started]:
-            self._crash(each, self._baseline.silence)
-        if unfinished := [each for each in callers if each.started and not each.outcome]:
+        for caller in [caller for caller in self._callers if caller.started]:
+            self._crash(caller, self._baseline.silence)
+        if unfinished := [caller for caller in callers if caller.started and not caller.outcome]:
             self._database.swap()  # `check` must not see what they do from now on
             self._sql.refuses = True
             self._stop_holding(self._proxy.disconnect, self._sql.disconnect)  # a blocking command could hang
-            self._wait(lambda: all(each.outcome for each in unfinished), self._deadline - monotonic())
-            crashed = [each for each in unfinished if each.name not in self._run.hanging]
-            self._run.unstopped = [each.name for each in crashed if not each.outcome]
+            self._wait(lambda: all(caller.outcome for caller in unfinished), self._deadline - monotonic())
+            crashed = [caller for caller in unfinished if caller.name not in self._run.hanging]
+            self._run.unstopped = [caller.name for caller in crashed if not caller.outcome]
             self._database.swap()
             self._sql.refuses = False
         self._stop_holding(self._proxy.forward, self._sql.answer)
@@ -157,18 +158,20 @@ class Scheduler:
         held = self._proxy.held
         for request in held:
             if request not in self._owners or self._owners[request].outcome:
-                busy = {self._owners.get(each) for each in held}
-                alive = [each for each in self._callers if each.started and not each.outcome]
+                busy = {self._owners.get(held_request) for held_request in held}
+                alive = [other for other in self._callers if other.started and not other.outcome]
                 if alive:  # prefer a caller without a request: it may have been woken up
-                    self._owners[request] = min(alive, key=lambda each: (each in busy, -each.last_step))
-        return next((each for each in held if self._owners.get(each) is caller), None)
+                    self._owners[request] = min(alive, key=lambda other: (other in busy, -other.last_step))
+        return next((held_request for held_request in held if self._owners.get(held_request) is caller), None)
 
     def _is_ready(self, caller: Caller) -> bool:
         """Return whether a caller can move. The requests of one connection must keep their order."""
         if self._waits_for_row(caller):
             return False
         if request := self._request_of(caller):
-            return request is next((each for each in self._proxy.held if each.client is request.client), None)
+            return request is next(
+                (other for other in self._proxy.held if other.client is request.client), None
+            )
         return not caller.started
 
     def _waits_for_row(self, caller: Caller) -> bool:
@@ -185,7 +188,7 @@ class Scheduler:
 
     def _await_planned(self, move: Move) -> bool:
         """Return whether a move of the plan is possible."""
-        caller = next((each for each in self._callers if each.name == move.caller), None)
+        caller = next((candidate for candidate in self._callers if candidate.name == move.caller), None)
         if caller is None or not caller.started:
             return caller is not None and not move.fault
         self._settle(caller)
@@ -193,23 +196,25 @@ class Scheduler:
 
     def _choose(self) -> Move | None:
         """Continue with the same caller if possible, else with the one that has not moved for longest."""
-        ready = [each for each in self._callers if self._is_ready(each)]
-        if active := [each for each in ready if not self._polls(each)]:
-            return Move(min(active, key=lambda each: (each is not self._current, each.last_step)).name)
+        ready = [caller for caller in self._callers if self._is_ready(caller)]
+        if active := [caller for caller in ready if not self._polls(caller)]:
+            return Move(min(active, key=lambda caller: (caller is not self._current, caller.last_step)).name)
         # After a fault, a lock may have no holder. A caller behind a poll on its connection is not stuck.
         if self._run.fault and all(
-            self._polls(each) or self._waits_for_row(each) or not self._request_of(each)
-            for each in self._callers
+            self._polls(caller) or self._waits_for_row(caller) or not self._request_of(caller)
+            for caller in self._callers
         ):
             self._expire_locks()
         if ready:
-            return Move(min(ready, key=lambda each: each.last_step).name)
-        self._proxy.wait(lambda: any(each.outcome or self._is_ready(each) for each in self._callers), _SLICE)
+            return Move(min(ready, key=lambda caller: caller.last_step).name)
+        self._proxy.wait(
+            lambda: any(caller.outcome or self._is_ready(caller) for caller in self._callers), _SLICE
+        )
         return None
 
     def _settle(self, caller: Caller) -> None:
         """Wait until a caller sends or ends. If it could be waiting for another one, wait only briefly."""
-        overlaps = any(each.started for each in self._callers if each is not caller)
+        overlaps = any(other.started for other in self._callers if other is not caller)
         can_wait = overlaps or (self._run.fault and self._locks)
         seconds = self._baseline.silence if can_wait else self._deadline - monotonic()
         has_moved = self._wait(lambda: caller.outcome or self._request_of(caller), seconds)
@@ -229,9 +234,9 @@ class Scheduler:
     # --- Moves ---
 
     def _move(self, move: Move) -> None:
-        (caller,) = (each for each in self._callers if each.name == move.caller)
-        others = [each for each in self._callers if each is not caller and self._is_ready(each)]
-        step = Step(move, [each.name for each in others], self._has_waited, holds_lock=bool(caller.locks))
+        (caller,) = (candidate for candidate in self._callers if candidate.name == move.caller)
+        others = [other for other in self._callers if other is not caller and self._is_ready(other)]
+        step = Step(move, [other.name for other in others], self._has_waited, holds_lock=bool(caller.locks))
         self._run.timeline.append(step)
         is_new = not caller.started
         self._current, caller.last_step = caller, len(self._run.timeline)
@@ -278,9 +283,9 @@ class Scheduler:
             with self._disconnect_if_closed(request):
                 replies = self._execute(request, caller)
             step.commands = [*request.queued, *request.commands]
-            step.replies = [each.value for each in replies]
+            step.replies = [reply.value for reply in replies]
             step.keys = self._database.keys_of(step.commands)
-            step.shares_connection = sum(each.client is request.client for each in self._proxy.held) > 1
+            step.shares_connection = sum(other.client is request.client for other in self._proxy.held) > 1
             step.wrote = self._database.count_changes() != changes
             if step.wrote:
                 self._note_write(caller)
@@ -318,23 +323,23 @@ class Scheduler:
         locks = {key for key in keys if not self._baseline.is_left_behind(to_text(key))}
         writer.locks |= locks - self._locks
         self._locks = locks
-        for each in self._callers:
-            each.locks &= locks
-            if each is not writer:
-                each.sent.clear()
-                each.blocked = False
+        for caller in self._callers:
+            caller.locks &= locks
+            if caller is not writer:
+                caller.sent.clear()
+                caller.blocked = False
 
     def _expire_locks(self) -> None:
         if self._locks:
             self._database.delete(self._locks)
             self._run.timeline.append(Event("", f"{', '.join(sorted(map(to_text, self._locks)))} expires"))
-            for locks in [self._locks, *(each.locks for each in self._callers)]:
+            for locks in [self._locks, *(caller.locks for caller in self._callers)]:
                 locks.clear()
 
     def _crash(self, caller: Caller, seconds: float) -> None:
         """Answer a caller with errors, so that it cannot clean up. After `seconds` of retries, stop it."""
         # Meanwhile, it is the only possible owner of new requests.
-        others, self._callers = [each for each in self._callers if each is not caller], [caller]
+        others, self._callers = [other for other in self._callers if other is not caller], [caller]
         caller.has_crashed = True
         self._roll_back(caller)
         self._refuse_requests(caller, seconds)
@@ -346,8 +351,12 @@ class Scheduler:
 
     def _roll_back(self, caller: Caller) -> None:
         """End the transactions on the connections that this caller was the last to use."""
-        users = {each.client: owner for each, owner in self._owners.items() if isinstance(each, SqlRequest)}
-        for session in [each for each, user in users.items() if user is caller]:
+        users = {
+            request.client: owner
+            for request, owner in self._owners.items()
+            if isinstance(request, SqlRequest)
+        }
+        for session in [client for client, user in users.items() if user is caller]:
             self._sql.roll_back(session)
 
     def _refuse_requests(self, caller: Caller, seconds: float) -> None:

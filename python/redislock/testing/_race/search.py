@@ -106,15 +106,17 @@ class Search:
 
     def _try_variants(self, first: Plan, depth: int) -> list[Run]:
         runs = {first: self._try(first)}
-        for allowed in ({""}, {"", *(FAULTS[each] for each in self.faults)}):
+        for allowed in ({""}, {"", *(FAULTS[fault] for fault in self.faults)}):
             level = [_Variant(first)]
             for _ in range(depth):
-                variants = (new for each in level for new in self._deviations(each, runs[each.plan]))
+                variants = (new for variant in level for new in self._deviations(variant, runs[variant.plan]))
                 level = sorted(
-                    (each for each in variants if each.new_fault in allowed),
-                    key=lambda each: _SIMPLEST_FIRST.index(each.new_fault),
+                    (variant for variant in variants if variant.new_fault in allowed),
+                    key=lambda variant: _SIMPLEST_FIRST.index(variant.new_fault),
                 )
-                runs.update({each.plan: self._try(each.plan) for each in level if each.plan not in runs})
+                runs.update(
+                    {variant.plan: self._try(variant.plan) for variant in level if variant.plan not in runs}
+                )
         return list(runs.values())
 
     def _warnings(self) -> list[str]:
@@ -135,12 +137,12 @@ class Search:
         counts: collections.Counter[object] = collections.Counter()
         waiting_steps = [step for run in self._hanging.values() for step in run.steps]
         for name in self.names:
-            runs = [each for each in reversed(self._serial.all) if name in each.outcomes]
-            if runs and all(each.outcomes[name].raised for each in runs):
+            runs = [run for run in reversed(self._serial.all) if name in run.outcomes]
+            if runs and all(run.outcomes[name].raised for run in runs):
                 self._fail(f"{name} raises an exception in every serial order", runs[0])
-            sent = [[each.commands for each in run.steps if each.move.caller == name] for run in runs]
+            sent = [[step.commands for step in run.steps if step.move.caller == name] for run in runs]
             # A caller that waits repeats its last request any number of times.
-            sent += [[each.commands] for each in waiting_steps if each.move.caller == name]
+            sent += [[step.commands] for step in waiting_steps if step.move.caller == name]
             if not any(map(any, sent)):
                 raise AssertionError(f"no command of {name} has passed the proxy: use race.url")
             for requests in sent:
@@ -170,7 +172,8 @@ class Search:
     def _run(self, names: str, plan: Plan, baseline: Baseline) -> Run:
         self.runs += 1
         run = self.execute(names, plan, baseline)
-        _ = [each.text for each in run.outcomes.values()]  # a repr can read data that the next run resets
+        # A repr can read data that the next run resets.
+        _ = [outcome.text for outcome in run.outcomes.values()]
         is_serial = baseline.repeats is None
         # After a fault, a caller that waits for another one may wait in vain.
         if defect := find_defect(run, baseline.waiters if is_serial or run.fault else ""):
@@ -228,7 +231,7 @@ class Search:
             self._fail(f"check returned {answer!r}", run)
 
     def _fail(self, problem: str, run: Run, *, shows_orders: bool = False) -> NoReturn:
-        cause = next((each.value for each in run.outcomes.values() if each.raised), None)
+        cause = next((outcome.value for outcome in run.outcomes.values() if outcome.raised), None)
         raise AssertionError(self._describe(problem, run, shows_orders=shows_orders)) from cause
 
     def _describe(self, problem: str, run: Run, *, shows_orders: bool = False) -> str:
@@ -240,11 +243,11 @@ class Search:
 
     def _deviations(self, variant: _Variant, run: Run) -> Iterator[_Variant]:
         """Yield the plans that deviate once more than this run."""
-        steps = list(itertools.takewhile(lambda each: not (each.after_wait or variant.is_final), run.steps))
+        steps = list(itertools.takewhile(lambda taken: not (taken.after_wait or variant.is_final), run.steps))
         for index, step in itertools.islice(enumerate(steps), len(run.plan), None):
-            before = tuple(each.move for each in steps[:index])
+            before = tuple(earlier.move for earlier in steps[:index])
             interrupts = index > 0 and before[-1].caller == step.move.caller
-            is_shared = step.keys is None or any(len(self._users[each]) > 1 for each in step.keys)
+            is_shared = step.keys is None or any(len(self._users[key]) > 1 for key in step.keys)
             is_private = interrupts and not is_shared
             for other in [] if is_private and variant.is_disturbed else step.others:
                 yield _Variant((*before, Move(other)), "", variant.is_disturbed or interrupts, is_private)
@@ -261,7 +264,7 @@ def _faults(step: Step, earlier: list[Step]) -> Iterator[tuple[str, Plan]]:
     caller = step.move.caller
     can_fail = step.wrote and not step.shares_connection  # the fault must not hit another caller
     # A crash before the first write leaves no trace. One before a read equals one before the next write.
-    if can_fail and any(each.wrote and each.move.caller == caller for each in earlier):
+    if can_fail and any(other.wrote and other.move.caller == caller for other in earlier):
         yield CRASH, (Move(caller, CRASH),)
     if step.holds_lock:
         yield from ((PAUSE, (Move(caller, PAUSE), Move(other))) for other in step.others)
@@ -272,9 +275,9 @@ def _faults(step: Step, earlier: list[Step]) -> Iterator[tuple[str, Plan]]:
 def _warn(texts: Iterable[str], failure: Exception | None = None) -> None:
     """If a filter turns warnings into errors, add them as notes to the failure, or to the first of them."""
     first = failure
-    for each in texts:
+    for text in texts:
         try:
-            warnings.warn(f"race: {each}", RuntimeWarning, stacklevel=4)
+            warnings.warn(f"race: {text}", RuntimeWarning, stacklevel=4)
         except RuntimeWarning as error:
             if first is None:
                 first = error

@@ -88,8 +88,8 @@ class Statements:
 
     def restore(self) -> None:
         """Restore the rows and sequences that existed when the search began."""
-        for each in self._used():
-            each.restore()
+        for tables in self._used():
+            tables.restore()
 
     def begin_run(self) -> None:
         """Call this after `setup`. Raises AssertionError if the callers could not see its rows."""
@@ -100,14 +100,14 @@ class Statements:
                 advice = "commit it, or with pytest-django, use django_db(transaction=True)"
                 raise AssertionError(f"a transaction has written before the callers start: {advice}")
             time.sleep(_POLL)
-        for each in self._used():
-            each.move_sequences()
+        for tables in self._used():
+            tables.move_sequences()
 
     def read(self, run: Run) -> None:
         """Add the rows and the new ids to a run that has ended."""
-        for each in self._used():
-            run.data += each.read()
-            run.ids |= each.new_ids()
+        for tables in self._used():
+            run.data += tables.read()
+            run.ids |= tables.new_ids()
 
     def start(self, request: SqlRequest) -> None:
         """Send a held request to the server."""
@@ -123,15 +123,17 @@ class Statements:
         blocked = 0
         while blocked < _CONFIRMATIONS and monotonic() < deadline and (running := self._running()):
             if not self._proxy.wait(lambda: self._running() != running, _POLL):
-                are_blocked = all(self._ask(_IS_BLOCKED, {"pid": each.client.pid}) for each in running)
+                are_blocked = all(self._ask(_IS_BLOCKED, {"pid": request.client.pid}) for request in running)
                 blocked = blocked + 1 if are_blocked else 0
 
     def _running(self) -> list[SqlRequest]:
-        return [each for each in self._proxy.held if isinstance(each, SqlRequest) and each.is_running]
+        return [
+            request for request in self._proxy.held if isinstance(request, SqlRequest) and request.is_running
+        ]
 
     def has_committed(self, request: SqlRequest) -> bool:
         """Return whether a request that has ended has made writes visible to others."""
-        has_commit = any(b"COMMIT" in each.upper() for _, each in request.commands)
+        has_commit = any(b"COMMIT" in statement.upper() for _, statement in request.commands)
         if request.client.in_transaction and not has_commit:
             return False
         return bool(self._ask(_COMMITS, [self._first_transaction]) > request.commits_before)
@@ -161,7 +163,7 @@ class Statements:
     def _handle(self, session: Session, messages: list[Message]) -> None:
         """Answer a request, in the thread of its connection."""
         statements = session.read_statements(messages)
-        request = SqlRequest([(SQL, each.encode()) for each in statements], session)
+        request = SqlRequest([(SQL, statement.encode()) for statement in statements], session)
         needs_turn = session.needs_turn(statements)
         self._save(session.database)
         if not (needs_turn and self._proxy.hold(request)):

@@ -73,13 +73,17 @@ class Tables:
     def new_ids(self) -> set[str]:
         """Return the numbers that the sequences have given out since `move_sequences`."""
         ends = {name: min(last, FIRST_ID + 1_000_000) for name, (last, _) in self._positions().items()}
-        return {str(each + 1) for name, first in self._first_ids.items() for each in range(first, ends[name])}
+        return {
+            str(position + 1)
+            for name, first in self._first_ids.items()
+            for position in range(first, ends[name])
+        }
 
     def read(self) -> list[Entry]:
         """Return the rows of the tables that differ from the saved state."""
         rows = self._rows()
         changed = [name for name in rows | self._saved_rows if rows.get(name) != self._saved_rows.get(name)]
-        return [Entry(name, each) for name in changed for each in map(_show_row, rows.get(name, ["{}"]))]
+        return [Entry(name, row) for name in changed for row in map(_show_row, rows.get(name, ["{}"]))]
 
     def _tables(self) -> dict[str, str]:
         return dict(self._connection.execute(_TABLES).fetchall())
@@ -97,7 +101,7 @@ class Tables:
 
     def _ask_each(self, query: str, names: list[str]) -> list[tuple[str, list[Any]]]:
         """Run a query for each name in one round trip. It selects the name's position first."""
-        union = " UNION ALL ".join(query.format(*each) for each in enumerate(names))
+        union = " UNION ALL ".join(query.format(*position_and_name) for position_and_name in enumerate(names))
         return [(names[number], row) for number, *row in self._connection.execute(union)] if names else []
 
 

@@ -49,11 +49,17 @@ class SerialRuns:
     def __init__(self, runs: Mapping[str, Sequence[Run]]) -> None:
         self.by_order = dict(runs)
         self.all = [run for repetitions in runs.values() for run in repetitions]
-        self._stable = {word for each in runs.values() for word in set.intersection(*map(_words, each))}
+        self._stable = {
+            word for repetitions in runs.values() for word in set.intersection(*map(_words, repetitions))
+        }
         self._labels: dict[int, dict[str, str]] = {}  # of the serial runs
-        self._keys = {key for each in runs.values() for key in set.intersection(*map(self._keys_of, each))}
+        self._keys = {
+            key for repetitions in runs.values() for key in set.intersection(*map(self._keys_of, repetitions))
+        }
         self._writers = {step.move.caller for run in self.all for step in run.steps if step.wrote}
-        self._results = {each for run in self.all for each in self._results_of(run).items()}
+        self._results = {
+            name_and_result for run in self.all for name_and_result in self._results_of(run).items()
+        }
 
     def is_left_behind(self, key: str) -> bool:
         """Return whether a serial order ends with such a key in all its repetitions."""
@@ -72,7 +78,7 @@ class SerialRuns:
         found: set[str] = set()
         for runs in self.by_order.values():
             senders = [{step.move.caller for step in run.steps if step.commands} for run in runs]
-            found.update(*(each ^ senders[0] for each in senders))
+            found.update(*(callers ^ senders[0] for callers in senders))
         return found
 
     def changed_keys(self) -> set[str]:
@@ -87,7 +93,7 @@ class SerialRuns:
     def masked_binary_keys(self) -> set[str]:
         """Return the keys and tables with a binary value that differs between equal runs."""
         entries = (entry for run in self.all for entry in run.data)
-        keys = (each.key for each in entries if set(BINARY.findall(each.value)) - self._stable)
+        keys = (entry.key for entry in entries if set(BINARY.findall(entry.value)) - self._stable)
         return set({self._mask(key): self._show(key) for key in keys}.values())
 
     def masked_numbers(self) -> set[str]:
@@ -118,10 +124,10 @@ class SerialRuns:
         key = self._mask(name)
         table = key.rpartition(".")[2].strip('"')  # without its schema
         for run in self.all:
-            steps = [each for each in run.steps if _names_in(each, self._mask) & {key, table}]
+            steps = [candidate for candidate in run.steps if _names_in(candidate, self._mask) & {key, table}]
             for index, step in enumerate(steps):
                 if "\\x" in to_text(step.replies) and any(
-                    _writes(each) and each.move.caller == step.move.caller for each in steps[index + 1 :]
+                    _writes(later) and later.move.caller == step.move.caller for later in steps[index + 1 :]
                 ):
                     return True
         return False
@@ -133,7 +139,7 @@ class SerialRuns:
     def masked_data(self, run: Run) -> list[tuple[str, Entry]]:
         """Return each entry, with the text by which it is compared. Its labels follow a null character."""
         labels = self._labels_of(run)
-        return [(self._comparable(str(each), labels), each) for each in run.data]
+        return [(self._comparable(str(entry), labels), entry) for entry in run.data]
 
     def new_numbers(self, run: Run) -> set[tuple[str, str]]:
         """Return the callers and their masked results, if these contain digits and no serial run has them."""
@@ -160,9 +166,9 @@ class SerialRuns:
         with_expiring = not (victim and (victim.crashed or victim.raised))  # it could not clean up
         data = self._data_of(run, with_expiring=with_expiring)
         return any(
-            certain.items() <= self._results_of(each).items()
-            and self._data_of(each, with_expiring=with_expiring) == data
-            for each in self.all
+            certain.items() <= self._results_of(serial_run).items()
+            and self._data_of(serial_run, with_expiring=with_expiring) == data
+            for serial_run in self.all
         )
 
     def _keys_of(self, run: Run) -> set[str]:
@@ -184,20 +190,20 @@ class SerialRuns:
         """Return a label for each new id, as in the colour refinement of Weisfeiler and Leman."""
         if id(run) in self._labels:
             return self._labels[id(run)]
-        texts = [str(each) for each in run.data if not each.expires] if run.ids else []
+        texts = [str(entry) for entry in run.data if not entry.expires] if run.ids else []
         labels = dict.fromkeys(run.ids, "")
         for _ in range(_ROUNDS):
             uses = {
-                new: sorted(self._comparable(each, labels | {new: "self"}) for each in texts if new in each)
+                new: sorted(self._comparable(text, labels | {new: "self"}) for text in texts if new in text)
                 for new in labels
             }
-            labels = {new: f"{hash(tuple(each)):x}" for new, each in uses.items()}
-        if any(run is each for each in self.all):
+            labels = {new: f"{hash(tuple(contexts)):x}" for new, contexts in uses.items()}
+        if any(run is serial_run for serial_run in self.all):
             self._labels[id(run)] = labels
         return labels
 
     def _comparable(self, text: str, labels: Mapping[str, str]) -> str:
-        named = [f"\0{labels[each]}" for each in ID.findall(text) if each in labels]
+        named = [f"\0{labels[found_id]}" for found_id in ID.findall(text) if found_id in labels]
         return self._mask(_hide_ids(text, labels)) + "".join(named)
 
     def _show(self, name: str) -> str:
@@ -210,14 +216,16 @@ class SerialRuns:
 
 def _names_in(step: Step, mask: Callable[[str], str]) -> set[str]:
     """Return the keys of a step, or the words of its statements, which include the tables."""
-    texts = [to_text(word) for each in step.commands for word in each[1:]]
+    texts = [to_text(word) for command in step.commands for word in command[1:]]
     is_sql = bool(step.commands) and step.commands[0][0] == SQL
     return set(re.findall(r"\w+", " ".join(texts)) if is_sql else map(mask, texts))
 
 
 def _writes(step: Step) -> bool:
     """In a transaction, `wrote` is true only for COMMIT."""
-    return step.wrote or any(each[0] == SQL and b"UPDATE " in each[1].upper() for each in step.commands)
+    return step.wrote or any(
+        command[0] == SQL and b"UPDATE " in command[1].upper() for command in step.commands
+    )
 
 
 def _hide_ids(text: str, ids: Container[str]) -> str:
@@ -225,7 +233,9 @@ def _hide_ids(text: str, ids: Container[str]) -> str:
 
 
 def _texts(run: Run) -> list[str]:
-    return [_hide_ids(str(each), run.ids) for each in (*run.outcomes.values(), *run.data)]
+    return [
+        _hide_ids(str(outcome_or_entry), run.ids) for outcome_or_entry in (*run.outcomes.values(), *run.data)
+    ]
 
 
 def _words(run: Run) -> set[str]:
