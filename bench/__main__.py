@@ -65,10 +65,10 @@ def _measure(rows: dict[str, Row], options: argparse.Namespace) -> None:
     if options.old_build:
         rows = {name: row.with_builds(options.old_build) for name, row in rows.items()}
     clients = [client for row in rows.values() for client in row.clients]
-    if not options.without_hardening and not all(each.hardened for each in clients):
+    if not options.without_hardening and not all(client.hardened for client in clients):
         print(f"skipped: {' '.join(rows)}; pass --without-hardening", file=sys.stderr)
         return
-    if missing := {each.name for each in clients if not each.is_installed()}:
+    if missing := {client.name for client in clients if not client.is_installed()}:
         message = f"not installed: {', '.join(sorted(missing))}; run pip install --group bench"
         if options.save:
             sys.exit(message)

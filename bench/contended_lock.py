@@ -57,5 +57,5 @@ def run_turns(job: Job) -> Sample:
         raise RuntimeError(
             f"{acquired} acquisitions, but the counter is {counter[0]}: two processes held the lock at once"
         )
-    waits = [wait for _, each in results for wait in each]
+    waits = [wait for _, process_waits in results for wait in process_waits]
     return {"rate": len(waits) / job.duration, "p50": statistics.median(waits), "longest": max(waits)}

@@ -104,7 +104,7 @@ def measure(sizes: tuple[int, int], rounds: int, seconds: float) -> dict[str, An
 
 
 def _span(calls: tuple[list[float], ...]) -> str:
-    milliseconds = [statistics.median(each) / 1000 for each in calls]
+    milliseconds = [statistics.median(medians) / 1000 for medians in calls]
     return " to ".join(dict.fromkeys(map(two_digits, (min(milliseconds), max(milliseconds))))) + " ms"
 
 

@@ -51,7 +51,7 @@ class Scene:
 
     def copy_reservations(self, budget: Any, *, expired: bool = False) -> None:
         """Give a budget the reservations of `ann`. Real calls would take longer than the benchmark."""
-        source, target = (self.client.keys(each)["reservations"] for each in ("ann", budget))
+        source, target = (self.client.keys(owner)["reservations"] for owner in ("ann", budget))
         self.raw.zunionstore(target, {source: 0 if expired else 1})
 
 

@@ -88,5 +88,5 @@ def _withdraw(job: Job) -> list[tuple[float, float]]:
     with tempfile.TemporaryDirectory() as folder:
         subprocess.run(command, input=script, text=True, cwd=folder, stdout=subprocess.DEVNULL, check=True)
         [log] = Path(folder).iterdir()
-        lines = [map(int, each.split()) for each in log.read_text(encoding="ascii").splitlines()]
+        lines = [map(int, line.split()) for line in log.read_text(encoding="ascii").splitlines()]
     return [(seconds + micros / 1e6, latency / 1e6) for _, _, latency, _, seconds, micros in lines]

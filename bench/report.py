@@ -162,7 +162,7 @@ def _conditions(results: list[dict[str, Any]]) -> str:
     for result in results:
         commits.setdefault(result["conditions"], []).append(result["commit"])
     return "\n\n".join(
-        f"Commit {' or '.join(dict.fromkeys(each))}, {conditions}" for conditions, each in commits.items()
+        f"Commit {' or '.join(dict.fromkeys(hashes))}, {conditions}" for conditions, hashes in commits.items()
     )
 
 
@@ -171,26 +171,26 @@ def table(figures: list[str], names: list[str]) -> str:
     if figures == ["variation"]:
         return _describe_variation()
     results = load()
-    benchmarks = [each.partition("/")[0] for each in names]
-    if missing := [each for each in benchmarks if each not in results]:
+    benchmarks = [name.partition("/")[0] for name in names]
+    if missing := [benchmark for benchmark in benchmarks if benchmark not in results]:
         sys.exit(f"there are no results of {', '.join(missing)}; measure their group with --save")
     if figures == ["conditions"]:
-        return _conditions([results[each] for each in names])
+        return _conditions([results[name] for name in names])
     if not any(group.keys() >= set(benchmarks) for group in GROUPS.values()):
         sys.exit(f"{', '.join(benchmarks)} do not take turns; put them into one group or separate tables")
-    titles, rows = [FIGURES[each].title for each in figures], {}
+    titles, rows = [FIGURES[figure].title for figure in figures], {}
     if len(figures) == 1 and "/" not in names[0]:
         columns = list(results[names[0]]["clients"])
         for name in names:
             clients = results[name]["clients"]
-            cells = [_Cell(figures[0], clients.get(each, {}), name in OF_STRATEGIES) for each in columns]
+            cells = [_Cell(figures[0], clients.get(column, {}), name in OF_STRATEGIES) for column in columns]
             rows[ROWS[name].title] = cells
         return _markdown([*titles, *columns], rows)
     for name in names:
         benchmark, _, only = name.partition("/")
         clients = results[benchmark]["clients"]
         for client in [only] if only else clients:
-            rows[client] = [_Cell(each, clients[client]) for each in figures]
+            rows[client] = [_Cell(figure, clients[client]) for figure in figures]
     return _markdown([ROWS[benchmarks[0]].title, *titles], rows)
 
 

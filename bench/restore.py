@@ -58,7 +58,7 @@ def main() -> None:
             "commit": commit,
             "conditions": conditions,
             "keys": KEYS,
-            "cpu_seconds": [round(each, 2) for each in seconds],
+            "cpu_seconds": [round(duration, 2) for duration in seconds],
             "cpu_seconds_per_million_keys": two_digits(statistics.median(seconds) * 1_000_000 / KEYS),
         }
     text = json.dumps(result, indent=1)

@@ -69,19 +69,22 @@ def _clients(kind: str, *names: str, **settings: Any) -> tuple[Client, ...]:
         Client("redis-py", "redis_py", kind, **settings),
         Client("GLIDE", "glide", kind, needs=(glide,), **settings),
     )
-    return tuple(each for each in known if not names or each.name in names)
+    return tuple(client for client in known if not names or client.name in names)
 
 
 def _locust(title: str, clients: dict[str, str]) -> Row:
     return Row(
-        title, tuple(Client(name, "locust_run", "locust", {"client": each}) for name, each in clients.items())
+        title,
+        tuple(Client(name, "locust_run", "locust", {"client": library}) for name, library in clients.items()),
     )
 
 
 def _locks(kind: str, *others: str, module: str = "lock_clients") -> tuple[Client, ...]:
     needs = {"python-redis-lock": ("redis_lock",), "pottery": ("pottery",), "redis-py": ("redis", "hiredis")}
     names = ("redislock", "redis-py", *others)
-    return tuple(Client(each, module, kind, {"library": each}, needs.get(each, ())) for each in names)
+    return tuple(
+        Client(library, module, kind, {"library": library}, needs.get(library, ())) for library in names
+    )
 
 
 def _cluster(kind: str, title: str, users: int) -> Row:
@@ -126,8 +129,8 @@ def _strategies(title: str, *names: str, users: int = 64, accounts: int = 1, **o
     """Return a benchmark with the native load generator, which checks the balances itself."""
     options["keys"] = "hot" if accounts == 1 else "uniform"
     clients = (
-        Client(each, "strategies", "strategy", {"strategy": each, **options})
-        for each in names or ("lua", "lock", "watch")
+        Client(strategy, "strategies", "strategy", {"strategy": strategy, **options})
+        for strategy in names or ("lua", "lock", "watch")
     )
     return Row(title, tuple(clients), users, accounts, check_balance=False)
 
@@ -136,13 +139,17 @@ def _databases(title: str, accounts: int) -> Row:
     """Return a benchmark with native clients, in which both servers write each change to disk."""
     clients = [
         Client(
-            f"{each}, Redis", "strategies", "strategy", {"strategy": each, "keys": "uniform"}, server="disk"
+            f"{strategy}, Redis",
+            "strategies",
+            "strategy",
+            {"strategy": strategy, "keys": "uniform"},
+            server="disk",
         )
-        for each in ("lua", "lock", "watch")
+        for strategy in ("lua", "lock", "watch")
     ]
     clients += (
-        Client(f"{each}, PostgreSQL", "pgbench", "pgbench", {"strategy": each}, server="postgres")
-        for each in ("atomic", "for_update")
+        Client(f"{strategy}, PostgreSQL", "pgbench", "pgbench", {"strategy": strategy}, server="postgres")
+        for strategy in ("atomic", "for_update")
     )
     return Row(title, tuple(clients), 16, accounts, check_balance=False)
 
@@ -209,7 +216,7 @@ def _memory() -> Row:
         "order of two items, with this limit and credits": "mixed_order",
         "each further refund of a withdrawal": "refund",
     }
-    clients = (Client(name, "memory", "memory", {"request": each}) for name, each in requests.items())
+    clients = (Client(name, "memory", "memory", {"request": request}) for name, request in requests.items())
     return Row("one request", tuple(clients), users=1, check_balance=False, length="10,000 requests")
 
 

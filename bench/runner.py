@@ -65,15 +65,15 @@ def run_group(rows: dict[str, Row], options: argparse.Namespace) -> dict[str, Me
 
 def _add_round(measurement: Measurement, row: Row, options: argparse.Namespace) -> None:
     """Run each client once. The servers are new, so they have no data of other benchmarks or rounds."""
-    clients = [each for each in row.clients if each.is_installed()]
+    clients = [client for client in row.clients if client.is_installed()]
     with contextlib.ExitStack() as stack:
-        names = dict.fromkeys(each.server for each in clients)
+        names = dict.fromkeys(client.server for client in clients)
         servers = {name: stack.enter_context(SERVERS[name]()) for name in names}
         for client in clients:
             machine.wait_until_idle(options.idle_timeout)
             sample = _run(row, client, servers[client.server], options)
             measurement.samples.setdefault(client.name, []).append(sample)
-        programs = ", ".join(dict.fromkeys(_describe(each) for each in servers.values()))
+        programs = ", ".join(dict.fromkeys(_describe(server) for server in servers.values()))
     length = row.length or f"Medians of {options.rounds} rounds of {options.duration:g} s"
     today = dt.datetime.now(dt.UTC).date()
     measurement.conditions = f"{today}: {programs}; {machine.describe()}, {machine.versions()}. {length}."
@@ -92,14 +92,15 @@ def _describe(server: Any) -> str:
 def _run(row: Row, client: Client, server: Any, options: argparse.Namespace) -> Sample:
     members = _members(server)
     server_core, client_core = machine.choose_cores()
-    for each in members:
-        machine.pin_server(each.pid, server_core)
+    for member in members:
+        machine.pin_server(member.pid, server_core)
     url = isolated_url(server) if isinstance(server, TemporaryPostgres) else members[0].url
     job = Job(
         module=client.module,
         kind=client.kind,
         url=url + client.parameters,
-        server_pids=[each.pid for each in members if client.server != "postgres"],  # it has more processes
+        # PostgreSQL has more processes.
+        server_pids=[member.pid for member in members if client.server != "postgres"],
         core=client_core,
         warmup=options.warmup,
         duration=options.duration,

@@ -138,7 +138,7 @@ def run_orders(job: Job) -> Sample:
             order: Callable[..., Any] = functools.partial(stock.order, 1)
 
             async def send_batch() -> bool:
-                calls = (order(f"request-{each}", **buyer) for each in itertools.islice(numbers, BATCH))
+                calls = (order(f"request-{number}", **buyer) for number in itertools.islice(numbers, BATCH))
                 if not all(await asyncio.gather(*calls)):
                     raise ConsistencyError("an order was refused")
                 return True

@@ -47,10 +47,10 @@ def run_timed(job: Job) -> Sample:
             return result
 
         async with client:
-            for each in users:
-                await client.init(each, BALANCE)
+            for user in users:
+                await client.init(user, BALANCE)
             yield lambda _: withdraw
-            left = sum([await client.balance(each) or 0 for each in users])
+            left = sum([await client.balance(user) or 0 for user in users])
             if left != BALANCE * len(users) - AMOUNT * sum(bool(result) for result, _ in results):
                 raise RuntimeError("the balances do not match the successful withdrawals")
 

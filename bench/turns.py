@@ -44,7 +44,7 @@ def measure(url: str) -> list[dict[str, Any]]:
     """Return the successful withdrawals per second of each strategy, in turns and alone."""
     arguments = ["--host", url]
     rows: list[dict[str, Any]] = [
-        {"strategy": each, "in_turns": [], "alone": []} for each in ("lua", "lock", "watch")
+        {"strategy": strategy, "in_turns": [], "alone": []} for strategy in ("lua", "lock", "watch")
     ]
     for _ in range(ROUNDS):
         in_turns = _rates(*arguments, "-t", f"{SECONDS * len(rows):.0f}s")

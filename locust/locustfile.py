@@ -44,11 +44,13 @@ class WithdrawingUser(RedisLockUser):
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
         work = Workload.of(environment)
-        return {workload(environment, each).user: work.balance for each in work.strategies}
+        return {workload(environment, strategy).user: work.balance for strategy in work.strategies}
 
     def on_start(self) -> None:
         self.work = Workload.of(self.environment)
-        self.account_of = {each: workload(self.environment, each).user for each in self.work.strategies}
+        self.account_of = {
+            strategy: workload(self.environment, strategy).user for strategy in self.work.strategies
+        }
 
     @task
     def withdraw(self) -> None:

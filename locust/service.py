@@ -195,7 +195,7 @@ class Customer(FastHttpUser):
 def parse_codes(environment: Environment, form: Mapping[str, str] | None = None) -> set[int]:
     text = REFUSED_CODES.text(environment, form)
     try:
-        return {int(each) for each in text.split(",") if each}
+        return {int(code) for code in text.split(",") if code}
     except ValueError:
         raise redislock.ConfigurationError(
             f"{REFUSED_CODES.shown} must be status codes like 409,422, not {text!r}"
@@ -212,9 +212,9 @@ def find_error(environment: Environment, form: Mapping[str, str] | None) -> str 
         return str(error)
     if (send_as := SEND_AS.text(environment, form)) not in ("json", "query"):
         return f"{SEND_AS.shown} must be json or query, not {send_as!r}"
-    for each in (WITHDRAW_PATH, BALANCE_PATH, INIT_PATH):
-        if not (path := each.text(environment, form)).startswith("/"):
-            return f"{each.shown} must begin with /, not {path!r}"
+    for argument in (WITHDRAW_PATH, BALANCE_PATH, INIT_PATH):
+        if not (path := argument.text(environment, form)).startswith("/"):
+            return f"{argument.shown} must begin with /, not {path!r}"
     if host is None and (environment.web_ui or isinstance(environment.runner, WorkerRunner)):
         return None  # the form of the web UI, or the master, names it
     if not (host or "").startswith(("http://", "https://")):
@@ -230,8 +230,8 @@ def make_account_sets(environment: Environment) -> Iterator[AccountSet]:
 
 @events.init_command_line_parser.add_listener
 def add_arguments(parser: LocustArgumentParser, **_: object) -> None:
-    for each in ARGUMENTS:
-        each.add_to(parser)
+    for argument in ARGUMENTS:
+        argument.add_to(parser)
 
 
 @events.init.add_listener

@@ -107,7 +107,7 @@ MODULES = (
 
 NAMES = {
     # The modules import each other.
-    **{pathlib.Path(each.source).stem: pathlib.Path(each.target).stem for each in MODULES},
+    **{pathlib.Path(module.source).stem: pathlib.Path(module.target).stem for module in MODULES},
     "async_caller": "caller",
     "async_guarded": "guarded",
     "__aenter__": "__enter__",

@@ -34,7 +34,7 @@ FORMATS: Final = {"png": ["-tpng", "-Sdpi=144"], "svg": ["-tsvg"]}
 
 def sha256(*files: Path) -> str:
     """Return the hash of the concatenated files."""
-    return hashlib.sha256(b"".join(each.read_bytes() for each in files)).hexdigest()
+    return hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()
 
 
 def sources() -> list[Path]:

@@ -39,11 +39,14 @@ def describe(name: str, function: Any) -> str:
         signature, _, text = function.__doc__.partition("\n\n")
         arguments = "" if re.search(r"\((self[^,]*)?\) ->", signature) else "..."
         return f"`{name}({arguments})`: {summary(text)}"
-    parameters = [each for each in inspect.signature(function).parameters.values() if each.name != "self"]
+    parameters = [
+        parameter for parameter in inspect.signature(function).parameters.values() if parameter.name != "self"
+    ]
     names = [
-        each.name + "=" * (each.kind is each.KEYWORD_ONLY)
-        for each in parameters
-        if each.default is each.empty and each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
+        parameter.name + "=" * (parameter.kind is parameter.KEYWORD_ONLY)
+        for parameter in parameters
+        if parameter.default is parameter.empty
+        and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
     ]
     names += ["..."] * (len(names) < len(parameters))
     return f"`{name}({', '.join(names)})`: {summary(inspect.getdoc(function))}"
@@ -69,11 +72,11 @@ def class_lines(path: str, cls: type):
     if module.endswith(".asyncio"):
         twin = path.replace(".asyncio.", ".")
         blocking = methods(pkgutil.resolve_name(twin))
-        omitted = "".join(f", without `{each}`" for each in blocking if each not in own)
+        omitted = "".join(f", without `{method_name}`" for method_name in blocking if method_name not in own)
         line += f" It has the methods of `{twin}`{omitted}."
-        own = {each: member for each, member in own.items() if each not in blocking}
+        own = {method_name: member for method_name, member in own.items() if method_name not in blocking}
     yield line
-    yield from (f"  - {describe(each, member)}" for each, member in own.items())
+    yield from (f"  - {describe(method_name, member)}" for method_name, member in own.items())
 
 
 def page_lines(page: str):
@@ -91,11 +94,11 @@ def page_lines(page: str):
 
 def command_lines(name: str, command: Any):
     if not hasattr(command, "commands"):
-        arguments = [each for each in command.params if each.param_type_name == "argument"]
-        words = [each.metavar if each.required else f"[{each.metavar}]" for each in arguments]
+        arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
+        words = [argument.metavar if argument.required else f"[{argument.metavar}]" for argument in arguments]
         yield f"- `{' '.join([name, *words])}`: {summary(command.help)}"
-    for word, each in getattr(command, "commands", {}).items():
-        yield from command_lines(f"{name} {word}", each)
+    for word, subcommand in getattr(command, "commands", {}).items():
+        yield from command_lines(f"{name} {word}", subcommand)
 
 
 def render() -> str:

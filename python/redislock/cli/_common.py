@@ -179,13 +179,13 @@ def with_client(
     # Typer reads the signature and the annotations.
     own = list(inspect.signature(command).parameters.values())[1:]
     own += [
-        inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=each)
-        for name, each in client_options.items()
+        inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation)
+        for name, annotation in client_options.items()
     ]
     parameters = own + list(inspect.signature(run, eval_str=True).parameters.values())[:-1]
     functools.update_wrapper(run, command)
     run.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    run.__annotations__ = {each.name: each.annotation for each in parameters}
+    run.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return run
 
 
@@ -286,7 +286,9 @@ class _SafeConsole(Console):
 
     def print(self, *objects: Any, **options: Any) -> None:
         """Print the objects as Rich does."""
-        super().print(*(printable(each) if isinstance(each, str) else each for each in objects), **options)
+        super().print(
+            *(printable(value) if isinstance(value, str) else value for value in objects), **options
+        )
 
 
 def make_console(*, stderr: bool = False) -> Console:

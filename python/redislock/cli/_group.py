@@ -83,13 +83,13 @@ def end_on_signals() -> Iterator[None]:
     def stop(*_: object) -> None:
         raise KeyboardInterrupt
 
-    previous = {each: signal.signal(each, stop) for each in (signal.SIGTERM, signal.SIGHUP)}
+    previous = {number: signal.signal(number, stop) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         with contextlib.suppress(KeyboardInterrupt):
             yield
     finally:
-        for each, handler in previous.items():
-            signal.signal(each, handler)
+        for number, handler in previous.items():
+            signal.signal(number, handler)
 
 
 def is_closed_pipe(exit_: SystemExit) -> bool:
@@ -122,14 +122,16 @@ class AmountCommand(Command):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Refuse unknown options, which would otherwise be parsed as arguments."""
-        options: list[Any] = [each for each in self.get_params(ctx) if each.param_type_name == "option"]
+        options: list[Any] = [
+            parameter for parameter in self.get_params(ctx) if parameter.param_type_name == "option"
+        ]
         flags = {name: option.is_flag for option in options for name in option.opts}
         value_follows = False
-        for each in args:
-            name, _, value = each.partition("=")
+        for argument in args:
+            name, _, value = argument.partition("=")
             if value_follows:
                 value_follows = False
-            elif each == "--":
+            elif argument == "--":
                 break
             elif name in flags:
                 value_follows = not (flags[name] or value)

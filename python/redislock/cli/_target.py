@@ -72,7 +72,7 @@ class Target:
             installed = server.program.path("psql")
             program = "psql" if shutil.which("psql") or not os.access(installed, os.X_OK) else installed
             return [f"{program} {shlex.quote(server.url)}", f"kill -INT {server.pid}"]
-        program = next((each for each in ("redis-cli", "valkey-cli") if shutil.which(each)), "redis-cli")
+        program = next((name for name in ("redis-cli", "valkey-cli") if shutil.which(name)), "redis-cli")
         address = f"-p {server.port}" if server.port else f"-s {shlex.quote(str(server.socket))}"
         return [
             f"{program} {address}",
@@ -234,7 +234,7 @@ def print_kept(*, keep: bool, err: bool) -> Iterator[list[str]]:
     finally:
         if keep and commands:
             typer.echo("still running; connect and stop with:", err=err)
-            for each in commands:
-                typer.echo(f"  {each}", err=err)
+            for command in commands:
+                typer.echo(f"  {command}", err=err)
         elif keep:
             print_error("--keep: no temporary server was started, so none is left running")

@@ -134,14 +134,17 @@ def balance(client: redislock.Client, user: User) -> Output:
     def print_balance() -> None:
         print_text(str(found))
         if reservations:
-            rows = ((f"{each.amount:,}", brief_duration(each.expires_in), each.id) for each in reservations)
+            rows = (
+                (f"{reservation.amount:,}", brief_duration(reservation.expires_in), reservation.id)
+                for reservation in reservations
+            )
             print_table(("reserved", "expires in"), ("id",), rows)
 
     data = {
         "user": user,
         "balance": found,
         "reserved": reservations.total,
-        "reservations": [each._asdict() for each in reservations],
+        "reservations": [reservation._asdict() for reservation in reservations],
     }
     return Output(data, print_balance, _no_account(client, user) if found is None else "")
 
@@ -227,7 +230,7 @@ def history(
         print_table(*headings, map(_history_row, entries))
 
     text = print_entries if entries else f"{user} has no deposits or withdrawals yet"
-    return Output([each.as_dict() for each in entries], text, _no_account(client, user) if missing else "")
+    return Output([entry.as_dict() for entry in entries], text, _no_account(client, user) if missing else "")
 
 
 @app.command(cls=AmountCommand)
@@ -268,7 +271,11 @@ def refund(
     budget = client.stock(name) if stock else name
     part = amount if amount is None or _has_receiver(client.outcome(budget, request_id)) else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
-    back = [f"{each} {'got' if n > 0 else 'paid'} {abs(n):,} back" for each, n in result.amounts.items() if n]
+    back = [
+        f"{account} {'got' if n > 0 else 'paid'} {abs(n):,} back"
+        for account, n in result.amounts.items()
+        if n
+    ]
     refunded = ", ".join(back) or "nothing was given back"
     lost = _list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
     state = f"is {result.state}" if result.state else "does not exist"
@@ -291,7 +298,7 @@ def refund(
 
 def _has_receiver(found: redislock.Result | None) -> bool:
     """Return whether a request has added to an account. Then its refund changes all its accounts."""
-    return found is not None and any(found.amounts[each] > paid for each, paid in found.paid.items())
+    return found is not None and any(found.amounts[budget] > paid for budget, paid in found.paid.items())
 
 
 @app.command()

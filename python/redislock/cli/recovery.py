@@ -113,15 +113,15 @@ def relay(
             client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
             opened = open_relay(client, database, stream=name, batch=batch, moved=moved, timeout=timeout)
             workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
-        _show_progress([each.relay for each in workers])
+        _show_progress([worker.relay for worker in workers])
         first = workers[0].relay
         print_text(f"moving changes from {first.stream.client.url} to {first.tables.url}")
         with print_warnings(logging.getLogger("redislock.relay")):
             _work(workers, timeout, once=once)
-    typer.echo(f"total: {sum(each.relay.moved for each in workers):,} moved")
-    if errors := dict.fromkeys(each.relay.error for each in workers if each.relay.error):
+    typer.echo(f"total: {sum(worker.relay.moved for worker in workers):,} moved")
+    if errors := dict.fromkeys(worker.relay.error for worker in workers if worker.relay.error):
         fail("; ".join(errors), FAULT)
-    if once and not all(each.is_drained for each in workers):
+    if once and not all(worker.is_drained for worker in workers):
         fail("--timeout ended before the relay had finished; run the command again", FAULT)
 
 
@@ -129,8 +129,8 @@ def _show_progress(relays: Sequence[Relay]) -> None:
     """Let the relays show their progress. Several print lines, because bars would overwrite each other."""
     from redislock.cli._recovery_progress import ProgressLines, choose_progress
 
-    for each in relays:
-        each.progress = choose_progress() if len(relays) == 1 else ProgressLines(f"{each.stream.key}: ")
+    for relay in relays:
+        relay.progress = choose_progress() if len(relays) == 1 else ProgressLines(f"{relay.stream.key}: ")
 
 
 class _Worker(threading.Thread):
@@ -157,23 +157,23 @@ class _Worker(threading.Thread):
 
 def _work(workers: Sequence[_Worker], timeout: float, *, once: bool) -> None:
     """Run the workers until all have ended, one has failed, or a signal arrives."""
-    printer = _Printer([each.relay for each in workers])
+    printer = _Printer([worker.relay for worker in workers])
     with contextlib.nullcontext() if once else end_on_signals():
-        for each in workers:
-            each.start()
-        while any(each.is_alive() for each in workers) and not any(each.failure for each in workers):
+        for worker in workers:
+            worker.start()
+        while any(worker.is_alive() for worker in workers) and not any(worker.failure for worker in workers):
             time.sleep(_POLL)
             printer.print_warnings()
             if not once:
                 printer.print()
     printer.print_warnings()
-    for each in workers:
-        each.stop.set()
-    for each in workers:
-        if each.is_alive():
-            each.join(timeout)
-        if each.failure:
-            raise each.failure
+    for worker in workers:
+        worker.stop.set()
+    for worker in workers:
+        if worker.is_alive():
+            worker.join(timeout)
+        if worker.failure:
+            raise worker.failure
 
 
 class _Printer:
@@ -188,16 +188,19 @@ class _Printer:
 
     def print_warnings(self) -> None:
         """Print the warnings that are new."""
-        warnings = {each.warning for each in self._relays} - {""}
-        for each in sorted(warnings - self._warnings):
-            print_error(each)
+        warnings = {relay.warning for relay in self._relays} - {""}
+        for warning in sorted(warnings - self._warnings):
+            print_error(warning)
         self._warnings = warnings
 
     def print(self) -> None:
         """Print what has changed."""
-        errors, moved = {each.error for each in self._relays} - {""}, sum(each.moved for each in self._relays)
-        for each in errors - self._errors:
-            print_error(each)
+        errors, moved = (
+            {relay.error for relay in self._relays} - {""},
+            sum(relay.moved for relay in self._relays),
+        )
+        for error in errors - self._errors:
+            print_error(error)
         has_recovered = self._errors and not errors
         if has_recovered or (moved != self._moved and time.monotonic() >= self._due):
             typer.echo(f"{moved:,} moved")
@@ -364,21 +367,21 @@ def _show_differences(relay: Relay, comparison: Comparison) -> Output:
         return Output([], f"all accounts agree with {relay.tables.url}")
     data = [
         {
-            "account": relay.stream.owner_of(each.key),
-            "key": _decode(each.key),
-            "redis": _describe(each.on_redis),
-            "database": _describe(each.in_database),
+            "account": relay.stream.owner_of(difference.key),
+            "key": _decode(difference.key),
+            "redis": _describe(difference.on_redis),
+            "database": _describe(difference.in_database),
         }
-        for each in found
+        for difference in found
     ]
 
     def print_first_rows() -> None:
-        rows = [[text or "-" for text in each.values()] for each in data[:_MAX_ROWS]]
+        rows = [[text or "-" for text in fields.values()] for fields in data[:_MAX_ROWS]]
         print_table((), ("account", "key", "on Redis", "in the database"), rows)
         print_text(comparison.describe())
         if len(found) > _MAX_ROWS:
-            only_redis = sum(each.in_database is None for each in found)
-            only_copy = sum(each.on_redis is None for each in found)
+            only_redis = sum(difference.in_database is None for difference in found)
+            only_copy = sum(difference.on_redis is None for difference in found)
             print_text(f"{only_redis:,} are only on Redis, and {only_copy:,} only in the copy.")
             print_text(f"The table shows the first {_MAX_ROWS}; --json prints all.")
 

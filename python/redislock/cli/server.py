@@ -127,8 +127,8 @@ def _create_group(
         )
     except ValueError as error:
         invalid("--port", str(error).removeprefix("port "))
-    others = [("replica", each) for each in deployment.replicas]
-    others += [("sentinel", each) for each in deployment.sentinels]
+    others = [("replica", replica) for replica in deployment.replicas]
+    others += [("sentinel", sentinel) for sentinel in deployment.sentinels]
     return deployment, [("master", deployment.master), *others]
 
 
@@ -136,13 +136,13 @@ def _serve_group(group: ServerGroup, servers: list[tuple[str, TemporaryServer]],
     with end_on_signals(), group:
         name = group.program.describe()
         if as_json:
-            nodes = [{"role": role, "url": each.url, "pid": each.pid} for role, each in servers]
+            nodes = [{"role": role, "url": server.url, "pid": server.pid} for role, server in servers]
             print_json({"url": group.url, "server": name, "nodes": nodes})
         else:
             _print_address(name, group.url)
-            for role, each in servers:
-                typer.echo(f"{role} on port {each.port}, process {each.pid}")
-        _report_ends({f"the {role} on port {each.port}": each for role, each in servers})
+            for role, server in servers:
+                typer.echo(f"{role} on port {server.port}, process {server.pid}")
+        _report_ends({f"the {role} on port {server.port}": server for role, server in servers})
 
 
 def _print_address(name: str, url: str) -> None:
@@ -202,8 +202,10 @@ def health(
         warnings.append("features cannot be tried on a replica")
     elif features:
         problems = probe.try_features()
-        data["features"] = {name: {"works": not each, "problem": each} for name, each in problems.items()}
-        lines += [_describe_feature(name, each) for name, each in problems.items()]
+        data["features"] = {
+            name: {"works": not problem, "problem": problem} for name, problem in problems.items()
+        }
+        lines += [_describe_feature(name, problem) for name, problem in problems.items()]
     try:
         if problem := probe.try_scripts():
             warnings.append(_describe_feature("withdraw", problem))
@@ -242,7 +244,7 @@ def _add_named_streams(
         if relay := read_status(client, name):
             data.setdefault("streams", {})[name] = relay._asdict()
             lines.append(f"stream {name}: {relay.describe()}")
-            warnings += [f"stream {name}: {each}" for each in relay.warnings(name)]
+            warnings += [f"stream {name}: {warning}" for warning in relay.warnings(name)]
 
 
 def _describe_server(found: redislock.Health, address: str) -> list[str]:

@@ -101,14 +101,14 @@ def check_account(record: AccountRecord) -> Finding:
 def combine(findings: Iterable[Finding]) -> Consistency:
     """Return the result for all accounts."""
     all_findings = list(findings)
-    wrong = [each for each in all_findings if each.lost]
-    details = [f"account {each.user}: {each.detail}" for each in wrong[:_MAX_DETAILS]]
+    wrong = [finding for finding in all_findings if finding.lost]
+    details = [f"account {finding.user}: {finding.detail}" for finding in wrong[:_MAX_DETAILS]]
     if len(wrong) > _MAX_DETAILS:
         details.append(f"and {len(wrong) - _MAX_DETAILS:,} more accounts")
     return Consistency(
         passed=not wrong,
-        unknown=sum(each.unknown for each in all_findings),
-        lost=sum(each.lost for each in wrong),
+        unknown=sum(finding.unknown for finding in all_findings),
+        lost=sum(finding.lost for finding in wrong),
         detail="; ".join(details),
     )
 
@@ -152,7 +152,7 @@ def _check_history(record: AccountRecord) -> tuple[int, str] | None:
             )
     if len(record.entries) < record.history_limit:  # the history is complete
         change = record.end - record.start
-        total = sum(each.amount for each in record.entries)
+        total = sum(entry.amount for entry in record.entries)
         if total != change:
             return abs(total - change), f"the history adds up to {total:,}, the balance changed by {change:,}"
     return None

@@ -35,7 +35,7 @@ class Unit(NamedTuple):
 
         They have the same number of decimals, but no decimals after the third significant digit.
         """
-        smallest = min((each * self.factor for each in values if each), default=10.0)
+        smallest = min((value * self.factor for value in values if value), default=10.0)
         decimals = min(max(1 - math.floor(math.log10(smallest)), 0), 3)
 
         def show(value: float | None) -> str:
@@ -114,6 +114,6 @@ _TABLE: Final = (
     Metric("statements", PER_OK, "statements", "commands\nper\nwithdrawal", 1),
     Metric("transactions", PER_OK, "transactions", "transactions\nper\nwithdrawal", 1),
 )
-METRICS: Final = {each.name: each for each in _TABLE}
+METRICS: Final = {metric.name: metric for metric in _TABLE}
 """The metrics by name, in the order of their columns."""
-CHARTS: Final = [each for each in _TABLE if each.in_charts]
+CHARTS: Final = [metric for metric in _TABLE if metric.in_charts]

@@ -42,24 +42,24 @@ class MultiProcessGenerator(WorkerPool[WorkerProcess]):
 
     def __init__(self, url: str | None, settings: LoadSettings) -> None:
         self._accounts = settings.accounts
-        jobs = [{"url": url, "settings": dataclasses.asdict(each)} for each in settings.split()]
+        jobs = [{"url": url, "settings": dataclasses.asdict(part)} for part in settings.split()]
         super().__init__(partial(WorkerProcess, "redislock.load.worker"), jobs, "load generator")
 
     def snapshot(self) -> dict[str, Any]:
         """Return the progress of the run."""
-        snapshots = [_snapshot_of(each) for each in self.workers] or [_NOT_STARTED]
+        snapshots = [_snapshot_of(worker) for worker in self.workers] or [_NOT_STARTED]
         return {
-            "phase": min((each["phase"] for each in snapshots), key=_PHASES.index),
-            "progress": min(each["progress"] for each in snapshots),
-            "elapsed": max(each["elapsed"] for each in snapshots),
-            **{name: sum(each[name] for each in snapshots) for name in ("operations", "throughput")},
-            "statuses": add_counts(each["statuses"] for each in snapshots),
+            "phase": min((snapshot["phase"] for snapshot in snapshots), key=_PHASES.index),
+            "progress": min(snapshot["progress"] for snapshot in snapshots),
+            "elapsed": max(snapshot["elapsed"] for snapshot in snapshots),
+            **{name: sum(snapshot[name] for snapshot in snapshots) for name in ("operations", "throughput")},
+            "statuses": add_counts(snapshot["statuses"] for snapshot in snapshots),
         }
 
     def report(self) -> dict[str, Any]:
         """Return the merged results of all processes."""
         self.check()
-        reports = [each.report for each in self.workers if each.report is not None]
+        reports = [worker.report for worker in self.workers if worker.report is not None]
         if not self.workers or len(reports) < len(self.workers):
             raise redislock.Error("a process of the load generator did not report its withdrawals")
         return _merge(reports, self._accounts)
@@ -73,8 +73,8 @@ def _snapshot_of(worker: WorkerProcess) -> dict[str, Any]:
 def add_counts(counts: Iterable[Mapping[str, int]]) -> dict[str, int]:
     """Return the sum of several counts by name, without zeros."""
     total: Counter[str] = Counter()
-    for each in counts:
-        total.update(each)
+    for part in counts:
+        total.update(part)
     return dict(total)
 
 
@@ -82,8 +82,8 @@ def add_errors(reports: Iterable[Mapping[str, Mapping[str, Any]]]) -> dict[str, 
     """Return the sum of several error counts by kind; each keeps its first message."""
     total: dict[str, dict[str, Any]] = {}
     for errors in reports:
-        for kind, each in errors.items():
-            total.setdefault(kind, {"count": 0, "first": each["first"]})["count"] += each["count"]
+        for kind, error in errors.items():
+            total.setdefault(kind, {"count": 0, "first": error["first"]})["count"] += error["count"]
     return total
 
 
@@ -97,19 +97,19 @@ def add_money(parts: Iterable[tuple[int, Mapping[str, int]]], accounts: int) -> 
 
 
 def _merge(reports: Sequence[dict[str, Any]], accounts: int) -> dict[str, Any]:
-    elapsed = max(each["elapsed"] for each in reports)
+    elapsed = max(report["elapsed"] for report in reports)
     # All processes begin within a millisecond, so their windows are almost equal. Use the longest for all.
-    ok = sum(round(each["throughput"] * each["elapsed"]) for each in reports)
+    ok = sum(round(report["throughput"] * report["elapsed"]) for report in reports)
     return {
         "elapsed": elapsed,
         "throughput": ok / elapsed if elapsed > 0 else 0.0,
-        **{name: sum(each[name] for each in reports) for name in COUNTERS if name in reports[0]},
-        "statuses": add_counts(each["statuses"] for each in reports),
-        **_merge_latencies([each["histograms"] for each in reports]),
-        "faults": add_errors(each["faults"] for each in reports),
-        "fatal": next((_to_exception(*each["fatal"]) for each in reports if each["fatal"]), None),
-        "longest_queue": max(each["longest_queue"] for each in reports),
-        "accounts": add_money((part for each in reports for part in each["accounts"]), accounts),
+        **{name: sum(report[name] for report in reports) for name in COUNTERS if name in reports[0]},
+        "statuses": add_counts(report["statuses"] for report in reports),
+        **_merge_latencies([report["histograms"] for report in reports]),
+        "faults": add_errors(report["faults"] for report in reports),
+        "fatal": next((_to_exception(*report["fatal"]) for report in reports if report["fatal"]), None),
+        "longest_queue": max(report["longest_queue"] for report in reports),
+        "accounts": add_money((part for report in reports for part in report["accounts"]), accounts),
     }
 
 
@@ -117,8 +117,8 @@ def _merge_latencies(encoded: Sequence[Mapping[str, str]]) -> dict[str, dict[str
     summaries = {}
     for name in encoded[0]:
         histogram = _core.Histogram()
-        for each in encoded:
-            histogram.merge(base64.b64decode(each[name]))
+        for histograms in encoded:
+            histogram.merge(base64.b64decode(histograms[name]))
         summaries[name] = histogram.summary()
     return summaries
 

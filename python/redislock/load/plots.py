@@ -41,7 +41,7 @@ def is_available() -> bool:
 
 def panels(cells: Sequence[Cell]) -> tuple[str | None, dict[str, list[Cell]]]:
     """Return the dimension of the x axis, if any, and the cells of each row of charts by its title."""
-    varied = varying([each.point for each in cells])
+    varied = varying([cell.point for cell in cells])
     return varied[0] if varied else None, group(cells, varied[1:])
 
 
@@ -57,7 +57,7 @@ def draw(cells: Sequence[Cell], file: str | Path, caption: str = "") -> None:
             axes[row][column].set_title(f"{title}\n{metric.label}".strip(), fontsize="medium")
             _fill(axes[row][column], chosen, dimension, metric)
         if dimension is not None:
-            _scale(axes[0][column], metric, [each.value(metric.name) for each in cells])
+            _scale(axes[0][column], metric, [cell.value(metric.name) for cell in cells])
     if dimension is not None:
         handles, labels = axes[0][0].get_legend_handles_labels()
         figure.legend(handles, labels, loc="outside upper center", ncols=5, frameon=False)
@@ -80,7 +80,7 @@ def as_svg(cells: Sequence[Cell], dimension: str | None, metric: Metric) -> str:
         axes = figure.add_axes((0.24, 0.18, 0.74, 0.78))
     _fill(axes, cells, dimension, metric)
     if dimension is not None:
-        _scale(axes, metric, [each.value(metric.name) for each in cells])
+        _scale(axes, metric, [cell.value(metric.name) for cell in cells])
     file = io.StringIO()
     with rc_context({"svg.fonttype": "none"}):  # text instead of outlines
         figure.savefig(file, format="svg", transparent=True)
@@ -88,7 +88,7 @@ def as_svg(cells: Sequence[Cell], dimension: str | None, metric: Metric) -> str:
     start = rf'<svg \1 role="img" aria-label="{escape(metric.label)}">'
     svg = re.sub(r'(?s)\A.*?(viewBox=".*?").*?</metadata>', start, file.getvalue())
     svg = re.sub(r'<g id=".*?"', "<g", svg)
-    for name, colour in (COLOURS | {key: each.colour for key, each in STYLES.items()}).items():
+    for name, colour in (COLOURS | {key: style.colour for key, style in STYLES.items()}).items():
         svg = svg.replace(f": {colour}", f": var(--{name})")
     return svg
 
@@ -99,17 +99,17 @@ def _fill(axes: Any, cells: Sequence[Cell], dimension: str | None, metric: Metri
     if dimension is None:
         _bars(axes, cells, metric)
         return
-    points = dict.fromkeys(each.point for each in cells)
-    axes.set_xticks(range(len(points)), [tick(each, dimension) for each in points])
+    points = dict.fromkeys(cell.point for cell in cells)
+    axes.set_xticks(range(len(points)), [tick(point, dimension) for point in points])
     axes.set_xlim(-0.5, len(points) - 0.5)
     axes.set_xlabel(_X_LABELS[dimension], color=COLOURS["soft"])
     axes.grid(visible=True, axis="y", color=COLOURS["rule"], clip_on=False)
-    for strategy in dict.fromkeys(each.strategy for each in cells):
-        _line(axes, [each for each in cells if each.strategy == strategy], metric.name)
+    for strategy in dict.fromkeys(cell.strategy for cell in cells):
+        _line(axes, [cell for cell in cells if cell.strategy == strategy], metric.name)
 
 
 def _bars(axes: Any, cells: Sequence[Cell], metric: Metric) -> None:
-    values = [each.value(metric.name) for each in cells]
+    values = [cell.value(metric.name) for cell in cells]
     show = metric.unit.column(filter(None, values))
     for cell, value in zip(cells, values, strict=True):
         name = f"{cell.strategy}\nlost money" if cell.lost else cell.strategy
@@ -127,8 +127,8 @@ def _line(axes: Any, cells: Sequence[Cell], metric: str) -> None:
     """Draw the cells of one strategy, which are in the order of the x axis."""
     strategy = cells[0].strategy
     style = STYLES[strategy]
-    label = f"{strategy} (lost money)" if any(each.lost for each in cells) else strategy
-    values = [each.value(metric) for each in cells]  # matplotlib leaves a gap for None
+    label = f"{strategy} (lost money)" if any(cell.lost for cell in cells) else strategy
+    values = [cell.value(metric) for cell in cells]  # matplotlib leaves a gap for None
     [line] = axes.plot(values, label=label, color=style.colour, marker=style.marker, markersize=5)
     line.set_linestyle(":" if strategy in UNSAFE else "-")
     line.set(clip_on=False, in_layout=False, zorder=3)  # do not cut off markers at 0
@@ -139,12 +139,12 @@ def _line(axes: Any, cells: Sequence[Cell], metric: str) -> None:
 
 def _scale(axes: Any, metric: Metric, values: Sequence[float | None]) -> None:
     """Make the y axis logarithmic if the values differ widely. Call this after drawing all lines."""
-    present = [each for each in values if each]
+    present = [value for value in values if value]
     if present and 0 not in values and max(present) > _LOG_SCALE_FROM * min(present):
         axes.set_yscale("log")
         axes.minorticks_off()
-        for each in axes.get_shared_y_axes().get_siblings(axes):
-            each.set_ylabel("logarithmic scale", color=COLOURS["soft"])
+        for sibling in axes.get_shared_y_axes().get_siblings(axes):
+            sibling.set_ylabel("logarithmic scale", color=COLOURS["soft"])
     else:
         axes.set_ylim(0, 1.05 * axes.get_ylim()[1])
         axes.locator_params(axis="y", nbins=5, steps=[1, 2, 5, 10])

@@ -150,20 +150,20 @@ class WorkerPool(Generic[WorkerT]):
 
     def close(self) -> None:
         """End the processes."""
-        for each in self.workers:
-            each.close()
+        for worker in self.workers:
+            worker.close()
 
     def check(self) -> None:
         """Raise an error if a process ended without a report: its results are unknown."""
-        for each in self.workers:
+        for worker in self.workers:
             if (
-                each.ended
-                and each.report is None
+                worker.ended
+                and worker.report is None
                 and not self._failed
-                and not (self._may_crash and each.ready)
+                and not (self._may_crash and worker.ready)
             ):
                 self._failed = True
-                code = each.close()
+                code = worker.close()
                 raise redislock.Error(
                     f"a process of the {self._purpose} ended with exit code {code}; its results are lost"
                 )
@@ -174,7 +174,7 @@ class WorkerPool(Generic[WorkerT]):
         with ThreadPoolExecutor(1) as thread:
             thread.submit(self._start_workers).result()
         deadline = time.monotonic() + _START_TIMEOUT
-        while not all(each.ready for each in self.workers):
+        while not all(worker.ready for worker in self.workers):
             self.check()
             if time.monotonic() > deadline:
                 raise redislock.Error(f"the processes of the {self._purpose} did not start in time")
@@ -187,8 +187,8 @@ class WorkerPool(Generic[WorkerT]):
             self.workers.append(self._start_worker(job, self._changed))
 
     def _send_all(self, command: str) -> None:
-        for each in self.workers:
-            each.send(command)
+        for worker in self.workers:
+            worker.send(command)
 
     def _wait(self, seconds: float) -> None:
         deadline = time.monotonic() + seconds
@@ -197,7 +197,7 @@ class WorkerPool(Generic[WorkerT]):
             self._changed.clear()
 
     def _is_done(self) -> bool:
-        return all(each.report is not None or (self._may_crash and each.ended) for each in self.workers)
+        return all(worker.report is not None or (self._may_crash and worker.ended) for worker in self.workers)
 
 
 class ParentConnection:

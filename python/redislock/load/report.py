@@ -101,7 +101,7 @@ class Report:
     @property
     def conflicts(self) -> int:
         """Number of attempts that failed because of another caller."""
-        return self.attempts - sum(self.statuses.get(each, 0) for each in _DECIDED)
+        return self.attempts - sum(self.statuses.get(status, 0) for status in _DECIDED)
 
     @property
     def gave_up(self) -> float | None:
@@ -111,7 +111,7 @@ class Report:
         withdrawals.
         """
         total = self.latency_all.count  # unlike `statuses`, it includes errors
-        decided = sum(self.statuses.get(each, 0) for each in _DECIDED)
+        decided = sum(self.statuses.get(status, 0) for status in _DECIDED)
         return (total - decided) / total if total else None
 
     def as_dict(self) -> dict[str, Any]:

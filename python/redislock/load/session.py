@@ -82,7 +82,7 @@ class Session:
         self._client = client
         self._generator = generator
         self._settings = settings
-        self._names = [name_prefix + each for each in settings.account_names]
+        self._names = [name_prefix + name for name in settings.account_names]
         self._balance = settings.balance or 0
         self._notes = notes
         self._name_prefix = name_prefix
@@ -160,7 +160,7 @@ class Session:
             latency=Latency(**results["latency"]),
             latency_all=Latency(**results["latency_all"]),
             service=Latency(**results["service"]),
-            withdrawn=sum(each["taken"] for each in money.values()),
+            withdrawn=sum(amounts["taken"] for amounts in money.values()),
             errors=results["faults"],
             consistency=combine(findings),
             notes=tuple(self._make_notes(results)),

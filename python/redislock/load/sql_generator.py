@@ -43,7 +43,7 @@ class SqlGenerator(Callers):
         _core.LoadGenerator(_core.Options("memory://"), **arguments).close()
         super().__init__(settings.users)
         self._client = client
-        self._names = [name_prefix + each for each in settings.account_names]
+        self._names = [name_prefix + name for name in settings.account_names]
         self._settings = settings
         self._choose_account = _account_chooser(settings.keys, len(self._names))
         # Times are infinite until they are known.

@@ -86,7 +86,7 @@ class Cell:
     @property
     def lost(self) -> int:
         """Units of money that were lost or created, in all rounds."""
-        return sum(each.consistency.lost for each in self.reports)
+        return sum(report.consistency.lost for report in self.reports)
 
     def describe(self, dimensions: Sequence[str] = DIMENSIONS) -> str:
         """Return the strategy and these values of the grid point as text."""
@@ -95,19 +95,19 @@ class Cell:
     def refused_statuses(self) -> list[str]:
         """Return which statuses of refused withdrawals occurred. They make measurements incomparable."""
         counts = self.report.statuses
-        return [each for each in ("insufficient", "missing") if counts.get(each)]
+        return [status for status in ("insufficient", "missing") if counts.get(status)]
 
     def as_dict(self) -> dict[str, Any]:
         """Return report and metrics as a dict; for several rounds also their spread, and each of them."""
         result = {**self.report.as_dict(), "metrics": {name: self.value(name) for name in METRICS}}
         if len(self.reports) > 1:
             result["spread"] = {name: self.spread(name) for name in METRICS}
-            result["rounds"] = [each.as_dict() for each in self.reports]
+            result["rounds"] = [report.as_dict() for report in self.reports]
         return result
 
     def _values(self, metric: str) -> list[float]:
         values = map(METRICS[metric].read, self.reports)
-        return [each for each in values if each is not None]
+        return [value for value in values if value is not None]
 
 
 def plan(points: Sequence[GridPoint], strategies: Sequence[AnyStrategy], rounds: int) -> Iterator[Run]:
@@ -120,14 +120,14 @@ def plan(points: Sequence[GridPoint], strategies: Sequence[AnyStrategy], rounds:
 
 def varying(points: Sequence[GridPoint]) -> list[str]:
     """Return the dimensions that take more than one value."""
-    return [name for name in DIMENSIONS if len({getattr(each, name) for each in points}) > 1]
+    return [name for name in DIMENSIONS if len({getattr(point, name) for point in points}) > 1]
 
 
 def group(cells: Sequence[Cell], dimensions: Sequence[str]) -> dict[str, list[Cell]]:
     """Return the cells that have the same values of these dimensions, by a text with these values."""
     groups: dict[str, list[Cell]] = {}
-    for each in cells:
-        groups.setdefault(each.point.describe(dimensions), []).append(each)
+    for cell in cells:
+        groups.setdefault(cell.point.describe(dimensions), []).append(cell)
     return groups
 
 
@@ -144,34 +144,34 @@ def _combine(reports: Sequence[Report]) -> Report:
     sums = [name for name in ("elapsed", "withdrawn", *COUNTERS) if getattr(first, name) is not None]
     return dataclasses.replace(
         first,
-        throughput=statistics.median(each.throughput for each in reports),
-        **{name: sum(getattr(each, name) for each in reports) for name in sums},
-        latency=_median([each.latency for each in reports]),
-        service=_median([each.service for each in reports]),
-        latency_all=_median([each.latency_all for each in reports]),
-        statuses=add_counts(each.statuses for each in reports),
-        errors=add_errors(each.errors for each in reports),
-        consistency=_worst([each.consistency for each in reports]),
-        notes=tuple(dict.fromkeys(note for each in reports for note in each.notes)),
-        interrupted=any(each.interrupted for each in reports),
+        throughput=statistics.median(report.throughput for report in reports),
+        **{name: sum(getattr(report, name) for report in reports) for name in sums},
+        latency=_median([report.latency for report in reports]),
+        service=_median([report.service for report in reports]),
+        latency_all=_median([report.latency_all for report in reports]),
+        statuses=add_counts(report.statuses for report in reports),
+        errors=add_errors(report.errors for report in reports),
+        consistency=_worst([report.consistency for report in reports]),
+        notes=tuple(dict.fromkeys(note for report in reports for note in report.notes)),
+        interrupted=any(report.interrupted for report in reports),
     )
 
 
 def _median(latencies: Sequence[Latency]) -> Latency:
-    measured = [each for each in latencies if each.count] or list(latencies)
+    measured = [latency for latency in latencies if latency.count] or list(latencies)
     names = ("mean", "p50", "p95", "p99", "p999", "max")
     return Latency(
-        count=sum(each.count for each in latencies),
-        min=min(each.min for each in measured),
-        **{name: statistics.median(getattr(each, name) for each in measured) for name in names},
+        count=sum(latency.count for latency in latencies),
+        min=min(latency.min for latency in measured),
+        **{name: statistics.median(getattr(latency, name) for latency in measured) for name in names},
     )
 
 
 def _worst(checks: Sequence[Consistency]) -> Consistency:
-    details = [f"round {number}: {each.detail}" for number, each in enumerate(checks, 1) if each.detail]
+    details = [f"round {number}: {check.detail}" for number, check in enumerate(checks, 1) if check.detail]
     return Consistency(
-        passed=all(each.passed for each in checks),
-        unknown=sum(each.unknown for each in checks),
-        lost=sum(each.lost for each in checks),
+        passed=all(check.passed for check in checks),
+        unknown=sum(check.unknown for check in checks),
+        lost=sum(check.lost for check in checks),
         detail="; ".join(details),
     )

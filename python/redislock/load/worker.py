@@ -41,7 +41,9 @@ def _max_connections(url: str | None, settings: LoadSettings) -> int | None:
 def _allow_open_files(wanted: int) -> int:
     """Raise this process's limit of open files if necessary. Return how many of `wanted` it may open."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    allowed, possible = (wanted if each == resource.RLIM_INFINITY else min(wanted, each) for each in limits)
+    allowed, possible = (
+        wanted if limit == resource.RLIM_INFINITY else min(wanted, limit) for limit in limits
+    )
     if allowed < possible:
         with contextlib.suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (possible, limits[1]))
@@ -75,9 +77,9 @@ def _to_json(generator: _core.LoadGenerator) -> dict[str, Any]:
     fatal = report["fatal"]
     report["fatal"] = None if fatal is None else [type(fatal).__name__, str(fatal)]
     report["histograms"] = {
-        name: base64.b64encode(each).decode() for name, each in generator.histograms().items()
+        name: base64.b64encode(histogram).decode() for name, histogram in generator.histograms().items()
     }
     report["accounts"] = [
-        [index, each] for index, each in enumerate(report["accounts"]) if any(each.values())
+        [index, money] for index, money in enumerate(report["accounts"]) if any(money.values())
     ]
     return report

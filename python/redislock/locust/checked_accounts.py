@@ -84,17 +84,19 @@ class CheckedAccounts:
 
     def start_of(self, user: str) -> int:
         """Return the initial balance of an account; 0 if it is unknown."""
-        return max((each.start for each in self._accounts.values() if each.user == user), default=0)
+        return max((account.start for account in self._accounts.values() if account.user == user), default=0)
 
     def open(self, account_sets: Iterable[AccountSet]) -> None:
         """Create the accounts. If several classes use the same account, it is created once."""
         account_sets = list(account_sets)
-        declaring = [each for each in account_sets if each.accounts]
-        places = {each.owner: _place_of(each) for each in account_sets} if declaring else {}
+        declaring = [account_set for account_set in account_sets if account_set.accounts]
+        places = (
+            {account_set.owner: _place_of(account_set) for account_set in account_sets} if declaring else {}
+        )
         for account_set in declaring:
             place = places[account_set.owner]
-            owners = [each for each in account_sets if place.same_in_process(places[each.owner])]
-            self.places |= {each.owner: places[each.owner] for each in owners}
+            owners = [other for other in account_sets if place.same_in_process(places[other.owner])]
+            self.places |= {other.owner: places[other.owner] for other in owners}
             with account_set.make_client() as client:
                 for user in account_set.accounts:
                     try:
@@ -110,7 +112,7 @@ class CheckedAccounts:
         """
         findings = []
         for account in self._accounts.values():
-            money = totals.money((each.owner for each in account.owners), account.user)
+            money = totals.money((account_set.owner for account_set in account.owners), account.user)
             if money.reset:
                 logger.warning(
                     "the account %s was reset or changed by an unknown amount; not checked", account.user
@@ -129,7 +131,7 @@ class CheckedAccounts:
             limit = account.account_set.history_limit if account.is_new else None
             if money.reservations or account.had_reservations:
                 limit = 0  # they change the balance, but are not in the history
-            if len({each.history_limit for each in account.owners}) > 1:
+            if len({account_set.history_limit for account_set in account.owners}) > 1:
                 limit = 0  # one class removes or omits entries that another one expects
             with account.account_set.make_client() as client:
                 findings.append(check_account(_complete(record, client, limit)))
@@ -148,7 +150,7 @@ class CheckedAccounts:
             is_new=balance is not None,
             owners=owners,
             account_set=account_set,
-            floor=min(start, *(each.floor for each in owners)),  # a debt may be older than the run
+            floor=min(start, *(owner.floor for owner in owners)),  # a debt may be older than the run
             had_reservations=_read_reserved(client, user) > 0,
         )
 

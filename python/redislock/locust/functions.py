@@ -34,10 +34,12 @@ class _ClientOfClasses:
     def get(self) -> Client | None:
         """Return None if there are no classes. Raise ConfigurationError if they disagree."""
         environment = self._environment
-        classes = sorted(redislock_classes(environment), key=lambda each: each.__name__)
+        classes = sorted(redislock_classes(environment), key=lambda user_class: user_class.__name__)
         if not classes:
             return None
-        of_classes = [(each, each.host, dict(each.client_options)) for each in classes]
+        of_classes = [
+            (user_class, user_class.host, dict(user_class.client_options)) for user_class in classes
+        ]
         settings = (environment.host, client_options(environment), of_classes)
         if settings != self._settings:
             # The previous client may have running calls. The garbage collector closes it.

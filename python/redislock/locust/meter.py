@@ -152,7 +152,7 @@ class Meter:
             amounts = {**amounts, **_by_source(amount)}
         elif amount is not None:
             amounts = {source: amount if paid > 0 else -amount for source, paid in amounts.items()}
-        return {source: sign * each for source, each in amounts.items()}
+        return {source: sign * paid for source, paid in amounts.items()}
 
     def _add_empty(self, budget: Any) -> None:
         for user in _by_source({budget: 0}):

@@ -23,7 +23,7 @@ UNKNOWN: Final = "unknown"
 STOPPED: Final = "stopped"
 """The outcome is unknown, because the user was stopped during the request."""
 ERROR: Final = "error"
-EXPECTED: Final = tuple(each.value for each in Status)
+EXPECTED: Final = tuple(status.value for status in Status)
 SUCCESSFUL: Final = ("ok", "partial")
 STATUSES: Final = (*EXPECTED, UNKNOWN, STOPPED, ERROR)
 TIMED_OUT: Final = "timed_out"
@@ -160,7 +160,7 @@ class Recorder:
         ]
         self._money.clear()
         empty, self._empty = self._empty, {}
-        turns, self.turns = [f"withdraw_{each}" for each in self.turns], ()
+        turns, self.turns = [f"withdraw_{strategy}" for strategy in self.turns], ()
         return {"names": names, "money": money, "empty": empty, "turns": turns}
 
 
@@ -243,8 +243,8 @@ class Totals:
         """Return the sum of the changes of an account by these classes."""
         money = Money()
         for owner in owners:
-            for each in (user, ANY_ACCOUNT):
-                money.add(self._money.get((owner, each), Money()))
+            for account in (user, ANY_ACCOUNT):
+                money.add(self._money.get((owner, account), Money()))
         return money
 
     @property
@@ -254,7 +254,7 @@ class Totals:
 
     def withdrawn(self, user: str) -> int:
         """Return the sum of the successful withdrawals from an account."""
-        return sum(money.ok for (_, each), money in self._money.items() if each == user)
+        return sum(money.ok for (_, account), money in self._money.items() if account == user)
 
     def rows(self) -> list[tuple[str, dict[str, int], Latency]]:
         """Return name, counts and latency of each kind of request, sorted by name."""

@@ -115,7 +115,9 @@ class Run:
             return ""
         seconds, user = empty[0]
         others = f", and {len(empty) - 1:,} more later" if len(empty) > 1 else ""
-        used = max(max(self.accounts.start_of(each), self.totals.withdrawn(each)) for _, each in empty)
+        used = max(
+            max(self.accounts.start_of(account), self.totals.withdrawn(account)) for _, account in empty
+        )
         return (
             f"the balance of {user} was too low after {seconds:.1f} s{others}, so withdrawals were refused; "
             f"use an initial balance of {min(max(10 * used, DEFAULT_BALANCE), MAX_BALANCE):,}"

@@ -29,15 +29,17 @@ def tabulate(
     """
     lines = [["request", *STATUSES, "gave up", "rate", "mean", "p99", "max"]]
     for name, counts, latency in rows:
-        numbers = [counts.get(each, 0) for each in STATUSES]
-        gave_up = sum(counts.get(each, 0) for each in (*CONTENTION, TIMED_OUT)) / max(1, sum(numbers))
+        numbers = [counts.get(status, 0) for status in STATUSES]
+        gave_up = sum(counts.get(status, 0) for status in (*CONTENTION, TIMED_OUT)) / max(1, sum(numbers))
         seconds = seconds_of(name)
         rate = f"{counts.get('ok', 0) / seconds:,.0f}" if seconds > 0 else "-"
         times = [latency.mean, latency.p99, latency.max]
         shown = map(_milliseconds, times) if latency.count else ["-"] * len(times)
-        lines.append([name, *(f"{each:,}" for each in numbers), f"{gave_up:.1%}", rate, *shown])
+        lines.append([name, *(f"{number:,}" for number in numbers), f"{gave_up:.1%}", rate, *shown])
     columns = [
-        each for each in zip(*lines, strict=True) if each[0] in _ALWAYS_SHOWN or {*each[1:]} - {"0", "-"}
+        column
+        for column in zip(*lines, strict=True)
+        if column[0] in _ALWAYS_SHOWN or {*column[1:]} - {"0", "-"}
     ]
     return list(zip(*columns, strict=True))
 

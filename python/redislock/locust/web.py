@@ -106,8 +106,10 @@ def _refuse_other_sites() -> flask.Response | None:
 def _page() -> str:
     """Return the page, with colours and markers of the strategies."""
     styles = STYLES.items()
-    colours = " ".join(f"--{name}: light-dark({each.colour}, {each.dark_colour});" for name, each in styles)
-    markers = json.dumps({name: each.marker_path for name, each in styles})
+    colours = " ".join(
+        f"--{name}: light-dark({style.colour}, {style.dark_colour});" for name, style in styles
+    )
+    markers = json.dumps({name: style.marker_path for name, style in styles})
     text = files("redislock.locust").joinpath("withdrawals.html").read_text(encoding="utf-8")
     return text.replace("/* colours */", colours).replace("{/* markers */}", markers).replace("NOTE", NOTE)
 
@@ -130,5 +132,5 @@ def _data(run: Run) -> dict[str, Any]:
         "consistency": run.consistency,
         "warning": run.warning,
         "table": run.table,
-        "samples": [each._asdict() for each in run.totals.samples],
+        "samples": [sample._asdict() for sample in run.totals.samples],
     }

@@ -103,8 +103,8 @@ _ARGUMENTS: Final = (USER_ID, WITHDRAW_AMOUNT, AMOUNT_JITTER, INIT_BALANCE, KEY_
 
 def add_arguments(parser: LocustArgumentParser, **_: object) -> None:
     """Declare the arguments; a listener for Locust's ``init_command_line_parser``."""
-    for each in _ARGUMENTS:
-        each.add_to(parser)
+    for argument in _ARGUMENTS:
+        argument.add_to(parser)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -157,8 +157,8 @@ class Workload:
 
 
 def _parse_strategies(text: str) -> tuple[Any, ...]:
-    names = tuple(each.strip() for each in text.split(","))
-    known = [each for each in get_args(Strategy) if each != "increx"]  # it needs a client without a history
+    names = tuple(name.strip() for name in text.split(","))
+    known = [name for name in get_args(Strategy) if name != "increx"]  # it needs a client without a history
     if len(set(names) & set(known)) < len(names):
         raise ConfigurationError(
             f"{STRATEGIES.shown} must be some of {','.join(known)}, each at most once, not {text!r}"

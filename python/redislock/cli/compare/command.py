@@ -98,7 +98,7 @@ def compare(
     names = options.parse_strategies(strategies)
     grid = options.parse_grid(users, accounts, rtt, timeout)
     settings = LoadSettings(
-        keys=keys or ("uniform" if any(each.accounts > 1 for each in grid) else "hot"),
+        keys=keys or ("uniform" if any(point.accounts > 1 for point in grid) else "hot"),
         amount=amount,
         jitter=jitter,
         balance=balance,
@@ -184,7 +184,7 @@ class _Comparison:
             self._run_all(runs)
         results.cells = list(self._cells.values())
         printer.print_cells(results.cells)
-        if results.interrupted and not any(each.report.interrupted for each in results.cells):
+        if results.interrupted and not any(cell.report.interrupted for cell in results.cells):
             printer.print("ended early by Ctrl-C")
         printer.print_conclusion(results)
 
@@ -219,9 +219,11 @@ class _Comparison:
     def _print_introduction(self, runs: int) -> None:
         targets, write = self._targets.values(), self._printer.print
         settings, grid = self._results.settings, self._results.grid
-        for description in dict.fromkeys(each.description for each in targets):
+        for description in dict.fromkeys(target.description for target in targets):
             write(description)
-        warnings = [warning for each in targets if not each.temporary for warning in each.health.warnings]
+        warnings = [
+            warning for target in targets if not target.temporary for warning in target.health.warnings
+        ]
         for warning in dict.fromkeys(warnings):
             write(f"warning: {warning}", "yellow")
         variation = f" ± {settings.jitter:,}" if settings.jitter else ""
@@ -243,7 +245,7 @@ class _Comparison:
             write(f"acks {settings.acks}: each withdrawal waits for the acknowledgement of replicas")
         if self._results.repeat > 1:
             write(f"{self._results.repeat:,} rounds, strategies in turn")
-        if settings.keys == "hot" and any(each.accounts > 1 for each in grid):
+        if settings.keys == "hot" and any(point.accounts > 1 for point in grid):
             write("--keys hot uses the first account only; try --keys uniform or zipf")
 
 
@@ -267,8 +269,8 @@ def _write(files: options.OutputFiles, facts: dict[str, object], results: record
 
 
 def _exit(results: record.Results, *, written: bool) -> None:
-    reports = [report for each in results.cells for report in each.reports]
-    if any(not each.consistency.passed and each.strategy not in UNSAFE for each in reports):
+    reports = [report for cell in results.cells for report in cell.reports]
+    if any(not report.consistency.passed and report.strategy not in UNSAFE for report in reports):
         if results.error is not None:
             print_error(str(results.error))
         raise typer.Exit(REFUSED)
@@ -276,7 +278,8 @@ def _exit(results: record.Results, *, written: bool) -> None:
         raise results.error
     if results.interrupted:
         raise typer.Exit(INTERRUPTED)
-    if any(each.errors and not each.statuses for each in reports):  # only errors: there is nothing to compare
+    # With only errors, there is nothing to compare.
+    if any(report.errors and not report.statuses for report in reports):
         raise typer.Exit(FAULT)
     if not written:
         raise typer.Exit(USAGE)

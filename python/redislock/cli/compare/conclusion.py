@@ -32,18 +32,18 @@ _MAX_VALUES: Final = 3
 def conclude(results: Results) -> Iterator[tuple[str, bool]]:
     """Yield which strategy to use, and which ones gave up or lost money. The bool marks a warning."""
     # A fixed order, so that the order of the runs changes nothing.
-    cells = [each for name in STRATEGIES for each in results.cells if each.strategy == name]
+    cells = [cell for name in STRATEGIES for cell in results.cells if cell.strategy == name]
     lost: Counter[str] = Counter()
-    for each in cells:
-        lost[each.strategy] += each.lost
+    for cell in cells:
+        lost[cell.strategy] += cell.lost
     if results.is_complete:
-        correct = [each for each in cells if not lost[each.strategy] and each.strategy not in UNSAFE]
+        correct = [cell for cell in cells if not lost[cell.strategy] and cell.strategy not in UNSAFE]
         servers = _group(correct)
         for name, rates in servers.items():
             if len(rates) > 1:
                 sentences = _recommend(rates, f"on {name}, " if len(servers) > 1 else "")
-                yield from ((each, False) for each in sentences)
-        yield from ((each, False) for each in _name_shares_given_up(cells))
+                yield from ((sentence, False) for sentence in sentences)
+        yield from ((sentence, False) for sentence in _name_shares_given_up(cells))
     for name, amount in lost.items():
         if name in UNSAFE:
             can_lose = f"can lose {STRATEGIES[name].can_lose}"
@@ -56,8 +56,8 @@ def conclude(results: Results) -> Iterator[tuple[str, bool]]:
 
 
 def _name_shares_given_up(cells: Sequence[Cell]) -> Iterator[str]:
-    for name in dict.fromkeys(each.strategy for each in cells):
-        own = [each for each in cells if each.strategy == name]
+    for name in dict.fromkeys(cell.strategy for cell in cells):
+        own = [cell for cell in cells if cell.strategy == name]
         if (share := _gave_up(own)) > _NOTABLE_SHARE:
             at_worst = "as much as " if len(own) > 1 else ""
             yield f"{name} gave up {at_worst}{share:.1%} of its withdrawals."
@@ -65,7 +65,7 @@ def _name_shares_given_up(cells: Sequence[Cell]) -> Iterator[str]:
 
 def _gave_up(cells: Iterable[Cell]) -> float:
     """Return the largest share of withdrawals that gave up."""
-    return max(each.value("gave_up") or 0.0 for each in cells)
+    return max(cell.value("gave_up") or 0.0 for cell in cells)
 
 
 def notes(cells: Sequence[Cell]) -> Iterator[tuple[str, str | None]]:
@@ -77,16 +77,16 @@ def notes(cells: Sequence[Cell]) -> Iterator[tuple[str, str | None]]:
     for (text, colour), about in found.items():
         subject = _describe(about, cells)
         yield f"{subject}: {text}" if subject else text, colour
-    if any(len(each.reports) > 1 for each in cells):
-        sums = "; money lost is the sum of all rounds" * any(each.lost for each in cells)
+    if any(len(cell.reports) > 1 for cell in cells):
+        sums = "; money lost is the sum of all rounds" * any(cell.lost for cell in cells)
         yield f"the table shows medians{sums}", None
 
 
 def _describe(some: Sequence[Cell], cells: Sequence[Cell]) -> str:
     """Return the strategies and the grid points of some cells, without what all cells have in common."""
-    names = dict.fromkeys(each.strategy for each in some)
-    parts = [_join(names)] if len(names) < len({each.strategy for each in cells}) else []
-    parts += _describe_points([each.point for each in some], {each.point for each in cells})
+    names = dict.fromkeys(cell.strategy for cell in some)
+    parts = [_join(names)] if len(names) < len({cell.strategy for cell in cells}) else []
+    parts += _describe_points([cell.point for cell in some], {cell.point for cell in cells})
     return ", ".join(parts)
 
 
@@ -94,8 +94,8 @@ def _describe_points(some: Sequence[GridPoint], grid: set[GridPoint]) -> Iterato
     """Yield the values that select these points from the grid. If they select more, also yield a count."""
     selected = grid
     for dimension in DIMENSIONS:
-        values = dict.fromkeys(each.describe([dimension]) for each in some)
-        matching = {each for each in selected if each.describe([dimension]) in values}
+        values = dict.fromkeys(point.describe([dimension]) for point in some)
+        matching = {point for point in selected if point.describe([dimension]) in values}
         if len(values) <= _MAX_VALUES and matching != selected:
             selected = matching
             yield _join(values)
@@ -114,8 +114,8 @@ def _notes_on(cell: Cell) -> Iterator[tuple[str, str | None]]:
         yield "ended early by Ctrl-C", None
     if not report.consistency.passed and report.strategy not in UNSAFE:
         yield report.consistency.detail, "red"
-    for kind, each in report.errors.items():
-        yield f"{each['count']:,} errors of kind {kind}, the first: {each['first']}", "yellow"
+    for kind, error in report.errors.items():
+        yield f"{error['count']:,} errors of kind {kind}, the first: {error['first']}", "yellow"
     if refused := cell.refused_statuses():
         counts = " and ".join(f"{name} {report.statuses[name]:,}" for name in refused)
         yield f"! some requests moved no money: {counts}", "yellow"
@@ -138,11 +138,11 @@ def _group(cells: Sequence[Cell]) -> dict[str, _Rates]:
     SQL strategies are compared only with each other, because their load comes from a slower generator.
     """
     servers: dict[str, _Rates] = defaultdict(lambda: defaultdict(dict))
-    for each in cells:
-        report = each.report
+    for cell in cells:
+        report = cell.report
         # In an open loop, --rate limits the throughput. Refused withdrawals are cheaper than others.
-        if not report.settings.rate and not each.refused_statuses():
-            servers[BACKEND_TITLES[backend_of(report.url) or "redis"]][each.strategy][each.point] = each
+        if not report.settings.rate and not cell.refused_statuses():
+            servers[BACKEND_TITLES[backend_of(report.url) or "redis"]][cell.strategy][cell.point] = cell
     return servers
 
 
@@ -150,15 +150,15 @@ def _recommend(rates: _Rates, where: str) -> Iterator[str]:
     """Recommend the fastest strategy, and one for accounts without a history unless it is slower."""
     others: list[str] = []
     for condition, with_history in (("", True), ("if you need no history of changes, ", False)):
-        names = [each for each in rates if STRATEGIES[each].writes_history == with_history]
-        if not any(cell.report.throughput for each in names for cell in rates[each].values()):
+        names = [name for name in rates if STRATEGIES[name].writes_history == with_history]
+        if not any(cell.report.throughput for name in names for cell in rates[name].values()):
             continue
         best = _choose(rates, names)
-        factors = {each: _ratios(rates, best, each) for each in others + names if each != best}
-        if not any(_is_faster(rates, each, best) for each in others):
-            ties = [name for name, each in factors.items() if set(each) == {1.0}]
+        factors = {name: _ratios(rates, best, name) for name in others + names if name != best}
+        if not any(_is_faster(rates, other, best) for other in others):
+            ties = [name for name, ratios in factors.items() if set(ratios) == {1.0}]
             reasons = [
-                _compare_with(name, each) for name, each in factors.items() if each and name not in ties
+                _compare_with(name, ratios) for name, ratios in factors.items() if ratios and name not in ties
             ]
             advice = f"{where}{condition}use {best}"
             reason = f": it is {_join(reasons)}" if reasons else ""
@@ -171,7 +171,7 @@ def _choose(rates: _Rates, names: Sequence[str]) -> str:
     """Return the fastest strategy. In a tie, return a preferred one, or else the one that gave up least."""
 
     def rank(name: str) -> tuple[int, bool, float]:
-        faster_ones = sum(_is_faster(rates, each, name) for each in names)
+        faster_ones = sum(_is_faster(rates, other, name) for other in names)
         return faster_ones, name not in _PREFERRED, _gave_up(rates[name].values())
 
     return min(names, key=rank)
@@ -182,7 +182,7 @@ def _is_faster(rates: _Rates, one: str, other: str) -> bool:
     ratios = _ratios(rates, one, other)
     if lead := ratios.count(inf) - ratios.count(0):
         return lead > 0
-    return geometric_mean([each for each in ratios if 0 < each < inf] or [1.0]) > 1
+    return geometric_mean([ratio for ratio in ratios if 0 < ratio < inf] or [1.0]) > 1
 
 
 def _ratios(rates: _Rates, one: str, other: str) -> list[float]:
@@ -216,5 +216,5 @@ def _compare_with(name: str, ratios: Sequence[float]) -> str:
 
 def _show(ratios: Sequence[float]) -> str:
     """Return the range of the ratios, such as ``1.5``, ``1.5 to 12`` or ``up to 12``."""
-    low, high = (f"{each:.{int(each < 10)}f}" for each in (min(ratios), max(ratios)))  # noqa: PLR2004
+    low, high = (f"{ratio:.{int(ratio < 10)}f}" for ratio in (min(ratios), max(ratios)))  # noqa: PLR2004
     return high if low == high else f"up to {high}" if low == "1.0" else f"{low} to {high}"

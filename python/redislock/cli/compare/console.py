@@ -65,8 +65,8 @@ class Printer:
         """Print the result of one run. A terminal shows a progress bar instead."""
         if self.console.is_terminal:
             return
-        point = run.point.describe(varying([each.point for each in runs]))
-        rounds = max(each.round for each in runs)
+        point = run.point.describe(varying([other.point for other in runs]))
+        rounds = max(other.round for other in runs)
         position = f"round {run.round} of {rounds}" if rounds > 1 else ""
         self.print(_line(", ".join(filter(None, (run.strategy, point, position))), report))
 
@@ -76,8 +76,8 @@ class Printer:
             return
         groups = tables(cells)
         for level in range(1, _NARROWEST + 1):
-            drawn = [_table(each, level) for each in groups.values()]
-            if max(natural_width(self.console, each) for each in drawn) <= self.console.width:
+            drawn = [_table(group, level) for group in groups.values()]
+            if max(natural_width(self.console, table) for table in drawn) <= self.console.width:
                 for title, table in zip(groups, drawn, strict=True):
                     self.print("")
                     self.print(f"{title}:")
@@ -85,9 +85,9 @@ class Printer:
                 break
         else:
             self.print("")
-            varied = varying([each.point for each in cells])
-            for each in cells:
-                self.print(_line(each.describe(varied), each.report))
+            varied = varying([cell.point for cell in cells])
+            for cell in cells:
+                self.print(_line(cell.describe(varied), cell.report))
         remarks = list(notes(cells))
         if remarks:
             self.print("")

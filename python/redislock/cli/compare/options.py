@@ -104,9 +104,9 @@ PlotFile = Annotated[str | None, option("FILE", "Draw the charts as .png or .svg
 def parse_strategies(text: str) -> list[AnyStrategy]:
     """Return the strategies of a list."""
     names = _split(text, "--strategies")
-    for each in names:
-        if each not in STRATEGIES:
-            invalid("--strategies", f"unknown strategy {each!r}; known are {', '.join(STRATEGIES)}")
+    for name in names:
+        if name not in STRATEGIES:
+            invalid("--strategies", f"unknown strategy {name!r}; known are {', '.join(STRATEGIES)}")
     # Those that can lose money come last, also in tables and charts.
     return cast("list[AnyStrategy]", sorted(dict.fromkeys(names), key=UNSAFE.__contains__))
 
@@ -115,7 +115,7 @@ def parse_grid(users: str, accounts: str, rtt: str, timeout: float) -> list[Grid
     """Return all combinations of three lists. The number of users changes fastest."""
     grid = [
         GridPoint(users=user_count, accounts=account_count, rtt=latency)
-        for latency in [_parse_rtt(each, timeout) for each in _split(rtt, "--rtt")]
+        for latency in [_parse_rtt(part, timeout) for part in _split(rtt, "--rtt")]
         for account_count in _parse_each(accounts, "--accounts", integer(1, MAX_ACCOUNTS))
         for user_count in _parse_each(users, "--users", integer(1, _MAX_USERS))
     ]
@@ -131,7 +131,7 @@ def _split(text: str, name: str) -> list[str]:
 
 def _parse_each(text: str, name: str, parse: Callable[[object], int]) -> list[int]:
     try:
-        return [parse(each) for each in _split(text, name)]
+        return [parse(part) for part in _split(text, name)]
     except typer.BadParameter as error:
         return invalid(name, error.message)
 
@@ -156,7 +156,7 @@ def check_settings(settings: LoadSettings, grid: Sequence[GridPoint]) -> None:
     if settings.amount + settings.jitter > MAX_AMOUNT:
         invalid("--jitter", f"--amount plus --jitter must not exceed {MAX_AMOUNT:,}")
     processes = settings.processes
-    fewest = min(each.users for each in grid)
+    fewest = min(point.users for point in grid)
     if processes > fewest:
         invalid("--processes", f"must not exceed --users, whose smallest value is {fewest:,}")
     if settings.count is not None and processes > settings.count:
@@ -170,7 +170,7 @@ def check_sql(names: Sequence[str], url: str | None, processes: int, url_option:
 
     `url_option` is the option that contains the URL.
     """
-    on_sql = [each for each in names if each in ON_SQL_ONLY]
+    on_sql = [name for name in names if name in ON_SQL_ONLY]
     if not on_sql:
         if url is not None:
             invalid(url_option, f"a database needs one of {', '.join(ON_SQL_ONLY)} in --strategies")
@@ -187,9 +187,9 @@ def check_sql(names: Sequence[str], url: str | None, processes: int, url_option:
             strategies = client.strategies
     except redislock.ConfigurationError as error:
         invalid(url_option, error)
-    for each in on_sql:
-        if each not in strategies:
-            invalid("--strategies", f"{each} does not run on SQLite, which has no row locks")
+    for name in on_sql:
+        if name not in strategies:
+            invalid("--strategies", f"{name} does not run on SQLite, which has no row locks")
     return on_sql
 
 

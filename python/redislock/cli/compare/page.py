@@ -56,7 +56,7 @@ dt { color: var(--soft); } dd { margin: 0; overflow-wrap: anywhere; }
 def page(results: Results, facts: Mapping[str, Any]) -> str:
     """Return the HTML. `facts` is the data that `--json` writes."""
     cells = results.cells
-    names = list(dict.fromkeys(each.strategy for each in cells))
+    names = list(dict.fromkeys(cell.strategy for cell in cells))
     started = facts["started"].replace("T", " ").replace("+00:00", " UTC")
     parts = [
         (
@@ -78,8 +78,8 @@ def page(results: Results, facts: Mapping[str, Any]) -> str:
 
 def _colours(names: Sequence[str]) -> str:
     """Return the rules that give each strategy its colour, in light and dark mode."""
-    light = " ".join(f"--{each}: {STYLES[each].colour};" for each in names)
-    dark = " ".join(f"--{each}: {STYLES[each].dark_colour};" for each in names)
+    light = " ".join(f"--{name}: {STYLES[name].colour};" for name in names)
+    dark = " ".join(f"--{name}: {STYLES[name].dark_colour};" for name in names)
     return f":root {{ {light} }}\n@media (prefers-color-scheme: dark) {{ :root {{ {dark} }} }}\n"
 
 
@@ -100,11 +100,11 @@ def _charts(cells: Sequence[Cell]) -> Iterator[str]:
     if not cells:
         return
     dimension, charts = plots.panels(cells)
-    lost_money = {each.strategy for each in cells if each.lost}
+    lost_money = {cell.strategy for cell in cells if cell.lost}
     yield "<h2>Charts</h2>\n"
     if dimension is not None:
-        names = dict.fromkeys(each.strategy for each in cells)
-        yield f'<p class="legend">{"".join(_legend(each, each in lost_money) for each in names)}</p>\n'
+        names = dict.fromkeys(cell.strategy for cell in cells)
+        yield f'<p class="legend">{"".join(_legend(name, name in lost_money) for name in names)}</p>\n'
     for title, chosen in charts.items():
         yield f"<h3>{escape(title)}</h3>\n" if title else ""
         yield '<div class="charts">\n'
@@ -150,7 +150,7 @@ def _table(cells: Sequence[Cell]) -> Iterator[str]:
 def _notes(cells: Sequence[Cell]) -> Iterator[str]:
     texts = [escape(text) for text, _ in notes(cells)]
     if texts:
-        yield "<h2>Notes</h2>\n" + "".join(f"<p>{each}</p>\n" for each in texts)
+        yield "<h2>Notes</h2>\n" + "".join(f"<p>{text}</p>\n" for text in texts)
 
 
 # ---- settings
@@ -177,7 +177,7 @@ def _settings(facts: Mapping[str, Any]) -> Iterator[str]:
 
 def _text(value: object, name: str) -> str:
     if isinstance(value, list):
-        return ", ".join(_text(each, name) for each in value)
+        return ", ".join(_text(part, name) for part in value)
     if isinstance(value, float):  # all settings with fractions are durations, except for the rate
         return f"{value:,g} per second" if name == "rate" else show_duration(value)
     return f"{value:,}" if isinstance(value, int) else str(value)

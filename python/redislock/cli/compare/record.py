@@ -97,11 +97,11 @@ def _cells(results: Results) -> dict[str, Any]:
     grid = results.grid
     if len(grid) == 1:
         return _comparison(results, grid[0])
-    values = {name: list(dict.fromkeys(getattr(each, name) for each in grid)) for name in DIMENSIONS}
-    points = dict.fromkeys(each.point for each in results.cells)
+    values = {name: list(dict.fromkeys(getattr(point, name) for point in grid)) for name in DIMENSIONS}
+    points = dict.fromkeys(cell.point for cell in results.cells)
     return {
         "settings": {**_common(results), **values},
-        "cells": [_comparison(results, each) for each in points],
+        "cells": [_comparison(results, point) for point in points],
     }
 
 
@@ -109,7 +109,7 @@ def _comparison(results: Results, point: GridPoint) -> dict[str, Any]:
     return {
         "settings": {**_common(results), **dataclasses.asdict(point)},
         "note": load.NO_CONFLICT if point.users == 1 else None,
-        "strategies": {each.strategy: each.as_dict() for each in results.cells if each.point == point},
+        "strategies": {cell.strategy: cell.as_dict() for cell in results.cells if cell.point == point},
     }
 
 
@@ -122,9 +122,14 @@ def _common(results: Results) -> dict[str, Any]:
 def _command(target: Target) -> list[str]:
     """Return the command line, without the passwords that URLs may contain."""
     secret = "***" in target.shown_url
-    arguments = (each.replace(target.url, target.shown_url) if secret else each for each in sys.argv[1:])
-    arguments = (re.sub(r"(password=)[^&]*", r"\1***", each) for each in arguments)
-    return ["redislock", *(re.sub(r"(\w+://[^/\s]*?:)[^/\s]*@", r"\1***@", each) for each in arguments)]
+    arguments = (
+        argument.replace(target.url, target.shown_url) if secret else argument for argument in sys.argv[1:]
+    )
+    arguments = (re.sub(r"(password=)[^&]*", r"\1***", argument) for argument in arguments)
+    return [
+        "redislock",
+        *(re.sub(r"(\w+://[^/\s]*?:)[^/\s]*@", r"\1***@", argument) for argument in arguments),
+    ]
 
 
 def _cpu() -> dict[str, Any]:
@@ -145,7 +150,7 @@ _STATUSES: Final = ("ok", "insufficient", "missing", "lock_busy", "conflict", "l
 def as_csv(cells: Sequence[Cell]) -> str:
     """Return a header and one row per cell; durations are seconds."""
     text = io.StringIO()
-    rows = [_row(each) for each in cells]
+    rows = [_row(cell) for cell in cells]
     writer = csv.DictWriter(text, list(rows[0]) if rows else ["strategy"], lineterminator="\n")
     writer.writeheader()
     writer.writerows(rows)
@@ -165,13 +170,13 @@ def _row(cell: Cell) -> dict[str, Any]:
         "keys": report.settings.keys,
         "processes": report.settings.processes,
         "rounds": len(cell.reports),
-        **{each.csv_name: cell.value(name) for name, each in METRICS.items()},
+        **{metric.csv_name: cell.value(name) for name, metric in METRICS.items()},
         "throughput_min": low,
         "throughput_max": high,
         "min": report.latency.min,
         **{f"service_{name}": value for name, value in vars(report.service).items() if name != "count"},
         **{name: report.statuses.get(name, 0) for name in _STATUSES},
-        "errors": sum(each["count"] for each in report.errors.values()),
+        "errors": sum(error["count"] for error in report.errors.values()),
         "missed": report.missed,
     }
 

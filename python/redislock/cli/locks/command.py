@@ -103,7 +103,7 @@ def locks(
         redislock locks --watch 0.5 --url redis://db.example:6379
         redislock locks --json
     """
-    keys = [lock_name(each) for each in names or ()]
+    keys = [lock_name(name) for name in names or ()]
     with open_lock_client(url, prefix, timeout) as client:
         if watch is not None and as_json:
             _watch_as_json(client, keys, watch)
@@ -133,8 +133,8 @@ def _as_dict(found: Sequence[ListedLock], url: str) -> dict[str, Any]:
     return {
         "url": url,
         "time": dt.datetime.now(dt.UTC).isoformat(timespec="milliseconds"),
-        "locks": [each.as_dict() for each in sorted(found, key=lambda each: each.key)],
-        "edges": [each.as_dict() for each in find_edges(found)],
+        "locks": [lock.as_dict() for lock in sorted(found, key=lambda lock: lock.key)],
+        "edges": [edge.as_dict() for edge in find_edges(found)],
     }
 
 
@@ -160,12 +160,12 @@ def _watch(client: redislock.Client, keys: Sequence[bytes], pause: float, most: 
     frames = (frame(found, error) for found, error in _refresh(client, keys, pause))
     first = next(frames)  # may raise, so it runs before Live changes the terminal
     if not console.is_terminal:
-        for each in itertools.chain([first], frames):  # never ends
-            console.print(each)
+        for next_frame in itertools.chain([first], frames):  # never ends
+            console.print(next_frame)
             console.file.flush()
     with Live(first, console=console, auto_refresh=False) as live:
-        for each in frames:
-            live.update(each, refresh=True)
+        for next_frame in frames:
+            live.update(next_frame, refresh=True)
 
 
 def _refresh(

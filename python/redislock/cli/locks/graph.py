@@ -35,7 +35,7 @@ class Edge:
             "kind": self.kind,
             "waited": rounded(self.waited),
             "held_by": [
-                readable(each.identity or each.token) if each.ours else None for each in self.held_by
+                readable(holder.identity or holder.token) if holder.ours else None for holder in self.held_by
             ],
             "deadlock": self.deadlock,
         }
@@ -48,23 +48,23 @@ def find_edges(locks: Sequence[ListedLock]) -> list[Edge]:
     """
     holding = {holder.owner.identity for lock in locks for holder in lock.holders} - {None}
     edges = [
-        Edge(waiter.owner, lock, waiter.kind, waiter.waited, tuple(each.owner for each in lock.holders))
+        Edge(waiter.owner, lock, waiter.kind, waiter.waited, tuple(holder.owner for holder in lock.holders))
         for lock in locks
         for waiter in lock.waiters
         if waiter.owner.identity in holding
     ]
     stuck = _find_stuck(edges)
     cyclic = _find_cyclic(edges, stuck)
-    marked = [dataclasses.replace(each, deadlock=each.owner.identity in cyclic) for each in edges]
-    return sorted(marked, key=lambda each: (not each.deadlock, -each.waited))
+    marked = [dataclasses.replace(edge, deadlock=edge.owner.identity in cyclic) for edge in edges]
+    return sorted(marked, key=lambda edge: (not edge.deadlock, -edge.waited))
 
 
 def _find_stuck(edges: Sequence[Edge]) -> set[bytes]:
     """Return the owners that can never continue. Repeatedly removes those that can."""
-    waits = [(owner, each) for each in edges if (owner := each.owner.identity) is not None]
+    waits = [(owner, edge) for edge in edges if (owner := edge.owner.identity) is not None]
     stuck = {owner for owner, _ in waits}
     while True:
-        remaining = {owner for owner, each in waits if owner in stuck and _is_blocked(each, stuck)}
+        remaining = {owner for owner, edge in waits if owner in stuck and _is_blocked(edge, stuck)}
         if remaining == stuck:
             return stuck
         stuck = remaining
@@ -76,18 +76,18 @@ def _is_blocked(edge: Edge, stuck: set[bytes]) -> bool:
     For mutexes, readers and writers, one blocked holder is enough. For permits, all holders have to be
     blocked.
     """
-    others = [each.identity for each in edge.held_by if each.identity != edge.owner.identity]
-    blocking = [each in stuck for each in others]
+    others = [holder.identity for holder in edge.held_by if holder.identity != edge.owner.identity]
+    blocking = [other in stuck for other in others]
     return all(blocking) and bool(blocking) if edge.kind == "permit" else any(blocking)
 
 
 def _find_cyclic(edges: Sequence[Edge], stuck: set[bytes]) -> set[bytes]:
     """Return the owners that wait for themselves, directly or through other owners."""
-    waits_for: dict[bytes, set[bytes]] = {each: set() for each in stuck}
+    waits_for: dict[bytes, set[bytes]] = {owner: set() for owner in stuck}
     for edge in edges:
         if (owner := edge.owner.identity) in waits_for:
-            waits_for[owner] |= stuck.intersection(each.identity for each in edge.held_by) - {owner}
-    return {each for each in stuck if each in _reachable(waits_for, each)}
+            waits_for[owner] |= stuck.intersection(holder.identity for holder in edge.held_by) - {owner}
+    return {owner for owner in stuck if owner in _reachable(waits_for, owner)}
 
 
 def _reachable(waits_for: Mapping[bytes, Iterable[bytes]], start: bytes) -> set[bytes]:

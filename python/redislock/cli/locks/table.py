@@ -40,7 +40,7 @@ def show(locks: Sequence[ListedLock], url: str, console: Console, most: int) -> 
     """Return about `most` rows for the locks of the server at `url`. They fit the width of the console."""
     if not locks:
         return Text(f"no locks held or waited for on {url}")
-    ordered = sorted(locks, key=lambda each: (-each.waiting, each.key))  # the longest queue first
+    ordered = sorted(locks, key=lambda lock: (-lock.waiting, lock.key))  # the longest queue first
     rows, shown = _rows(ordered, most)
     parts: list[RenderableType] = [_fitting(rows, console)]
     if left := len(ordered) - shown:
@@ -134,14 +134,14 @@ def _lines(rows: Sequence[dict[str, str]]) -> Iterator[str]:
 def _edge_lines(edges: Sequence[Edge], most: int) -> Iterator[Text]:
     if not edges:
         return
-    cycle = sum(each.deadlock for each in edges)
+    cycle = sum(edge.deadlock for edge in edges)
     yield Text("")
     if cycle:
         yield Text(f"deadlock: {cycle} owners are waiting for each other", "bold red")
-    for each in edges[:most]:
-        line = f"{each.owner.description} waits for {shortened(each.lock.name, _LONGEST_NAME)}"
-        mark, style = ("! ", "red") if each.deadlock else ("  ", "")
-        yield Text(f"{mark}{line}, held by {_names(each.held_by)}, for {brief_duration(each.waited)}", style)
+    for edge in edges[:most]:
+        line = f"{edge.owner.description} waits for {shortened(edge.lock.name, _LONGEST_NAME)}"
+        mark, style = ("! ", "red") if edge.deadlock else ("  ", "")
+        yield Text(f"{mark}{line}, held by {_names(edge.held_by)}, for {brief_duration(edge.waited)}", style)
     if (left := len(edges) - most) > 0:
         yield Text(f"  and {left:,} more owners that hold a lock and wait for another lock")
 

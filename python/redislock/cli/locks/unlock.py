@@ -76,18 +76,21 @@ def unlock(
         holders = _chosen(lock, None if token is None else os.fsencode(token))
         if not force:
             fail(f"dry run: {_plan(lock, holders)}; add --force to release it")
-        released = [each for each in holders if client.unlock(lock.key, each)]
+        released = [holder for holder in holders if client.unlock(lock.key, holder)]
         [after] = client.locks(lock.key)
-    known = {each.owner.token for each in lock.holders}
-    fresh = [each for each in after.holders if each.owner.token not in known]
+    known = {holder.owner.token for holder in lock.holders}
+    fresh = [holder for holder in after.holders if holder.owner.token not in known]
     if as_json:
         rows = {"released": released, "held_by": after.holders, "handed_to": fresh}
         print_json(
-            {"name": shown, **{field: [each.as_dict() for each in group] for field, group in rows.items()}}
+            {
+                "name": shown,
+                **{field: [holder.as_dict() for holder in group] for field, group in rows.items()},
+            }
         )
     else:
-        for each in holders:
-            print_text(f"{shown}: " + _result(each, released=each in released))
+        for holder in holders:
+            print_text(f"{shown}: " + _result(holder, released=holder in released))
         print_text(f"{shown}: " + (f"now held by {_list(after.holders)}" if after.holders else "now free"))
     if not released:
         raise typer.Exit(REFUSED)
@@ -98,14 +101,14 @@ def _chosen(lock: ListedLock, token_prefix: bytes | None) -> list[LockHolder]:
     if not lock.holders:
         fail(f"{lock.name} is not held; {_waiters(lock)}")
     if token_prefix is None:
-        for each in lock.holders:
-            if not each.looks_like_a_lock:
+        for holder in lock.holders:
+            if not holder.looks_like_a_lock:
                 fail(
                     f"the value of {lock.name} does not look like a lock; "
                     "if it is one, pass that value as --token"
                 )
         return list(lock.holders)
-    chosen = [each for each in lock.holders if each.owner.token.startswith(token_prefix)]
+    chosen = [holder for holder in lock.holders if holder.owner.token.startswith(token_prefix)]
     if not chosen:
         fail(f"no holder of {lock.name} has a token that begins with {readable(token_prefix)!r}")
     return chosen
@@ -124,7 +127,7 @@ def _waiters(lock: ListedLock) -> str:
 
 
 def _list(holders: Sequence[LockHolder]) -> str:
-    named = [_describe(each) for each in holders[:_MAX_NAMED]]
+    named = [_describe(holder) for holder in holders[:_MAX_NAMED]]
     if left := len(holders) - len(named):
         named.append(f"{left:,} more")
     return " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)

@@ -29,5 +29,5 @@ _MODULES: Final = ("plan", "report", "check")
 def __getattr__(name: str) -> Any:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    modules = (importlib.import_module(f"{__name__}.{each}") for each in _MODULES)
-    return next(getattr(each, name) for each in modules if name in each.__all__)
+    modules = (importlib.import_module(f"{__name__}.{module_name}") for module_name in _MODULES)
+    return next(getattr(module, name) for module in modules if name in module.__all__)

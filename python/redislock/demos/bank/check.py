@@ -136,7 +136,7 @@ class _Check:
     @property
     def is_async(self) -> bool:
         """Whether the callables are coroutine functions."""
-        kinds = {_callables.is_async(each) for each in self.functions if each is not None}
+        kinds = {_callables.is_async(function) for function in self.functions if function is not None}
         if len(kinds) > 1:
             raise TypeError("either all functions must be coroutine functions, or none")
         return kinds.pop()
@@ -144,15 +144,15 @@ class _Check:
     def start(self) -> PlanRun:
         """Create the accounts of the next run."""
         self.runs += 1
-        for each in self.plan.users:
-            self.bank.init(self._account(each.name), each.start)
+        for user in self.plan.users:
+            self.bank.init(self._account(user.name), user.start)
         return PlanRun(
             self.plan, self.functions, self._account, concurrency=self.concurrency, timeout=self.timeout
         )
 
     def finish(self, plan_run: PlanRun) -> BankReport | None:
         """Check a run and delete its accounts; return None if it has to be repeated."""
-        users = [each.name for each in self.plan.users]
+        users = [user.name for user in self.plan.users]
         balances = {user: _callables.read_balance(self.bank, self._account(user)) for user in users}
         if not self.fixed_names:
             for user in users:

@@ -145,9 +145,9 @@ def _print_repeat(report: BankReport) -> None:
 
 def _print_reset(plan: Plan, target: Target, *, json: bool) -> None:
     if json:
-        balances: dict[str, Any] = {each.name: each.start for each in plan.users}
+        balances: dict[str, Any] = {user.name: user.start for user in plan.users}
         print_json({"server": target.as_dict(), "reset": balances})
     else:
         print_text(target.description)
-        for each in plan.users:
-            print_text(f"user {each.name}: {each.start:,}")
+        for user in plan.users:
+            print_text(f"user {user.name}: {user.start:,}")

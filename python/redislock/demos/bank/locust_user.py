@@ -32,8 +32,8 @@ _PLAN: Final = Argument("plan", "", "A plan in TOML; empty: the built-in one")
 
 def add_bank_arguments(parser: LocustArgumentParser, **_: object) -> None:
     """Declare --strategy and --plan; a listener for Locust's ``init_command_line_parser``."""
-    for each in (STRATEGY, _PLAN):
-        each.add_to(parser)
+    for argument in (STRATEGY, _PLAN):
+        argument.add_to(parser)
 
 
 class Bank(SharedWorkload):
@@ -55,7 +55,7 @@ class Bank(SharedWorkload):
         known = {*self.retried, "ok", UNKNOWN}
         report = BankReport(
             name=self.strategy,
-            users=tuple(_read_account(client, each) for each in self.plan.users),
+            users=tuple(_read_account(client, user) for user in self.plan.users),
             operations=self.count,
             ok=self.total["ok"],
             refused={status: count for status, count in self.total.items() if status not in known},
@@ -78,7 +78,7 @@ class PlanUser(RedisLockUser):
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
         """Return the accounts of the plan."""
-        return {account_of(each.name): each.start for each in Bank.of(environment).plan.users}
+        return {account_of(user.name): user.start for user in Bank.of(environment).plan.users}
 
     @classmethod
     def check_settings(cls, environment: Environment) -> None:

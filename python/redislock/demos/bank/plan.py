@@ -100,8 +100,8 @@ class PlannedUser:
     def operations(self) -> Iterator[Operation]:
         """Yield each operation separately."""
         for is_deposit, batches in ((True, self.deposits), (False, (*self.withdrawals, *self.transfers))):
-            for each in batches:
-                yield from [Operation(self.name, is_deposit, each.amount, each.to)] * each.count
+            for batch in batches:
+                yield from [Operation(self.name, is_deposit, batch.amount, batch.to)] * batch.count
 
 
 @dataclasses.dataclass(frozen=True)
@@ -111,16 +111,18 @@ class Plan:
     users: tuple[PlannedUser, ...]
 
     def __post_init__(self) -> None:
-        names = [each.name for each in self.users]
-        if duplicates := sorted({each for each in names if names.count(each) > 1}):
+        names = [user.name for user in self.users]
+        if duplicates := sorted({name for name in names if names.count(name) > 1}):
             raise ValueError(f"duplicate user {duplicates[0]}")
         received: dict[str | None, tuple[Batch, ...]] = dict.fromkeys(names, ())
         for user in self.users:
-            for each in user.transfers:
-                if each.to == user.name or each.to not in received:
-                    raise ValueError(f"user {user.name}: transfers must go to another user, not to {each.to}")
-                received[each.to] += (Batch(each.count, each.amount),)
-        users = tuple(dataclasses.replace(each, received=received[each.name]) for each in self.users)
+            for transfer in user.transfers:
+                if transfer.to == user.name or transfer.to not in received:
+                    raise ValueError(
+                        f"user {user.name}: transfers must go to another user, not to {transfer.to}"
+                    )
+                received[transfer.to] += (Batch(transfer.count, transfer.amount),)
+        users = tuple(dataclasses.replace(user, received=received[user.name]) for user in self.users)
         object.__setattr__(self, "users", users)  # the class is frozen
         if not 1 <= self.count <= MAX_OPERATIONS:
             raise ValueError(f"a plan must have 1 to {MAX_OPERATIONS:,} operations, not {self.count:,}")
@@ -129,7 +131,9 @@ class Plan:
     def count(self) -> int:
         """Number of operations."""
         return sum(
-            each.count for user in self.users for each in (*user.deposits, *user.withdrawals, *user.transfers)
+            batch.count
+            for user in self.users
+            for batch in (*user.deposits, *user.withdrawals, *user.transfers)
         )
 
     def adapt(self, strategy: str) -> Plan:
@@ -144,7 +148,10 @@ class Plan:
                     user.name,
                     user.start,
                     (*user.deposits, *user.received),
-                    (*user.withdrawals, *(Batch(each.count, each.amount) for each in user.transfers)),
+                    (
+                        *user.withdrawals,
+                        *(Batch(transfer.count, transfer.amount) for transfer in user.transfers),
+                    ),
                 )
                 for user in self.users
             )
@@ -152,7 +159,7 @@ class Plan:
 
     def operations(self) -> list[Operation]:
         """Return the operations of all users, shuffled, but always in the same order."""
-        out = [each for user in self.users for each in user.operations()]
+        out = [operation for user in self.users for operation in user.operations()]
         random.Random(_SEED).shuffle(out)  # noqa: S311 - not a secret
         return out
 
@@ -162,7 +169,7 @@ class Plan:
 
 
 def _sum(batches: Sequence[Batch]) -> int:
-    return sum(each.count * each.amount for each in batches)
+    return sum(batch.count * batch.amount for batch in batches)
 
 
 BUILT_IN: Final = Plan(
@@ -187,9 +194,9 @@ def read_plan(path: str | os.PathLike[str]) -> Plan:
         raise ValueError(f"invalid TOML: {error}") from None
     _check_keys(found, ("user",), "a plan")
     users = found.get("user")
-    if not isinstance(users, list) or not users or not all(isinstance(each, dict) for each in users):
+    if not isinstance(users, list) or not users or not all(isinstance(user, dict) for user in users):
         raise ValueError("a plan must be a list of [[user]] tables")
-    return Plan(tuple(_to_user(each) for each in users))
+    return Plan(tuple(_to_user(user) for user in users))
 
 
 def choose_plan(path: str | None) -> Plan:
@@ -221,14 +228,14 @@ def _to_user(found: Mapping[str, Any]) -> PlannedUser:
 
 def _to_batches(found: Mapping[str, Any], key: str, owner: str) -> tuple[Batch, ...]:
     batches = found.get(key, [])
-    if not isinstance(batches, list) or not all(isinstance(each, dict) for each in batches):
+    if not isinstance(batches, list) or not all(isinstance(batch, dict) for batch in batches):
         raise ValueError(f"{owner}: {key} must be a list like [{{ count = 100, amount = 10 }}]")
     out = []
-    for each in batches:
-        _check_keys(each, ("count", "amount", *["to"] * (key == "transfers")), f"{owner}, {key}")
-        count = _integer(each, "count", 0, f"{owner}, {key}", MAX_OPERATIONS)
-        amount = _integer(each, "amount", 1, f"{owner}, {key}", MAX_AMOUNT)
-        out.append(Batch(count, amount, str(each["to"]) if "to" in each else None))
+    for batch in batches:
+        _check_keys(batch, ("count", "amount", *["to"] * (key == "transfers")), f"{owner}, {key}")
+        count = _integer(batch, "count", 0, f"{owner}, {key}", MAX_OPERATIONS)
+        amount = _integer(batch, "amount", 1, f"{owner}, {key}", MAX_AMOUNT)
+        out.append(Batch(count, amount, str(batch["to"]) if "to" in batch else None))
     return tuple(out)
 
 

@@ -84,7 +84,7 @@ class BankReport:
     @property
     def correct(self) -> bool:
         """Whether all operations succeeded, and all balances are as expected."""
-        return self.ok == self.operations and not any(each.difference for each in self.users)
+        return self.ok == self.operations and not any(user.difference for user in self.users)
 
     @property
     def raced(self) -> bool:
@@ -102,7 +102,7 @@ class BankReport:
     @property
     def lost(self) -> int:
         """Units lost or created, compared with the successful calls, over all accounts."""
-        return sum(abs((each.actual or 0) - each.acknowledged) for each in self.users)
+        return sum(abs((user.actual or 0) - user.acknowledged) for user in self.users)
 
     def __str__(self) -> str:
         return "\n".join(self.lines())
@@ -114,12 +114,14 @@ class BankReport:
             yield self._total()
         yield self._counts()
         yield from self.notes
-        yield from (f"{kind}, {each['count']:,} times: {each['first']}" for kind, each in self.errors.items())
+        yield from (
+            f"{kind}, {error['count']:,} times: {error['first']}" for kind, error in self.errors.items()
+        )
         yield f"{self.result}: {self.conclusion()}"
 
     def conclusion(self) -> str:
         """Return the reason for the result, in one sentence."""
-        wrong = [each for each in self.users if each.difference]
+        wrong = [user for user in self.users if user.difference]
         if self.interrupted:
             return f"ended early after {self.ok:,} of {self.operations:,} operations"
         if wrong:
@@ -135,7 +137,7 @@ class BankReport:
         """Return everything as a new dict that fits JSON."""
         return {
             **dataclasses.asdict(self),
-            "users": [each.as_dict() for each in self.users],
+            "users": [user.as_dict() for user in self.users],
             "notes": list(self.notes),
             "raced": self.raced,
             "result": self.result,
@@ -151,14 +153,14 @@ class BankReport:
 
     def _total(self) -> str:
         """Compare the sum of all balances, which no transfer changes, with the expected one."""
-        expected = sum(each.expected for each in self.users)
-        actual = sum(each.actual or 0 for each in self.users)
+        expected = sum(user.expected for user in self.users)
+        actual = sum(user.actual or 0 for user in self.users)
         return f"total: {actual:,}, " + ("as expected" if actual == expected else f"not {expected:,}")
 
     def _table(self) -> Iterator[str]:
         rows = [("user", "start", "deposits", "withdrawals", "transfers", "expected", "actual", "")]
-        for each in self.users:
-            planned = each.planned
+        for user in self.users:
+            planned = user.planned
             rows.append(
                 (
                     planned.name,
@@ -166,9 +168,9 @@ class BankReport:
                     ", ".join(map(str, planned.deposits)) or "-",
                     ", ".join(map(str, planned.withdrawals)) or "-",
                     ", ".join(map(str, planned.transfers)) or "-",
-                    f"{each.expected:,}",
-                    "?" if each.actual is None else f"{each.actual:,}",
-                    f"{each.difference:+,}" if each.difference else "",
+                    f"{user.expected:,}",
+                    "?" if user.actual is None else f"{user.actual:,}",
+                    f"{user.difference:+,}" if user.difference else "",
                 )
             )
         return align(rows)

@@ -217,10 +217,10 @@ async def _run_once(  # noqa: PLR0917 - has one caller
     interrupted = await _execute(plan_run, on_progress)
     error = plan_run.error
     try:
-        balances = {each.name: await _read_balance(bank, each.name) for each in plan.users}
+        balances = {user.name: await _read_balance(bank, user.name) for user in plan.users}
     except Error as unreadable:
         error = error or unreadable
-        balances = {each.name: (None, f"the balance cannot be read: {unreadable}") for each in plan.users}
+        balances = {user.name: (None, f"the balance cannot be read: {unreadable}") for user in plan.users}
     notes = () if isinstance(bank, Client) else (PYTHON_LIMIT,)
     report = plan_run.report(
         strategy, balances, runs=number, unsafe=strategy in UNSAFE, interrupted=interrupted, notes=notes
@@ -250,7 +250,7 @@ async def _execute(plan_run: PlanRun, on_progress: Callable[[int, float], object
 
 async def create_accounts(bank: _Bank, plan: Plan = BUILT_IN) -> dict[str, int]:
     """Set the accounts of a plan to their initial balances, with an asyncio client. Return these by name."""
-    balances = {account_of(each.name): each.start for each in plan.users}
+    balances = {account_of(user.name): user.start for user in plan.users}
     await asyncio.gather(*(bank.init(name, balance) for name, balance in balances.items()))
     return balances
 

@@ -79,7 +79,7 @@ class Buyer:
         self._client.close()
 
     def _held(self) -> Request | None:
-        return next((each for each in self._proxy.held if each.commands != _LIVENESS_CHECK), None)
+        return next((request for request in self._proxy.held if request.commands != _LIVENESS_CHECK), None)
 
     def _to_error(self, error: OSError) -> redislock.Error:
         problem = f"buyer {self.name} got no reply from {self._server}"
@@ -120,5 +120,7 @@ def _replace_address(url: str, path: str) -> str:
     location, _, query = url.partition("?")
     authority, _, _ = location.split("://", 1).pop().partition("/")
     login, _, _ = authority.rpartition("@")
-    parameters = "&".join(each for each in query.split("&") if each.startswith(_LOGIN_PARAMETERS))
+    parameters = "&".join(
+        parameter for parameter in query.split("&") if parameter.startswith(_LOGIN_PARAMETERS)
+    )
     return f"unix://{login.replace('@', '%40')}@{quote(path)}?{parameters}"

@@ -125,9 +125,11 @@ def explain(
             else:
                 from redislock.demos.explain import redis as redis_race
 
-                for each in lost_replies:
+                for lost_reply in lost_replies:
                     finish(
-                        redis_race.run(target.url, strategy=name, lost_reply=each, prefix=prefix, **options)
+                        redis_race.run(
+                            target.url, strategy=name, lost_reply=lost_reply, prefix=prefix, **options
+                        )
                     )
 
 

@@ -123,12 +123,12 @@ class Race:
     def as_dict(self) -> dict[str, Any]:
         """Return everything as a dict for JSON. It is the same in each run and on each server."""
         results = {
-            name: {"status": str(each.status), "balance": each.balance, "attempts": each.attempts}
-            for name, each in self.results.items()
+            name: {"status": str(result.status), "balance": result.balance, "attempts": result.attempts}
+            for name, result in self.results.items()
         }
-        steps = [vars(each) | each.text._asdict() for each in self.steps]
-        for each in steps:
-            del each["text"]
+        steps = [vars(step) | step.text._asdict() for step in self.steps]
+        for fields in steps:
+            del fields["text"]
         return {
             **{field.name: getattr(self, field.name) for field in dataclasses.fields(self)},
             "buyers": list(self.buyers),

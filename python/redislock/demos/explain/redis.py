@@ -151,15 +151,15 @@ class _Runner(Runner):
         self._buyers = buyers
         self._describer = StepDescriber(race.strategy, keys, race.amount)
         self._withdrawing: set[str] = set()
-        for each in buyers:
-            each.start(functools.partial(_purchase, race))
+        for buyer in buyers:
+            buyer.start(functools.partial(_purchase, race))
 
     def close(self) -> None:
         """Stop the buyers, so that they send nothing more. Keep the results of those that have finished."""
-        for each in self._buyers:
-            if each.result is not None:
-                self._results[each.name] = each.result
-            each.close()
+        for buyer in self._buyers:
+            if buyer.result is not None:
+                self._results[buyer.name] = buyer.result
+            buyer.close()
         self._timeout = _CLOSE_TIMEOUT  # of the reads that follow
 
     def _step(self, index: int) -> Step | None:

@@ -23,12 +23,12 @@ class RoundTrip(NamedTuple):
     @property
     def is_script_missing(self) -> bool:
         """Whether the server did not know the script."""
-        return any(isinstance(each, ErrorReply) and each.startswith("NOSCRIPT") for each in self.replies)
+        return any(isinstance(reply, ErrorReply) and reply.startswith("NOSCRIPT") for reply in self.replies)
 
 
 def _shorten(reply: str) -> str:
     """Return status and balance of a script's reply: "ok 4" for "status=ok balances=4"."""
-    fields = dict(each.partition("=")[::2] for each in reply.split())
+    fields = dict(field.partition("=")[::2] for field in reply.split())
     return " ".join(fields[name] for name in ("status", "balances") if name in fields) or reply
 
 
@@ -108,7 +108,11 @@ class StepDescriber:
 
     def _name_keys(self, arguments: list[str]) -> list[str]:
         """Return short names for the account's keys. Omit the key of recovery, which a race does not use."""
-        return [self._names.get(each, each) for each in arguments if not each.endswith("changes:recovery")]
+        return [
+            self._names.get(argument, argument)
+            for argument in arguments
+            if not argument.endswith("changes:recovery")
+        ]
 
     def _keys_of_script(self, command: list[str]) -> list[str]:
         return self._name_keys(command[3 : 3 + int(command[2])])

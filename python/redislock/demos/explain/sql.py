@@ -163,7 +163,7 @@ class _Runner(Runner):
 
     def _step(self, index: int) -> Step | None:
         buyer = self._buyers[index]
-        if buyer.ident is None and any(each.waiting for each in self._buyers):
+        if buyer.ident is None and any(other.waiting for other in self._buyers):
             return None  # if two buyers waited, PostgreSQL could choose either
         before, waited = self._balance(), buyer.waiting
         if not waited:
@@ -200,8 +200,8 @@ class _Runner(Runner):
             number=len(self._steps) + 1,
             buyer=buyer.name,
             text=turn.describe(),
-            commands=tuple(each.readable for each in turn.statements),
-            replies=tuple(each.reply for each in turn.statements),
+            commands=tuple(statement.readable for statement in turn.statements),
+            replies=tuple(statement.reply for statement in turn.statements),
             balance=after,
             status="" if buyer.result is None else str(buyer.result.status),
         )

@@ -66,14 +66,14 @@ class Turn:
     @staticmethod
     def ends_before(statement: Statement, earlier: Sequence[Statement]) -> bool:
         """Return whether a statement belongs to the next turn: it begins again, or writes after a read."""
-        commands = [each.command for each in earlier]
+        commands = [previous.command for previous in earlier]
         if statement.command == "BEGIN":
             return bool(commands)
         return statement.command == "UPDATE" and "SELECT" in commands
 
     def describe(self) -> StepText:
         """Describe the first statement that uses the account."""
-        first = next(each for each in self.statements if each.command in ("SELECT", "UPDATE"))
+        first = next(statement for statement in self.statements if statement.command in ("SELECT", "UPDATE"))
         if first.error is not None:
             state = getattr(first.error, "sqlstate", "")
             prevented = (
@@ -93,8 +93,8 @@ class Turn:
 
     def _text(self, action: str, reply: str, *, prevented: str = "", lost: str = "") -> StepText:
         names = (
-            "SELECT ... FOR UPDATE" if each.text.endswith("FOR UPDATE") else each.command
-            for each in self.statements
+            "SELECT ... FOR UPDATE" if statement.text.endswith("FOR UPDATE") else statement.command
+            for statement in self.statements
         )
         return StepText(action, ", ".join(names), reply, prevented, lost)
 

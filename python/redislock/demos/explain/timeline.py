@@ -51,7 +51,7 @@ class TimelinePrinter:
 
     def _print_lines(self, race: Race) -> None:
         """Print a line for each step, and one for each update that was lost or saved."""
-        width = max((len(each.text.action) for each in race.steps), default=0)
+        width = max((len(step.text.action) for step in race.steps), default=0)
         for step in race.steps:
             state = f"balance {show_balance(step.balance)}  [{' | '.join(step.commands)}]"
             self._print(f"{step.number:>2}  {step.buyer}: {step.text.action:<{width}}  {state}")

@@ -167,14 +167,14 @@ def flash_sale(
         invalid("--crash", f"must be at most {largest:,}, the units that the first process can sell")
     if delivery is None and join is None:
         sale = _omit_missing_database(sale)
-    sales = [dataclasses.replace(sale, strategy=each) for each in strategies][-1 if join else 0 :]
-    for each in sales:
-        _check(each, joins=join is not None)
+    sales = [dataclasses.replace(sale, strategy=name) for name in strategies][-1 if join else 0 :]
+    for variant in sales:
+        _check(variant, joins=join is not None)
     check_environment(prefix)
     with print_reports(as_json=json, several=len(sales) > 1) as print_report:
-        for each in sales:
-            report = _run(each, process, print_report, keep=keep, json=json)
-            _exit_after(report, expects_fault=is_fault_expected(each.strategy, strategy))
+        for variant in sales:
+            report = _run(variant, process, print_report, keep=keep, json=json)
+            _exit_after(report, expects_fault=is_fault_expected(variant.strategy, strategy))
 
 
 def _omit_missing_database(sale: Sale) -> Sale:

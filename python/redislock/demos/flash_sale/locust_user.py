@@ -38,8 +38,8 @@ _RETRIED: Final = "undecided"
 
 def add_sale_arguments(parser: LocustArgumentParser, **_: object) -> None:
     """Declare the arguments; a listener for Locust's ``init_command_line_parser``."""
-    for each in (STRATEGY, _SKU, _STOCK, _ORDERS, _LIMIT):
-        each.add_to(parser)
+    for argument in (STRATEGY, _SKU, _STOCK, _ORDERS, _LIMIT):
+        argument.add_to(parser)
 
 
 class FlashSale(SharedWorkload):

@@ -170,7 +170,7 @@ class Participant:
         return self._find(self._sales.update(change_own_sale, retries=_RETRIES).value)
 
     def _find(self, sales: list[SaleState] | None) -> SaleState:
-        for each in sales or []:
-            if each["id"] == self._sale_id:
-                return each
+        for sale in sales or []:
+            if sale["id"] == self._sale_id:
+                return sale
         raise Error(f"the sale is no longer stored in {self._key}; start all processes again")

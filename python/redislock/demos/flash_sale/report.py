@@ -64,12 +64,12 @@ class SaleReport:
     @property
     def ok(self) -> int:
         """Successful orders, as the processes report them."""
-        return sum(each.ok for each in self.processes)
+        return sum(process.ok for process in self.processes)
 
     @property
     def failed(self) -> int:
         """Orders that were answered and did not succeed."""
-        return sum(each.failed for each in self.processes)
+        return sum(process.failed for process in self.processes)
 
     @property
     def unanswered(self) -> int:
@@ -150,7 +150,7 @@ class SaleReport:
         return {
             **sale,
             **dataclasses.asdict(self.counts),
-            "processes": [dataclasses.asdict(each) for each in self.processes],
+            "processes": [dataclasses.asdict(process) for process in self.processes],
             "elapsed": self.elapsed,
             "interrupted": self.interrupted,
             **{name: getattr(self, name) for name in _DERIVED},
@@ -179,7 +179,7 @@ class SaleReport:
             return f"the database has {self.extra:,} more orders than units were taken from the stock"
         if not self.consistent:
             text = f"LOST: {self.lost:,} unit{'s' * (self.lost != 1)} left the stock without an order"
-            silent = ", ".join(each.name for each in self.processes if each.crashed)
+            silent = ", ".join(process.name for process in self.processes if process.crashed)
             if silent and self.counts.in_database is None:
                 text += f", or {silent} sold them and did not report it"
             return text
@@ -188,9 +188,9 @@ class SaleReport:
 
 def table(processes: Sequence[ProcessReport]) -> Iterator[str]:
     """Yield a table with a line for each process, and a total."""
-    total = add_counts(each.statuses for each in processes)
+    total = add_counts(process.statuses for process in processes)
     reports = (*processes, ProcessReport("total", total))
-    rows = [(each.name, f"{each.ok:,}", f"{each.failed:,}") for each in reports]
+    rows = [(report.name, f"{report.ok:,}", f"{report.failed:,}") for report in reports]
     failures = ["", *map(_describe_failures, reports)]
     for line, text in zip(align([("process", "ordered", "failed"), *rows]), failures, strict=True):
         yield f"{line}  {text}".rstrip()

@@ -84,7 +84,9 @@ def run(sale: Sale, *, on_order: OnOrder = ignore, on_progress: OnProgress = ign
         backend.prepare(new=True)
         sale_id = secrets.token_hex(4)
         job = {"sale": dataclasses.asdict(sale), "id": sale_id}
-        jobs = [{**job, "position": each, "name": str(each + 1)} for each in range(sale.processes)]
+        jobs = [
+            {**job, "position": position, "name": str(position + 1)} for position in range(sale.processes)
+        ]
         relay = stack.enter_context(backend.relay())
         pool = WorkerPool(functools.partial(_ChildProcess, on_order), jobs, "flash sale", may_crash=True)
         stack.callback(pool.close)
@@ -96,7 +98,7 @@ def run(sale: Sale, *, on_order: OnOrder = ignore, on_progress: OnProgress = ign
             backend.count_orders(counts, sale_id)
         except Error as error:
             counts.error = str(error)
-        processes = tuple(_to_report(each.name, each.report, each.statuses) for each in pool.workers)
+        processes = tuple(_to_report(worker.name, worker.report, worker.statuses) for worker in pool.workers)
         return SaleReport(sale, processes, _longest(processes), counts, interrupted=interrupted)
 
 
@@ -144,8 +146,8 @@ def join(
             counts = Counts(left=backend.level())
         except Error as error:
             counts = Counts(error=str(error))
-    names = sorted(state["reports"], key=lambda each: (len(each), each))
-    processes = tuple(_to_report(each, state["reports"][each], {}) for each in names)
+    names = sorted(state["reports"], key=lambda process_name: (len(process_name), process_name))
+    processes = tuple(_to_report(process_name, state["reports"][process_name], {}) for process_name in names)
     sale = dataclasses.replace(sale, stock=state["stock"] or 0)
     return SaleReport(sale, processes, _longest(processes), counts, interrupted=interrupted)
 
@@ -170,11 +172,11 @@ def _sell(pool: WorkerPool[_ChildProcess], relay: RelayThread, on_progress: OnPr
 def _progress(
     processes: Sequence[_ChildProcess | SaleProcess], elapsed: float, relay: RelayThread
 ) -> Progress:
-    ok = sum(each.statuses["ok"] for each in processes)
+    ok = sum(process.statuses["ok"] for process in processes)
     return Progress(
-        done=sum(each.statuses.total() for each in processes),
+        done=sum(process.statuses.total() for process in processes),
         elapsed=elapsed,
-        level=min((each.level for each in processes if each.level is not None), default=None),
+        level=min((process.level for process in processes if process.level is not None), default=None),
         backlog=None if relay.relay is None else max(0, ok - relay.relay.moved),
         error=relay.error,
     )
@@ -186,4 +188,4 @@ def _to_report(name: str, report: Mapping[str, Any] | None, known: Mapping[str, 
 
 
 def _longest(processes: Sequence[ProcessReport]) -> float:
-    return max((each.elapsed for each in processes), default=0.0)
+    return max((process.elapsed for process in processes), default=0.0)
