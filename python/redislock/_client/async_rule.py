@@ -6,13 +6,13 @@ import contextlib
 import inspect
 import operator
 import os
-import random
 import time
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from redislock import _core
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, ServerError
+from redislock._base.pauses import retry_pause
 from redislock._base.result import Result
 from redislock._base.status import Status
 from redislock._base.waiters import check_may_wait
@@ -31,10 +31,6 @@ Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"  # asyncio only
 
 _NO_TOKEN = b""  # for a commit without the account's lock
 _MAX_RELEASE = 1.0  # seconds that the result waits for the release of the lock
-
-# Seconds between two attempts: the longest pause doubles each time.
-_MIN_PAUSE = 0.00025
-_MAX_PAUSE = 0.016
 
 
 class RuleCall:
@@ -83,9 +79,7 @@ class RuleCall:
             result = await self._commit(amount, balance, token)
             if result.status != "conflict" or self._attempts > self._max_retries:
                 return result
-            longest = min(_MAX_PAUSE, _MIN_PAUSE * 2 ** min(self._attempts, 10))
-            pause = random.uniform(0, longest)  # noqa: S311 - jitter
-            await self._client._run(_core.Coordination.sleep(pause))
+            await self._client._run(_core.Coordination.sleep(retry_pause(self._attempts)))
             self._client._coordination.count_retry()
 
     async def _read_balance(self, *, continuing: bool) -> int | None:

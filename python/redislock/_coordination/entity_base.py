@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import random
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
 from redislock._base.durations import to_seconds
@@ -57,16 +56,6 @@ class Versioned(NamedTuple, Generic[T]):
 
     value: T
     etag: str | None
-
-
-_FIRST_MAX_DELAY = 0.001
-_MAX_DELAY = 0.032
-
-
-def retry_delay(retry: int) -> float:
-    """Return a random number of seconds before a retry: up to 1 ms at first, up to 32 ms later."""
-    longest = min(_MAX_DELAY, _FIRST_MAX_DELAY * 2.0 ** min(retry - 1, 10))  # 10: avoids an overflow
-    return random.uniform(0, longest)  # noqa: S311  # jitter, no secret
 
 
 class BaseEntity(OnlyCopyable, Generic[T]):

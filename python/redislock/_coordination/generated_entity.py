@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import ConcurrencyError
+from redislock._base.pauses import retry_pause
 from redislock._coordination.entity_base import (
     ANYTHING,
     BaseEntity,
@@ -19,7 +20,6 @@ from redislock._coordination.entity_base import (
     Versioned,
     check_new_value,
     check_update,
-    retry_delay,
 )
 
 if TYPE_CHECKING:
@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import IfMatch
+
+_BASE_PAUSE = 0.0005  # seconds
+_LONGEST_PAUSE = 0.032
 
 
 class Entity(BaseEntity[T]):
@@ -133,6 +136,6 @@ class Entity(BaseEntity[T]):
                 if retry > retries:
                     raise
                 value, etag = conflict.value, conflict.etag
-            self._run(self._core.sleep(retry_delay(retry)))
+            self._run(self._core.sleep(retry_pause(retry, base=_BASE_PAUSE, longest=_LONGEST_PAUSE)))
             self._core.count_retry()
         raise AssertionError  # not reached: the last attempt returns or raises

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import math
-import random
 import time
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -17,13 +16,13 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.util import await_only
 
-from redislock import _core
 from redislock._base.errors import (
     ConnectionError,  # noqa: A004
     Error,
     OutcomeUnknownError,
     TimeoutError,  # noqa: A004
 )
+from redislock._base.pauses import retry_pause
 from redislock._base.waiters import closed_error
 from redislock.sql import _errors
 from redislock.sql._database import check_process_of
@@ -45,11 +44,8 @@ FAILURES: Final = (sa.exc.DBAPIError, sa.exc.TimeoutError, VersionChangedError)
 """The errors of an attempt that `Call.pause_after` understands. The second one comes from a full pool."""
 _EXPECTED: Final = (*FAILURES, Error, TransactionEndedError)  # these leave no statement unfinished
 
-# The first and the longest pause in seconds. After conflicts, the limits are those of the Redis strategies.
-_CONFLICT_PAUSES: Final = tuple(
-    _core.default_settings()[f"{each}_conflict_pause"] for each in ("least", "most")
-)
-_RECONNECT_PAUSES: Final = (0.01, 1.0)
+_BASE_RECONNECT_PAUSE: Final = 0.01  # seconds
+_LONGEST_RECONNECT_PAUSE: Final = 1.0
 _ROLLED_BACK: Final = (*CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT)  # a COMMIT with these errors applied nothing
 _ENDS: Final = ("commit", "rollback", "release_savepoint", "rollback_savepoint")  # events of SQLAlchemy
 _POLL_INTERVAL: Final = 0.005  # seconds
@@ -253,7 +249,7 @@ class Call(Generic[T]):
         if self.max_retries is not None and self._conflicts > self.max_retries:
             raise self._final(RefusedError("conflict")) from None
         busy = TimeoutError("other callers changed the account until the deadline; nothing was applied")
-        return self._unless_too_late(_random_pause(self._conflicts, *_CONFLICT_PAUSES), busy)
+        return self._unless_too_late(retry_pause(self._conflicts), busy)
 
     def _after_failure_to_connect(self, error: sa.exc.DBAPIError) -> float:
         """A wrong address or password ends the call at once. A server that restarts or is full does not."""
@@ -264,7 +260,10 @@ class Call(Generic[T]):
 
     def _reconnect(self, failure: Error) -> float:
         self._lost_connections += 1
-        return self._unless_too_late(_random_pause(self._lost_connections, *_RECONNECT_PAUSES), failure)
+        pause = retry_pause(
+            self._lost_connections, base=_BASE_RECONNECT_PAUSE, longest=_LONGEST_RECONNECT_PAUSE
+        )
+        return self._unless_too_late(pause, failure)
 
     def _unless_too_late(self, pause: float, failure: Error) -> float:
         if pause >= self.remaining:
@@ -312,12 +311,6 @@ def _wait_for_call(connection: sa.Connection, *_: object) -> None:
         except BaseException:
             connection.invalidate()  # SQLAlchemy now takes the transaction for ended, but has sent nothing
             raise
-
-
-def _random_pause(failures: int, first: float, longest: float) -> float:
-    """Return a pause that doubles with each failure."""
-    limit = min(longest, first * 2 ** min(failures, 10))  # 10: avoids an overflow
-    return float(random.uniform(limit / 4, limit))  # noqa: S311 - jitter, not a secret
 
 
 def _unknown(reason: str) -> OutcomeUnknownError:

@@ -1,0 +1,22 @@
+"""The pause before a retry: exponential backoff with jitter, as in the native core."""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+from redislock import _core
+
+_CONFLICT_BASE: Final = _core.default_settings()["least_conflict_pause"]
+_CONFLICT_LONGEST: Final = _core.default_settings()["most_conflict_pause"]
+_MAX_DOUBLINGS: Final = 20  # avoids an overflow
+
+
+def retry_pause(failures: int, *, base: float = _CONFLICT_BASE, longest: float = _CONFLICT_LONGEST) -> float:
+    """Return a random number of seconds, so that callers do not retry at the same time.
+
+    Its bound is `base`, doubled for each failure so far, but at most `longest`. The defaults are the limits
+    of `withdraw_watch`.
+    """
+    bound = min(longest, base * 2 ** min(failures, _MAX_DOUBLINGS))
+    return random.uniform(0, bound)  # noqa: S311 - jitter, not a secret
