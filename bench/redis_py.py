@@ -5,6 +5,7 @@ Of several ways, the fastest is used: EVALSHA instead of a registered script, an
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 from typing import TYPE_CHECKING, Any
@@ -66,8 +67,48 @@ def connect_async(job: Job) -> Any:
     return redis.asyncio.Redis.from_pool(pool)
 
 
+class Batcher:
+    """Sends the commands that tasks give it in one turn of the event loop together, in one pipeline.
+
+    Each task gets its own reply or error, as from the client itself.
+    """
+
+    def __init__(self, client: Any) -> None:
+        self._client = client
+        self._queued: list[tuple[tuple[str, ...], asyncio.Future[Any]]] = []
+        self._senders: set[asyncio.Task[None]] = set()  # the event loop keeps only weak references
+
+    def execute_command(self, *command: str) -> asyncio.Future[Any]:
+        """Add a command to the next pipeline, and return its future reply."""
+        loop = asyncio.get_running_loop()
+        if not self._queued:
+            sender = loop.create_task(self._send())
+            self._senders.add(sender)
+            sender.add_done_callback(self._senders.discard)
+        future = loop.create_future()
+        self._queued.append((command, future))
+        return future
+
+    async def _send(self) -> None:
+        batch, self._queued = self._queued, []
+        pipeline = self._client.pipeline(transaction=False)
+        for command, _ in batch:
+            pipeline.execute_command(*command)
+        try:
+            replies = await pipeline.execute(raise_on_error=False)
+        except redis.RedisError as error:
+            replies = [error] * len(batch)
+        for (_, future), reply in zip(batch, replies, strict=True):
+            if future.cancelled():
+                continue
+            if isinstance(reply, Exception):
+                future.set_exception(reply)
+            else:
+                future.set_result(reply)
+
+
 @contextlib.asynccontextmanager
 async def cooperative(job: Job) -> AsyncIterator[Callable[[int], Call]]:
     """Return a function that makes calls for tasks, with one shared client and its pool."""
     async with connect_async(job) as client:
-        yield _make_calls(client, job)
+        yield _make_calls(Batcher(client) if job.options.get("batching") else client, job)

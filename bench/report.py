@@ -9,6 +9,7 @@ The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured. With
   `variation`, it says how much the rounds of all benchmarks have varied.
 - With `settings`, the table of docs/production.md keeps its text, and gets new figures in its last columns.
+- With `recommended`, a sentence of README gives the rate of the settings that this page recommends.
 
 A cell shows the median of the rounds. All benchmarks of a table must belong to one group, whose results must
 come from one commit.
@@ -26,7 +27,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from bench.figures import FIGURES, show, two_digits
-from bench.rows import GROUPS, OF_STRATEGIES, ROWS
+from bench.rows import GROUPS, OF_STRATEGIES, RECOMMENDED, ROWS
 
 if TYPE_CHECKING:
     from bench.job import Sample
@@ -143,6 +144,15 @@ def _describe_variation() -> str:
     )
 
 
+def _describe_recommended() -> str:
+    """Return README's sentence about the settings that docs/production.md recommends."""
+    rate = _Cell("rate", load()["safe-64"]["clients"][RECOMMENDED])
+    return (
+        f"With the [recommended settings](docs/production.md#choose-what-may-be-lost) ({RECOMMENDED}),\n"
+        f"64 asyncio tasks with idempotency keys make {rate} withdrawals per second, all on one machine."
+    )
+
+
 def _update_settings(old: str) -> str:
     """Return the table of settings with current figures. Each row begins with the name of a client."""
     results = load()
@@ -170,6 +180,8 @@ def table(figures: list[str], names: list[str]) -> str:
     """Return a Markdown table, as described above."""
     if figures == ["variation"]:
         return _describe_variation()
+    if figures == ["recommended"]:
+        return _describe_recommended()
     results = load()
     benchmarks = [each.partition("/")[0] for each in names]
     if missing := [each for each in benchmarks if each not in results]:

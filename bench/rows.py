@@ -7,6 +7,8 @@ import importlib.util
 import sys
 from typing import Any, Final
 
+RECOMMENDED: Final = "`appendfsync always`, a replica, `acks=1`"
+"""The name of the client with the settings that docs/production.md recommends."""
 _MODULES: Final = {
     "redis_py": ("redis", "hiredis"),
     "locust_run": ("redis", "locust"),
@@ -72,6 +74,13 @@ def _clients(kind: str, *names: str, **settings: Any) -> tuple[Client, ...]:
     return tuple(each for each in known if not names or each.name in names)
 
 
+def _with_idempotency_keys() -> Row:
+    with_key = {"idempotency_key": True}
+    ours, redis_py, glide = _clients("asyncio", options=with_key)
+    batching = Client("redis-py with batching", "redis_py", "asyncio", {**with_key, "batching": True})
+    return Row("64 asyncio tasks, with idempotency keys", (ours, redis_py, batching, glide))
+
+
 def _locust(title: str, clients: dict[str, str]) -> Row:
     return Row(
         title, tuple(Client(name, "locust_run", "locust", {"client": each}) for name, each in clients.items())
@@ -110,7 +119,7 @@ def _safe_settings(title: str, users: int) -> Row:
     clients = (
         client("no persistence", "redis"),
         client("`appendfsync always`", "disk"),
-        client("`appendfsync always`, a replica, `acks=1`", "replicated disk", acks=1),
+        client(RECOMMENDED, "replicated disk", acks=1),
         _with_relay("recovery", acks=0),
     )
     return Row(title, clients, users, check_balance=False)
@@ -217,10 +226,6 @@ _CLIENTS: Final = {
     "sync": Row("1 thread", _clients("sync"), users=1),
     "threads": Row("16 threads", _clients("threads"), users=16),
     "asyncio": Row("64 asyncio tasks", _clients("asyncio")),
-    "keys": Row(
-        "64 asyncio tasks, with idempotency keys",
-        _clients("asyncio", "redislock", options={"idempotency_key": True}),
-    ),
     "http": Row(
         "64 asyncio tasks, over HTTP",
         (Client("over HTTP", "http_client", "http", needs=("fastapi", "uvicorn")),),
@@ -286,6 +291,7 @@ _STRATEGIES: Final = {
 }
 GROUPS: Final = {
     "clients": _CLIENTS,
+    "keys": {"keys": _with_idempotency_keys()},
     "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
     "open": {"open": _strategies("20,000 withdrawals due per second", users=256, rate=20_000)},
     "databases": {

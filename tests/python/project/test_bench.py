@@ -1,6 +1,7 @@
 """bench/: every kind of benchmark runs, wrong balances are found, and the saved results are plausible."""
 
 import argparse
+import asyncio
 import dataclasses
 import importlib
 import json
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 import redis
+import redis.asyncio
 from shared.processes.programs import run
 
 from redislock import Client
@@ -59,6 +61,21 @@ def test_benchmarks_run(bench, name, monkeypatch):
         == len(samples)
         > 0
     )
+
+
+def test_batching_sends_concurrent_commands_together_and_returns_each_reply(bench, start_server):
+    url = start_server(port=0).url
+
+    async def send_concurrently(*commands):
+        async with redis.asyncio.Redis.from_url(url) as client:
+            batcher = bench("redis_py").Batcher(client)
+            replies = (batcher.execute_command(*command.split()) for command in commands)
+            return await asyncio.gather(*replies, return_exceptions=True)
+
+    first, error, count, last = asyncio.run(send_concurrently("CLIENT ID", "INCR", "INCR n", "CLIENT ID"))
+    assert first == last  # without batching, concurrent commands use different connections
+    assert isinstance(error, redis.ResponseError)
+    assert count == 1
 
 
 def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
@@ -140,6 +157,12 @@ def test_table_says_if_the_relay_did_not_keep_up(report, backlog, is_behind):
     assert ("did not keep up" in report.table(["rate", "mean"], ["safe-64"])) is is_behind
 
 
+def test_readme_gets_the_rate_of_the_recommended_settings(bench, report):
+    runs = {"no persistence": [{"rate": 9000}], bench("rows").RECOMMENDED: [{"rate": 1234}]}
+    report.save("safe-64", "abc", "today", runs)
+    assert " 1,200 " in report.render("<!-- bench: recommended -->\n<!-- bench end -->")
+
+
 def test_a_group_takes_turns_and_is_saved_after_another_has_failed(bench, report, monkeypatch, capsys):
     monkeypatch.setattr(report, "current_commit", lambda: "abc")  # the clone may have changes
     arguments = "bench --save --rounds 2 --warmup 0 --duration 0.01 --groups hardening budgets"
@@ -160,6 +183,13 @@ def test_short_script_keeps_the_same_history(bench, start_server):
         raw.execute_command(*cost.COMMANDS[short.options["command"]])
         entries = raw.lrange(client.keys(cost.USER)["history"], 0, 1)
     assert [re.sub(rb"\d{13}", b"TIME", each) for each in entries] == [b"-3 3 TIME lua", b"-3 6 TIME lua"]
+
+
+def test_every_client_has_saved_results(bench):
+    saved = {name: list(result["clients"]) for name, result in bench("report").load().items()}
+    assert saved == {
+        name: [client.name for client in row.clients] for name, row in bench("rows").ROWS.items()
+    }
 
 
 def test_saved_timings_have_five_rounds_of_three_seconds(bench):
