@@ -19,7 +19,7 @@ from bench.work import BALANCE
 from redislock._commands import app
 
 if TYPE_CHECKING:
-    from redislock.recovery.relay import Relay
+    from redislock._recovery.relay import Relay
 
 HOUR: Final = 3600
 WAIT: Final = 0.02

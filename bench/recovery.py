@@ -16,9 +16,9 @@ import redis
 from bench import machine, server_cost, timed
 from bench.work import AMOUNT, BALANCE, ConsistencyError, user_name
 from redislock import Client
+from redislock._recovery.relay import Relay
+from redislock._recovery.switching import enable
 from redislock._servers.postgres import isolated_url
-from redislock.recovery.relay import Relay
-from redislock.recovery.switching import enable
 from redislock.testing import TemporaryPostgres
 
 if TYPE_CHECKING:

@@ -37,10 +37,8 @@ from fastapi_app import (
     withdraw_lua,
 )
 
-from redislock.demos.bank.plan import BUILT_IN
-from redislock.demos.bank.run import create_accounts
-
 MAX_LEVEL = 10**15 - 1
+INITIAL_BALANCES = dict.fromkeys(("{bank}:1", "{bank}:2", "{bank}:3", "1", "2", "3"), 1000)
 
 Sku = Annotated[str, field(Text, "sku", min_length=1, max_length=200)]
 SkuInQuery = Annotated[str, Query(min_length=1, max_length=200)]
@@ -76,11 +74,9 @@ async def balance_of(client: AppClient, user: Annotated[str, Path(max_length=200
 @app.post("/reset")
 async def reset(client: AppClient) -> dict[str, int]:
     """Set the accounts of `redislock bank` and the accounts 1, 2 and 3. Return their balances."""
-    balances = await create_accounts(client)
-    for user in BUILT_IN.users:
-        await client.init(user.name, user.start)
-        balances[user.name] = user.start
-    return balances
+    for user, amount in INITIAL_BALANCES.items():
+        await client.init(user, amount)
+    return INITIAL_BALANCES
 
 
 @app.post("/stock")

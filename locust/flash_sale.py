@@ -19,7 +19,7 @@ The orders remain in the change stream with the name of the item. This command m
 
 from locust import events
 
-from redislock.demos.flash_sale.locust_user import FlashSale, SaleUser, add_sale_arguments
+from redislock.demos._flash_sale.locust_user import FlashSale, SaleUser, add_sale_arguments
 from redislock.locust import add_arguments
 
 events.init_command_line_parser.add_listener(add_arguments)

@@ -25,7 +25,7 @@ from locust import constant, events, task
 from locust.env import Environment
 
 from redislock.locust import RedisLockUser, Workload, add_arguments
-from redislock.locust.workload import STRATEGIES
+from redislock.locust._workload import STRATEGIES
 
 events.init_command_line_parser.add_listener(add_arguments)
 events.init_command_line_parser.add_listener(STRATEGIES.add_to)

@@ -38,10 +38,10 @@ from locust.runners import WorkerRunner
 
 import redislock
 from redislock.locust import Workload
-from redislock.locust.checked_accounts import AccountSet, Balances
-from redislock.locust.events import follow_runs
-from redislock.locust.run import run_of
-from redislock.locust.workload import AMOUNT_JITTER, INIT_BALANCE, USER_ID, WITHDRAW_AMOUNT, Argument
+from redislock.locust._checked_accounts import AccountSet, Balances
+from redislock.locust._events import follow_runs
+from redislock.locust._run import run_of
+from redislock.locust._workload import AMOUNT_JITTER, INIT_BALANCE, USER_ID, WITHDRAW_AMOUNT, Argument
 
 HEADERS: Final[dict[str, str]] = {}  # of all requests, e.g. {"Authorization": "Bearer ..."}
 TIMEOUT: Final = 10.0  # seconds

@@ -24,7 +24,7 @@ import redislock
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import TemporaryServer
 from redislock._servers.sentinel import TemporarySentinel
-from redislock.load.worker import _allow_open_files
+from redislock.load._worker import _allow_open_files
 
 pytest.register_assert_rewrite("shared.models")
 

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from redislock.demos.explain.diagram import _STYLE as STYLE
-from redislock.demos.explain.diagram import _arrow as arrow
-from redislock.demos.explain.diagram import _text as text
+from redislock.demos._explain.diagram import _STYLE as STYLE
+from redislock.demos._explain.diagram import _arrow as arrow
+from redislock.demos._explain.diagram import _text as text
 
 PICTURE = Path(__file__).with_name("lock-fence.svg")
 TITLE = "The storage rejects the fencing token of a holder whose lease has ended"

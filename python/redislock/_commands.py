@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from typer.core import TyperCommand
 
-from redislock.cli import accounts, recovery, server, stock
-from redislock.cli._group import (
+from redislock._cli import accounts, recovery, server, stock
+from redislock._cli._group import (
     PIPE_CLOSED,
     Command,
     ErrorReportingGroup,
@@ -27,12 +27,12 @@ from redislock.cli._group import (
     print_error,
     show_help,
 )
-from redislock.cli.compare import command as compare
-from redislock.cli.locks import command as locks
-from redislock.cli.locks import unlock
-from redislock.demos.bank import command as bank
-from redislock.demos.explain import command as explain_command
-from redislock.demos.flash_sale import command as flash_sale
+from redislock._cli.compare import command as compare
+from redislock._cli.locks import command as locks
+from redislock._cli.locks import unlock
+from redislock.demos._explain import command as explain_command
+from redislock.demos._flash_sale import command as flash_sale
+from redislock.demos.bank import _command as bank
 
 if TYPE_CHECKING:
     from types import FrameType

@@ -1,4 +1,4 @@
-// What the relay needs from Redis. The relay itself is written in Python: redislock/recovery.
+// What the relay needs from Redis. The relay itself is written in Python: redislock/_recovery.
 #pragma once
 
 #include <string>

@@ -11,7 +11,7 @@ from shared.recovery.losing_servers import Cluster, OneServer, Sentinels
 from shared.recovery.recovery_load import Run
 from shared.suite.matrix import LONG, choose_seed
 
-import redislock.recovery.tables
+import redislock._recovery.tables
 
 
 @pytest.mark.ci
@@ -29,8 +29,8 @@ import redislock.recovery.tables
 def test_accounts_are_right_after_every_loss(servers, database, losses, repetition, monkeypatch):
     """No change counts twice or in part, and none is lost that the database has acknowledged."""
     # With small pages, relays crash in the middle of a restore, and of a sorted set.
-    monkeypatch.setattr(redislock.recovery.tables, "KEYS_PER_PAGE", 50)
-    monkeypatch.setattr(redislock.recovery.tables, "MEMBERS_PER_PAGE", 6)
+    monkeypatch.setattr(redislock._recovery.tables, "KEYS_PER_PAGE", 50)
+    monkeypatch.setattr(redislock._recovery.tables, "MEMBERS_PER_PAGE", 6)
     with contextlib.ExitStack() as stack:
         run = Run(stack, servers(stack), database, choose_seed())
         run.lose(losses)

@@ -22,8 +22,8 @@ from shared.suite.matrix import LONG, choose_seed
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
+from redislock._recovery.relay import Relay
 from redislock._servers.cluster import TemporaryCluster
-from redislock.recovery.relay import Relay
 
 pytestmark = pytest.mark.ci
 

@@ -22,7 +22,7 @@ from shared.servers.sql_query import query
 from shared.timing.clocks import needs_shims
 
 import redislock
-from redislock.recovery.relay import Relay
+from redislock._recovery.relay import Relay
 
 pytestmark = needs_shims
 

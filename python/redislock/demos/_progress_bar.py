@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from redislock._base.text import printable
-from redislock.cli._group import print_text
+from redislock._cli._group import print_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -20,9 +20,9 @@ from locust.stats import console_logger
 
 from redislock import ConfigurationError, Error
 from redislock._base.strategies import ON_REDIS, or_list
-from redislock.locust.run import missed_start, run_of
-from redislock.locust.user import RedisLockUser
-from redislock.locust.workload import Argument
+from redislock.locust._run import missed_start, run_of
+from redislock.locust._user import RedisLockUser
+from redislock.locust._workload import Argument
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable

@@ -8,11 +8,11 @@
 
 from redislock._base.strategies import ON_REDIS as STRATEGIES
 from redislock._base.strategies import ON_SQL_ONLY as SQL_STRATEGIES
-from redislock.load.api import execute, run
-from redislock.load.consistency import Consistency
-from redislock.load.report import Latency, Progress, Report
-from redislock.load.session import NO_CONFLICT, Interrupted, logger
-from redislock.load.settings import LoadSettings, default_balance
+from redislock.load._api import execute, run
+from redislock.load._consistency import Consistency
+from redislock.load._report import Latency, Progress, Report
+from redislock.load._session import NO_CONFLICT, Interrupted, logger
+from redislock.load._settings import LoadSettings, default_balance
 
 __all__ = [
     "NO_CONFLICT",

@@ -17,12 +17,12 @@ the tab "Withdrawals". If a user class defines `accounts`, a consistency check o
 
 from __future__ import annotations
 
-from redislock.locust import events
-from redislock.locust.measured import MeasuredClient
-from redislock.locust.meter import RefusedError, StoppedError
-from redislock.locust.run import consistency_check
-from redislock.locust.user import RedisLockUser
-from redislock.locust.workload import Workload, add_arguments
+from redislock.locust import _events
+from redislock.locust._measured import MeasuredClient
+from redislock.locust._meter import RefusedError, StoppedError
+from redislock.locust._run import consistency_check
+from redislock.locust._user import RedisLockUser
+from redislock.locust._workload import Workload, add_arguments
 
 __all__ = [
     "MeasuredClient",
@@ -34,4 +34,4 @@ __all__ = [
     "consistency_check",
 ]
 
-events.listen()
+_events.listen()

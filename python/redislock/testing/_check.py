@@ -16,9 +16,9 @@ from redislock import Result
 from redislock._base.arguments import check_integer, check_seconds
 from redislock._base.clock import monotonic
 from redislock._base.limits import MAX_BALANCE
-from redislock.load.callers import Call, Callers
-from redislock.load.consistency import AccountRecord, check_account, combine
-from redislock.load.report import Latency
+from redislock.load._callers import Call, Callers
+from redislock.load._consistency import AccountRecord, check_account, combine
+from redislock.load._report import Latency
 from redislock.testing import _callables
 from redislock.testing._report import LostMoneyError, StrategyReport
 

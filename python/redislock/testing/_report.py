@@ -6,8 +6,8 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from redislock.load.consistency import Consistency
-    from redislock.load.report import Latency
+    from redislock.load._consistency import Consistency
+    from redislock.load._report import Latency
 
 __all__ = ["LostMoneyError", "StrategyReport"]
 

@@ -17,7 +17,7 @@ from shared.servers.increx import has_increx
 from shared.timing.waiting import wait_until
 
 from redislock import load
-from redislock.cli._target import server_from_environment
+from redislock._cli._target import server_from_environment
 
 STRATEGIES = ["lua", "lock", "watch", "naive"]
 WITHOUT_HISTORY = ["lua_no_history", "increx"]
@@ -49,7 +49,7 @@ def test_increx_is_not_mentioned_on_memory(compare):
 
 def test_increx_is_only_mentioned_by_default(compare, out, monkeypatch):
     with monkeypatch.context() as patch:  # few installed servers have the command
-        patch.setattr("redislock.cli.compare.command._why_not_increx", lambda *_: "")
+        patch.setattr("redislock._cli.compare.command._why_not_increx", lambda *_: "")
         result = compare("--json", out)
     assert list(read(out)["strategies"]) == STRATEGIES
     *others, last = result.stdout.splitlines()

@@ -7,9 +7,9 @@ import itertools
 import pytest
 
 from redislock import load
-from redislock.cli.compare.conclusion import conclude, notes
-from redislock.cli.compare.record import Results
-from redislock.load.sweep import Cell, GridPoint
+from redislock._cli.compare.conclusion import conclude, notes
+from redislock._cli.compare.record import Results
+from redislock.load._sweep import Cell, GridPoint
 
 POSTGRESQL = "postgresql://localhost/shop"
 

@@ -13,8 +13,8 @@ from shared.processes.command_line import INTERRUPTED, REFUSED
 
 from redislock import load
 from redislock._base.text import show_duration
-from redislock.load.metrics import METRICS
-from redislock.load.report import COUNTERS
+from redislock.load._metrics import METRICS
+from redislock.load._report import COUNTERS
 
 
 @pytest.fixture

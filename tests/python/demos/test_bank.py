@@ -20,8 +20,8 @@ import redislock.asyncio
 from redislock import sql
 from redislock._base.options import VARIABLES
 from redislock._servers.redis import TemporaryServer
-from redislock.demos.bank import run as bank
-from redislock.demos.bank.plan import BUILT_IN, Batch, Plan, PlannedUser, account_of, read_plan
+from redislock.demos.bank import _run as bank
+from redislock.demos.bank._plan import BUILT_IN, Batch, Plan, PlannedUser, account_of, read_plan
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 PLAN = BUILT_IN if LONG else SMALL

@@ -12,7 +12,7 @@ from shared.examples.web_application import serve
 import redislock
 import redislock.asyncio
 from redislock.demos.bank import BankFailedError, check_bank, check_bank_async
-from redislock.demos.bank.plan import Batch, Plan, PlannedUser
+from redislock.demos.bank._plan import Batch, Plan, PlannedUser
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 import redislock
-from redislock.demos.explain import redis as redis_race
+from redislock.demos._explain import redis as redis_race
 
 READ = ("EXISTS reservations", "GET balance", "TIME")
 READS = ("EXISTS reservations", "GET balance", "LLEN history", "TIME")

@@ -17,9 +17,9 @@ from rich.console import Console
 from shared.processes.command_line import FAULT, INTERRUPTED, OK, REFUSED, error_message, invoke
 from shared.timing.waiting import in_background, wait_until
 
-from redislock.demos.explain import redis as redis_race
-from redislock.demos.explain import timeline
-from redislock.demos.explain.diagram import draw
+from redislock.demos._explain import redis as redis_race
+from redislock.demos._explain import timeline
+from redislock.demos._explain.diagram import draw
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 

@@ -8,7 +8,7 @@ from shared.processes.command_line import invoke
 from shared.servers.sql_query import query
 
 from redislock import sql
-from redislock.demos.explain import sql as sql_race
+from redislock.demos._explain import sql as sql_race
 
 
 def run_race(postgres, strategy, **options):

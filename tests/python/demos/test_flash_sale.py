@@ -13,10 +13,10 @@ from shared.processes.programs import redislock_command, run
 from shared.servers.sql_query import query
 
 import redislock
-from redislock.demos.flash_sale import run as flash_sale
-from redislock.demos.flash_sale.backends import Counts
-from redislock.demos.flash_sale.model import Sale
-from redislock.demos.flash_sale.report import SaleReport
+from redislock.demos._flash_sale import run as flash_sale
+from redislock.demos._flash_sale.backends import Counts
+from redislock.demos._flash_sale.model import Sale
+from redislock.demos._flash_sale.report import SaleReport
 from redislock.testing import TemporaryPostgres
 
 pytestmark = pytest.mark.usefixtures("clean_environment")

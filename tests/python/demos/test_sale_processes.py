@@ -12,10 +12,10 @@ from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock.demos.flash_sale.backends import open_backend
-from redislock.demos.flash_sale.model import GROUP_PAUSE, Sale
-from redislock.demos.flash_sale.participant import Participant
-from redislock.demos.flash_sale.run import ignore, join
+from redislock.demos._flash_sale.backends import open_backend
+from redislock.demos._flash_sale.model import GROUP_PAUSE, Sale
+from redislock.demos._flash_sale.participant import Participant
+from redislock.demos._flash_sale.run import ignore, join
 
 pytestmark = pytest.mark.usefixtures("clean_environment")
 

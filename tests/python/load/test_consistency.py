@@ -6,7 +6,7 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from shared.suite.matrix import LONG
 
-from redislock.load.consistency import AccountRecord, check_account, combine
+from redislock.load._consistency import AccountRecord, check_account, combine
 
 
 @dataclasses.dataclass(frozen=True)

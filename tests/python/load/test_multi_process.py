@@ -21,7 +21,7 @@ def workers(process):
     result = []
     for each in process.children():
         with contextlib.suppress(psutil.NoSuchProcess):  # the process may end at any time
-            if any("load.worker" in argument for argument in each.cmdline()):
+            if any("load._worker" in argument for argument in each.cmdline()):
                 result.append(each)
     return result
 

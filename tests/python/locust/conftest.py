@@ -21,8 +21,8 @@ from locust.env import Environment
 import gevent
 import redislock
 from redislock.locust import RedisLockUser
-from redislock.locust.outcomes import Recorder, Totals
-from redislock.locust.run import run_of
+from redislock.locust._outcomes import Recorder, Totals
+from redislock.locust._run import run_of
 
 from shared.timing.waiting import wait_until
 

@@ -11,8 +11,8 @@ from shared.locust.locust_runs import (
 from shared.processes.fork_server import LOCUST, Child
 
 import redislock
+from redislock._probe import identify_database
 from redislock._servers.redis import check_port
-from redislock.probe import identify_database
 
 pytestmark = needs_locust
 

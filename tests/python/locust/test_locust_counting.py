@@ -7,7 +7,7 @@ pytestmark = needs_locust
 
 def test_consistency_check_counts_orders_and_refunds(run_with_buyer, own_server, user):
     run_with_buyer(f"""
-from redislock.locust.checked_accounts import AccountSet, CheckedAccounts
+from redislock.locust._checked_accounts import AccountSet, CheckedAccounts
 
 ann, bob = {user!r}, {user!r} + "-bob"
 accounts, totals, buyer = CheckedAccounts(), Totals(), Buyer(environment)
@@ -77,7 +77,7 @@ buyer.on_stop()
 
 def test_reservation_that_expires_during_the_consistency_check_is_counted_once(run_with_buyer, user):
     run_with_buyer(f"""
-from redislock.locust.checked_accounts import AccountSet, CheckedAccounts
+from redislock.locust._checked_accounts import AccountSet, CheckedAccounts
 
 class SlowClient(redislock.Client):
     def reservations(self, user):

@@ -9,7 +9,7 @@ pytestmark = needs_locust
 # An additional locustfile. The signal arrives at the beginning of a method, after the first withdrawals.
 CTRL_C_IN = """
 import signal
-from redislock.locust.outcomes import Recorder, Totals
+from redislock.locust._outcomes import Recorder, Totals
 from locust import events
 
 requests, original = [], {method}
@@ -36,7 +36,7 @@ def test_check_passes_after_ctrl_c_during_the_counting(server, user, method):
 SIGNAL_DURING = """
 import signal, time
 from locust.runners import Runner
-from redislock.locust.checked_accounts import CheckedAccounts
+from redislock.locust._checked_accounts import CheckedAccounts
 
 original = {method}
 

@@ -59,7 +59,7 @@ from locust.exception import StopUser
 import gevent, gevent.pool
 from gevent.event import Event
 import redislock
-from redislock.locust import RedisLockUser, call_gate, consistency_check
+from redislock.locust import RedisLockUser, _call_gate as call_gate, consistency_check
 from shared.timing.waiting import wait_until
 
 class Buyer(RedisLockUser):

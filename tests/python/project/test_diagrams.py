@@ -13,8 +13,8 @@ from shared.processes.command_line import invoke
 from shared.servers.increx import require_increx
 
 from redislock import Client
-from redislock.demos.explain import redis as redis_race
-from redislock.demos.explain import sql as sql_race
+from redislock.demos._explain import redis as redis_race
+from redislock.demos._explain import sql as sql_race
 
 TOP = Path(__file__).parents[3]
 DIAGRAMS = TOP / "docs" / "diagrams"

@@ -15,6 +15,7 @@ from shared.processes.programs import SHORT_NAMES, VARIABLES, run, skip_without
 
 from redislock import Client
 from redislock._servers.redis import TemporaryServer
+from redislock.demos.bank._plan import BUILT_IN, account_of
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
@@ -231,6 +232,7 @@ def test_reset_returns_the_accounts_of_the_bank(web, bank):
     bank.init("{bank}:1", 5)
     expected = {"{bank}:1": 1000, "{bank}:2": 1000, "{bank}:3": 1000, "1": 1000, "2": 1000, "3": 1000}
     assert web.post("/reset").json() == expected
+    assert all(expected[account_of(user.name)] == user.start for user in BUILT_IN.users)
     assert {name: bank.balance(name) for name in expected} == expected
     assert web.get("/balance/1").json() == {"balance": 1000}
     assert web.get("/balance/nobody").status_code == 404

@@ -13,7 +13,7 @@ import pytest
 
 import redislock
 from redislock._servers.process import launcher
-from redislock.load.processes import WorkerProcess
+from redislock.load._processes import WorkerProcess
 
 TOP = Path(__file__).parents[3]
 

@@ -171,14 +171,14 @@ def test_environment_is_read_in_few_files():
         for each in PACKAGE.rglob("*.py")
         if list(reads_environment(each.read_text(encoding="utf-8")))
     }
-    assert {each for each in readers if not each.startswith("cli/")} <= READERS
+    assert {each for each in readers if not each.startswith("_cli/")} <= READERS
     assert "_base/options.py" in readers
     for text in ["import os\nos.environ['X']", "from os import getenv", "import os as o\no.getenv('X')"]:
         assert list(reads_environment(text))
 
 
 def test_library_does_not_import_what_is_built_on_it():
-    upper_modules = {"__main__", "_commands", "demos", "cli", "locust", "testing", "load", "_servers"}
+    upper_modules = {"__main__", "_commands", "demos", "_cli", "locust", "testing", "load", "_servers"}
     library_files = [
         each
         for each in PACKAGE.rglob("*.py")

@@ -25,7 +25,7 @@ from shared.timing.waiting import in_background, wait_until
 import redislock
 from redislock import Client, load
 from redislock._servers.redis import TemporaryServer
-from redislock.demos.explain import redis as redis_race
+from redislock.demos._explain import redis as redis_race
 
 TOP = Path(__file__).parents[3]
 README = (TOP / "README.md").read_text(encoding="utf-8")

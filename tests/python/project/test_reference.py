@@ -6,44 +6,53 @@ import runpy
 import sys
 from pathlib import Path
 
-import pytest
 from shared.processes.programs import run, skip_without
 
 import redislock
 from redislock._base.options import ClientOptions
 
-FOLDER = Path(__file__).parents[3] / "docs" / "reference"
-
-
-# Only commands and Locust files import the modules in these packages.
-INNER = tuple(
-    f"redislock.{each}"
-    for each in ("cli", "demos.bank.", "demos.flash_sale", "demos.explain", "load.", "locust.", "recovery")
-)
+TOP = Path(__file__).parents[3]
+FOLDER = TOP / "docs" / "reference"
 
 
 def public_names():
-    """Return the names in `__all__` by module. It is not imported: Locust would patch this process."""
+    """Return the names in `__all__` by public module. It is not imported: Locust would patch this process."""
     folder = Path(redislock.__file__).parents[1]
     found = {}
-    for path in (*folder.glob("redislock/**/*.py"), *folder.glob("pytest_redislock/*.py")):
+    for path in sorted((*folder.glob("redislock/**/*.py"), *folder.glob("pytest_redislock/**/*.py"))):
         module = ".".join(path.relative_to(folder).with_suffix("").parts).removesuffix(".__init__")
-        lists = re.search(
-            r"^__all__ = (\[.*?\])$", path.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL
-        )
-        if lists and "._" not in module:
-            found[module] = set(ast.literal_eval(lists[1])) - {"__version__"}
-    return {each: names for each, names in found.items() if not each.startswith(INNER)}
+        if "._" not in module:
+            listed = re.search(r"(?ms)^__all__ = (\[.*?\])$", path.read_text(encoding="utf-8"))
+            found[module] = set(ast.literal_eval(listed[1])) - {"__version__"} if listed else set()
+    assert not found.pop("redislock.demos")  # it only contains other modules
+    return found
 
 
 PUBLIC = public_names()
 
 
-@pytest.mark.parametrize("module", PUBLIC)
-def test_every_public_name_has_an_entry(module):
+def test_reference_contains_exactly_the_public_modules_and_their_names():
+    """A module is public exactly if no part of its name begins with `_`."""
     pages = "".join(page.read_text(encoding="utf-8") for page in FOLDER.glob("*.md"))
-    entries = re.findall(rf"^\.\. (?:auto|py:)\w+:: {re.escape(module)}\.(\w+)$", pages, re.MULTILINE)
-    assert sorted(entries) == sorted(PUBLIC[module])
+    entries = re.findall(r"^\.\. (?:auto|py:)\w+:: ([\w.]+)\.(\w+)$", pages, re.MULTILINE)
+    assert {module for module, _ in entries} == set(PUBLIC), "a private module's name must begin with _"
+    assert sorted(entries) == sorted((module, name) for module, names in PUBLIC.items() for name in names)
+
+
+def imported_names(path):
+    """Yield the full names of the modules and objects that a file imports."""
+    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+
+
+def test_examples_import_only_public_names():
+    public = {*PUBLIC, *(f"{module}.{name}" for module, names in PUBLIC.items() for name in names)}
+    imported = {name for path in (TOP / "examples").rglob("*.py") for name in imported_names(path)}
+    assert "redislock.Client" in imported
+    assert {name for name in imported - public if name.partition(".")[0] in PUBLIC} == set()
 
 
 def test_table_of_settings_is_up_to_date():

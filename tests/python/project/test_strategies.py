@@ -7,7 +7,7 @@ import pytest
 import redislock
 from redislock import sql
 from redislock._base import strategies
-from redislock.load.chart_styles import STYLES
+from redislock.load._chart_styles import STYLES
 
 
 def test_strategies_match_the_type_hints():

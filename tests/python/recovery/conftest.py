@@ -9,9 +9,9 @@ from shared.processes.command_line import OK, invoke
 from shared.recovery.relay_steps import finish
 
 import redislock
+from redislock._recovery.reconcile import trust_redis
+from redislock._recovery.relay import Relay
 from redislock._servers.redis import TemporaryServer
-from redislock.recovery.reconcile import trust_redis
-from redislock.recovery.relay import Relay
 
 
 @pytest.fixture(scope="session")

@@ -22,10 +22,10 @@ from shared.recovery.relay_steps import (
 )
 
 import redislock
+from redislock._recovery import reconcile
+from redislock._recovery.errors import ConflictError
+from redislock._recovery.reconcile import trust_database, trust_redis
 from redislock._servers.redis import TemporaryServer
-from redislock.recovery import reconcile
-from redislock.recovery.errors import ConflictError
-from redislock.recovery.reconcile import trust_database, trust_redis
 
 
 def test_redis_that_was_erased_during_the_question_is_not_trusted(

@@ -26,9 +26,9 @@ from shared.servers.server_version import is_older_than
 from shared.servers.sql_query import query
 
 import redislock
-from redislock.recovery.entries import FOREVER
-from redislock.recovery.errors import ConflictError
-from redislock.recovery.reconcile import trust_database
+from redislock._recovery.entries import FOREVER
+from redislock._recovery.errors import ConflictError
+from redislock._recovery.reconcile import trust_database
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "how-to" / "recovery.md").read_text(encoding="utf-8")
@@ -58,7 +58,7 @@ def documented(start):
 def json_and_copy(request, monkeypatch):
     """PostgreSQL gets small batches as JSON, and large ones with COPY. Let all batches take one way."""
     rows = 1 if request.param == "copy" else 10**6
-    monkeypatch.setattr("redislock.recovery.database._ROWS_FOR_COPY", rows)
+    monkeypatch.setattr("redislock._recovery.database._ROWS_FOR_COPY", rows)
 
 
 def append_writes(raw, at, *writes):

@@ -18,16 +18,16 @@ from shared.servers.standby import start_primary_and_standby, wait_for_standby
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock.recovery.database import _ROWS_FOR_COPY
-from redislock.recovery.errors import BusyError
+from redislock._recovery.database import _ROWS_FOR_COPY
+from redislock._recovery.errors import BusyError
 from redislock.testing import TemporaryPostgres
 
 # Stops itself inside its transaction: between two statements, or in the middle of COPY.
 FREEZING_RELAY = """
 import os, signal, sys
 import psycopg, redislock
-from redislock.recovery.relay import Relay
-from redislock.recovery.tables import Tables
+from redislock._recovery.relay import Relay
+from redislock._recovery.tables import Tables
 
 url, database, place = sys.argv[1:]
 owner, name = (psycopg.Copy, "write_row") if place == "copy" else (Tables, "_clean")

@@ -14,9 +14,9 @@ from shared.recovery.relay_steps import HASH, STREAM, contents, finish, go_back
 from shared.servers.sql_query import query
 from shared.suite.matrix import LONG
 
-import redislock.recovery.relay
-from redislock.recovery import refusals, tables
-from redislock.recovery.reconcile import trust_database, trust_redis
+import redislock._recovery.relay
+from redislock._recovery import refusals, tables
+from redislock._recovery.reconcile import trust_database, trust_redis
 
 NAMES = ("a", "b", "c")
 TEXT, SET = "redislock:{%s}:balance", "redislock:{%s}:reservations"  # keys that `reconcile` finds
@@ -86,7 +86,7 @@ def check(raw, requests):
 def _small_pages_and_no_pause(monkeypatch):
     monkeypatch.setattr(tables, "KEYS_PER_PAGE", 2)
     monkeypatch.setattr(tables, "MEMBERS_PER_PAGE", 4)
-    monkeypatch.setattr(redislock.recovery.relay, "_CONFLICT_PAUSE", 0)
+    monkeypatch.setattr(redislock._recovery.relay, "_CONFLICT_PAUSE", 0)
 
 
 @pytest.mark.ci

@@ -6,7 +6,7 @@ import pytest
 from shared.processes.command_line import OK, REFUSED, invoke
 from shared.recovery.relay_steps import finish, step_until
 
-from redislock.cli import _recovery_progress
+from redislock._cli import _recovery_progress
 
 TERMINAL = {"FORCE_COLOR": "1", "TERM": "xterm"}
 HIDE_CURSOR, SHOW_CURSOR = "\x1b[?25l", "\x1b[?25h"

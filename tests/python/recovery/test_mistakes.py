@@ -25,9 +25,9 @@ from shared.recovery.relay_steps import (
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock.recovery import reconcile
-from redislock.recovery.errors import ConflictError
-from redislock.recovery.reconcile import trust_database, trust_redis
+from redislock._recovery import reconcile
+from redislock._recovery.errors import ConflictError
+from redislock._recovery.reconcile import trust_database, trust_redis
 
 
 def test_copied_changes_are_not_late_after_positions_were_used_again(bank, relay, raw, own_server, database):

@@ -15,8 +15,8 @@ from shared.servers.sql_query import query
 from shared.suite.matrix import LONG
 
 import redislock
+from redislock._recovery.errors import RefusedError
 from redislock._servers.redis import TemporaryServer
-from redislock.recovery.errors import RefusedError
 
 DOWN = "postgresql://shop@127.0.0.1:1/shop"
 COMMANDS = ("enable", "disable", "relay", "relay", "relay", "redis", "database")

@@ -21,8 +21,8 @@ from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
 import redislock
+from redislock._recovery.reconcile import trust_redis
 from redislock._servers.redis import TemporaryServer
-from redislock.recovery.reconcile import trust_redis
 
 
 @pytest.fixture

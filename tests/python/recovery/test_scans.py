@@ -8,7 +8,7 @@ import redis
 from shared.recovery.relay_steps import finish
 
 import redislock
-from redislock.recovery.entries import ZERO
+from redislock._recovery.entries import ZERO
 
 CHARACTERS = [bytes([each]) for each in b"aaaabbA*?[]\\^-.|{},%\n\0\x7f\xff\xc3\xa9"]
 SYMBOLS = [

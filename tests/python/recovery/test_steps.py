@@ -17,7 +17,7 @@ from shared.recovery.relay_steps import (
 from shared.servers.sql_query import query
 from shared.timing.waiting import in_background, wait_until
 
-from redislock.recovery import tables
+from redislock._recovery import tables
 
 
 @pytest.fixture

@@ -24,9 +24,9 @@ from shared.recovery.relay_steps import (
 from shared.servers.sql_query import query
 
 import redislock
-from redislock.recovery import switching
-from redislock.recovery.errors import ConflictError
-from redislock.recovery.reconcile import trust_database, trust_redis
+from redislock._recovery import switching
+from redislock._recovery.errors import ConflictError
+from redislock._recovery.reconcile import trust_database, trust_redis
 
 DOWN = "postgresql://shop:s3cret@127.0.0.1:1/shop"
 BALANCE = "redislock:{ann}:balance"

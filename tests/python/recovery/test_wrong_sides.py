@@ -24,10 +24,10 @@ from shared.recovery.relay_steps import (
 from shared.servers.sql_query import query
 
 import redislock
+from redislock._recovery import switching
+from redislock._recovery.errors import RefusedError
+from redislock._recovery.reconcile import trust_database, trust_redis
 from redislock._servers.redis import TemporaryServer
-from redislock.recovery import switching
-from redislock.recovery.errors import RefusedError
-from redislock.recovery.reconcile import trust_database, trust_redis
 
 
 @pytest.fixture

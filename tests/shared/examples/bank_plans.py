@@ -1,6 +1,6 @@
 """A small plan for the tests of the bank."""
 
-from redislock.demos.bank.plan import Batch, Plan, PlannedUser
+from redislock.demos.bank._plan import Batch, Plan, PlannedUser
 
 EXPECTED_BALANCES = {"1": 1500, "2": 1250, "3": 1000}
 # The same balances with fewer operations, because conflicts need CPU time.

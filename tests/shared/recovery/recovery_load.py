@@ -23,10 +23,10 @@ from shared.recovery.relay_steps import agree
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock.recovery.entries import to_position
-from redislock.recovery.errors import RefusedError
-from redislock.recovery.relay import Relay
-from redislock.recovery.switching import enable
+from redislock._recovery.entries import to_position
+from redislock._recovery.errors import RefusedError
+from redislock._recovery.relay import Relay
+from redislock._recovery.switching import enable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from redislock.recovery.comparison import compare
-from redislock.recovery.errors import RefusedError
-from redislock.recovery.reconcile import trust_redis
+from redislock._recovery.comparison import compare
+from redislock._recovery.errors import RefusedError
+from redislock._recovery.reconcile import trust_redis
 
 STREAM = "redislock:changes"
 HASH = f"{STREAM}:recovery"

@@ -8,9 +8,9 @@ import importlib
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from redislock.demos.bank.check import BankFailedError, check_bank, check_bank_async
-    from redislock.demos.bank.plan import Batch, Plan, PlannedUser, read_plan
-    from redislock.demos.bank.report import BankReport
+    from redislock.demos.bank._check import BankFailedError, check_bank, check_bank_async
+    from redislock.demos.bank._plan import Batch, Plan, PlannedUser, read_plan
+    from redislock.demos.bank._report import BankReport
 
 __all__ = [
     "BankFailedError",
@@ -23,7 +23,7 @@ __all__ = [
     "read_plan",
 ]
 
-_MODULES: Final = ("plan", "report", "check")
+_MODULES: Final = ("_plan", "_report", "_check")
 
 
 def __getattr__(name: str) -> Any:

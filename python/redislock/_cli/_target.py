@@ -1,0 +1,240 @@
+"""Finds or starts the server for `compare`, `explain` and the scenarios.
+
+The Redis server is that of `--url`, ``REDISLOCK_URL`` or ``REDIS_CONN``. Otherwise a temporary server is
+started for the run. If no server program is installed, all commands except `explain` use ``memory://``.
+``REDIS_URL`` is ignored, because other programs set it for servers that should not be used for tests.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import shlex
+import shutil
+import statistics
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+import redislock
+from redislock._base.extras import require_sql
+from redislock._base.options import read_default
+from redislock._cli._common import fail, flag, open_client, option
+from redislock._cli._group import FAULT, print_error, with_advice
+from redislock._servers.folder import PrivateFolder
+from redislock._servers.process import ServerError, ServerNotFoundError
+from redislock._servers.redis import TemporaryServer
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from redislock._servers.postgres import TemporaryPostgres
+
+_PINGS: Final = 15
+
+Url = Annotated[
+    str | None,
+    option(
+        "URL",
+        "Server to use; new keys are created there and deleted again. "
+        "Default: REDISLOCK_URL or REDIS_CONN, else a temporary server, started for the run.",
+    ),
+]
+Keep = Annotated[bool, flag("Leave temporary servers running, and print how to use and stop them.", "--keep")]
+
+
+@dataclasses.dataclass(frozen=True)
+class Target:
+    """The server that a command uses. It replied when the command started."""
+
+    url: str
+    shown_url: str
+    """The URL without a password."""
+    description: str
+    """Name, version and address."""
+    health: redislock.Health
+    round_trip: float
+    """Median duration of a PING in seconds."""
+    server: TemporaryServer | TemporaryPostgres | None = None
+    """The temporary server, if one was started."""
+    temporary: bool = False
+    """Whether no other program uses the server."""
+
+    @property
+    def commands(self) -> list[str]:
+        """Shell commands that connect to a temporary server and stop it."""
+        server = self.server
+        if server is None:
+            return []
+        if not isinstance(server, TemporaryServer):
+            installed = server.program.path("psql")
+            program = "psql" if shutil.which("psql") or not os.access(installed, os.X_OK) else installed
+            return [f"{program} {shlex.quote(server.url)}", f"kill -INT {server.pid}"]
+        program = next((each for each in ("redis-cli", "valkey-cli") if shutil.which(each)), "redis-cli")
+        address = f"-p {server.port}" if server.port else f"-s {shlex.quote(str(server.socket))}"
+        return [
+            f"{program} {address}",
+            f"export REDISLOCK_URL={shlex.quote(server.url)}",
+            f"kill {server.pid}",
+        ]
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the facts about the server as a new dict."""
+        return {
+            "description": self.description,
+            "url": self.shown_url,
+            "temporary": self.temporary,
+            "name": self.health.server,
+            "version": self.health.version,
+        }
+
+
+def server_from_environment() -> tuple[str, str] | None:
+    """Return the URL from ``REDISLOCK_URL`` or ``REDIS_CONN``, and the name of that variable."""
+    variable, url = read_default("own_url")
+    return None if variable is None else (url, variable)
+
+
+@contextlib.contextmanager
+def open_target(
+    url: str | None,
+    timeout: float,
+    *,
+    sql: bool = False,
+    sqlite: bool = False,
+    memory: bool = True,
+    keep: bool = False,
+    existing: bool = False,
+) -> Iterator[Target]:
+    """Find or start a server. End the command if the server of the URL does not reply.
+
+    Args:
+        url: the server. None: the server of the environment, or a private one.
+        timeout: timeout of each request in seconds.
+        sql: use a SQL database, and create its tables.
+        sqlite: if PostgreSQL is not installed, use a temporary SQLite file instead of a temporary PostgreSQL.
+        memory: if Redis is not installed, use ``memory://`` instead of a temporary Redis.
+        keep: leave a temporary server running.
+        existing: never start a server. Without a URL, use the Redis server of the commands for accounts.
+    """
+    with contextlib.ExitStack() as stack:
+        if sql:
+            yield _open_sql(stack, url, timeout, sqlite=sqlite, keep=keep)
+        elif existing and url is None:
+            variable, found = read_default("url")
+            yield _connect(found, variable or "the default", timeout)
+        else:
+            yield _open_redis(stack, url, timeout, memory=memory, keep=keep)
+
+
+def _open_redis(
+    stack: contextlib.ExitStack, url: str | None, timeout: float, *, memory: bool, keep: bool
+) -> Target:
+    if url is not None:
+        return _connect(url, "--url", timeout)
+    if (named := server_from_environment()) is not None:
+        return _connect(*named, timeout)
+    server = None
+    try:
+        server = stack.enter_context(TemporaryServer(outlives=keep))
+        url, description = server.url, f"{server.name}, temporary, at {server.url}"
+    except ServerNotFoundError as error:
+        if not memory:
+            fail(f"{error}; or pass the URL of an existing server with --url", FAULT)
+        url, description = "memory://", f"memory://, inside this process: {error}"
+    target = _connect(url, "", timeout)
+    return dataclasses.replace(target, temporary=True, description=description, server=server)
+
+
+def _connect(url: str, named_by: str, timeout: float) -> Target:
+    try:
+        client = open_client(url, None, timeout)
+    except typer.BadParameter as error:
+        if named_by.startswith("--"):
+            raise
+        raise redislock.ConfigurationError(f"environment variable {named_by}: {error.message}") from None
+    with client:
+        health = client.health()
+        if not health:
+            fail(with_advice(health.error), FAULT)
+        if health.role in ("slave", "replica"):
+            fail(f"{client.url} is a replica and refuses writes; use the URL of its master", FAULT)
+        shown_nodes = f"; nodes: {nodes}" if (nodes := health.details.get("nodes")) else ""
+        return Target(
+            url=url,
+            shown_url=client.url,
+            description=f"{health.server} {health.version} at {client.url} ({named_by}){shown_nodes}",
+            health=health,
+            round_trip=statistics.median(client.health().latency for _ in range(_PINGS)),
+        )
+
+
+@contextlib.contextmanager
+def open_sqlite(*, keep: bool) -> Iterator[Path]:
+    """Yield the path of a temporary SQLite file. `keep` leaves it there."""
+    folder = PrivateFolder(max_path=4096)  # PATH_MAX: no socket
+    try:
+        yield folder.path / "redislock.db"
+    finally:
+        if keep:
+            # Later processes delete the folder if its file `owner` exists and is not locked.
+            with contextlib.suppress(OSError):
+                (folder.path / "owner").unlink()
+        else:
+            folder.remove()
+
+
+def _open_sql(
+    stack: contextlib.ExitStack, url: str | None, timeout: float, *, sqlite: bool, keep: bool
+) -> Target:
+    require_sql()
+    from redislock import sql
+    from redislock._servers.postgres import TemporaryPostgres, isolated_url
+
+    server, address = None, url
+    if url is None:
+        try:
+            server = stack.enter_context(TemporaryPostgres(outlives=keep))
+            address = isolated_url(server)
+        except ServerNotFoundError as error:
+            if not sqlite:
+                fail(f"{error}; or pass the URL of an existing database", FAULT)
+            address = f"sqlite:///{stack.enter_context(open_sqlite(keep=keep))}"
+        except ServerError as error:
+            fail(f"{error}; or pass the URL of an existing database", FAULT)
+    with sql.connect(str(address), timeout=timeout) as client:
+        client.migrate()
+        health = client.health()
+        if not health:
+            fail(health.error, FAULT)
+        description = f"{health.server} {health.version} at {client.url}"
+        if server is not None:
+            description = f"{server.name}, temporary, at {server.url}, with fsync off"
+        elif url is None:
+            description = f"{health.server} {health.version}, temporary, at {client.url}"
+        return Target(
+            url=str(address),
+            shown_url=client.url,
+            description=description,
+            health=health,
+            round_trip=statistics.median(client.health().latency for _ in range(_PINGS)),
+            server=server,
+            temporary=url is None,
+        )
+
+
+@contextlib.contextmanager
+def print_kept(*, keep: bool, err: bool) -> Iterator[list[str]]:
+    """At the end of the `with` block, print the commands that were added to the list, if `keep` is set."""
+    commands: list[str] = []
+    try:
+        yield commands
+    finally:
+        if keep and commands:
+            typer.echo("still running; connect and stop with:", err=err)
+            for each in commands:
+                typer.echo(f"  {each}", err=err)
+        elif keep:
+            print_error("--keep: no temporary server was started, so none is left running")

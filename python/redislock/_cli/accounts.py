@@ -1,0 +1,379 @@
+"""The commands that read or change accounts."""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING, Annotated, Any, cast
+
+import typer
+
+import redislock
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
+from redislock._base.strategies import ON_REDIS
+from redislock._base.text import brief_duration, show_duration
+from redislock._cli._common import (
+    BalanceKey,
+    LockWait,
+    MaxRetries,
+    Output,
+    StockKey,
+    Stream,
+    argument,
+    choice,
+    duration,
+    flag,
+    integer,
+    invalid,
+    number,
+    open_client,
+    option,
+    print_table,
+    with_client,
+)
+from redislock._cli._group import OK, REFUSED, AmountCommand, print_text
+from redislock._recovery.status import read_status
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from redislock._base.strategies import Strategy
+
+User = Annotated[str, argument("USER", "Owner of the account.")]
+Amount = Annotated[
+    int, argument("AMOUNT", "Positive integer in the smallest unit, e.g. cents.", integer(1, MAX_AMOUNT))
+]
+IdempotencyKey = Annotated[
+    str | None, option("KEY", "Apply the request only once, even if it is sent again with this key.")
+]
+Floor = Annotated[
+    int | None,
+    number("Lowest balance that may remain, e.g. -500 for a credit of 500. Default: 0.", -MAX_AMOUNT, 0),
+]
+StrategyName = Annotated[
+    str,
+    option(
+        "NAME",
+        "lua (one Lua script), lock (under a lock), watch (WATCH and EXEC), or naive (loses updates under "
+        "contention).",
+        choice(*ON_REDIS),
+        names=("--strategy", "-s"),
+    ),
+]
+IfMissing = Annotated[bool, flag("Change nothing if it already exists.", "--if-missing")]
+Memo = Annotated[str | None, option("TEXT", "A note for the history, at most 256 bytes.")]
+Name = Annotated[str, argument("NAME", "Owner of the account, or with --stock, name of the item.")]
+RequestId = Annotated[
+    str, argument("ID", "Idempotency key of the request, or id of the reservation or order.")
+]
+IsStock = Annotated[bool, flag("NAME is a stock, not an account.", "--stock")]
+
+app = typer.Typer()
+
+
+def _open_account_client(
+    url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
+) -> redislock.Client:
+    """Return a client whose changes `redislock relay` copies to its database, if this server has a relay."""
+    with open_client(url, prefix, timeout, **options) as client:
+        try:
+            status = read_status(client, stream)
+            has_relay, recovery = status is not None, status is not None and status.recovery
+        except redislock.Error:
+            # Assume both, so that no change bypasses the relay. The command checks its arguments,
+            # and only then gets this error from its own request.
+            has_relay = recovery = True
+    return open_client(url, prefix, timeout, change_stream=stream or has_relay, recovery=recovery, **options)
+
+
+def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
+    """Do the same as `with_client` for a command that uses accounts or stock."""
+    return with_client(
+        command, _open_account_client, stream=Stream, balance_key=BalanceKey, stock_key=StockKey
+    )
+
+
+@app.command(cls=AmountCommand)
+@with_accounts
+def init(
+    client: redislock.Client,
+    user: User,
+    initial: Annotated[
+        int, argument("BALANCE", "Integer, may be negative.", integer(-MAX_BALANCE, MAX_BALANCE))
+    ],
+    if_missing: IfMissing = False,
+) -> Output:
+    """Set a balance and clear the account's history.
+
+    Open reservations end, and their money does not return.
+
+    Examples:
+        redislock init alice 100
+        redislock init alice 100 --if-missing
+        redislock init 123 5000 --url redis://localhost:6380 --json
+    """
+    result = client.init(user, initial, if_missing=if_missing)
+    existed = if_missing and not result.created
+    return show_result(result, f"{user} {'already ' * existed}has {result.balance:,}")
+
+
+@app.command()
+@with_accounts
+def balance(client: redislock.Client, user: User) -> Output:
+    """Print a balance, and below it the open reservations. Reserved money is not part of the balance.
+
+    Exit code 1 if the account does not exist.
+
+    Examples:
+        redislock balance alice
+        redislock balance alice --json
+        redislock balance 42 --balance-key 'balance:{user}'
+    """
+    reservations = client.reservations(user)
+    found = reservations.balance
+
+    def print_balance() -> None:
+        print_text(str(found))
+        if reservations:
+            rows = ((f"{each.amount:,}", brief_duration(each.expires_in), each.id) for each in reservations)
+            print_table(("reserved", "expires in"), ("id",), rows)
+
+    data = {
+        "user": user,
+        "balance": found,
+        "reserved": reservations.total,
+        "reservations": [each._asdict() for each in reservations],
+    }
+    return Output(data, print_balance, _no_account(client, user) if found is None else "")
+
+
+@app.command(cls=AmountCommand)
+@with_accounts
+def deposit(
+    client: redislock.Client,
+    user: User,
+    amount: Amount,
+    idempotency_key: IdempotencyKey = None,
+    memo: Memo = None,
+) -> Output:
+    """Add to a balance.
+
+    Examples:
+        redislock deposit alice 50
+        redislock deposit alice 50 --idempotency-key invoice-17
+    """
+    result = client.deposit(user, amount, idempotency_key=idempotency_key, memo=memo)
+    deposited = f"deposited {amount:,} to {user}, balance {result.balance or 0:,}"
+    return show_change(result, user, ok=deposited, missing=_no_account(client, user))
+
+
+@app.command(cls=AmountCommand)
+@with_accounts
+def withdraw(
+    client: redislock.Client,
+    user: User,
+    amount: Amount,
+    *,
+    strategy: StrategyName = "lua",
+    idempotency_key: IdempotencyKey = None,
+    memo: Memo = None,
+    floor: Floor = None,
+    max_retries: MaxRetries = None,
+    lock_wait: LockWait = 1.0,
+    lock_lease: Annotated[float, duration("For lock: seconds after which the lock expires.")] = 5.0,
+) -> Output:
+    """Withdraw from a balance.
+
+    Exit code 1 if the withdrawal was refused, e.g. for a low balance, a busy lock or a conflict.
+
+    Examples:
+        redislock withdraw alice 3
+        redislock withdraw alice 3 --floor -500
+        redislock withdraw alice 3 --idempotency-key order-1042 --json
+        redislock withdraw alice 3 --strategy lock --lock-wait 0.2
+    """
+    result = client.withdraw(
+        user,
+        amount,
+        strategy=cast("Strategy", strategy),
+        idempotency_key=idempotency_key,
+        memo=memo,
+        floor=floor,
+        max_retries=max_retries,
+        wait=lock_wait,
+        lease=lock_lease,
+    )
+    withdrew = f"withdrew {amount:,} from {user}, balance {result.balance or 0:,}"
+    return show_change(result, user, ok=withdrew, missing=_no_account(client, user))
+
+
+@app.command()
+@with_accounts
+def history(
+    client: redislock.Client,
+    user: User,
+    limit: Annotated[int, number("Maximum number of entries.", 1, 1_000_000, names=("--limit", "-n"))] = 20,
+) -> Output:
+    """List the changes of a balance, newest first.
+
+    Examples:
+        redislock history alice
+        redislock history alice --limit 5 --json
+    """
+    entries = client.history(user, limit)
+    missing = not entries and client.balance(user) is None
+
+    def print_entries() -> None:
+        headings = ("change", "balance"), ("time", "strategy", "idempotency key", "memo")
+        print_table(*headings, map(_history_row, entries))
+
+    text = print_entries if entries else f"{user} has no deposits or withdrawals yet"
+    return Output([each.as_dict() for each in entries], text, _no_account(client, user) if missing else "")
+
+
+@app.command(cls=AmountCommand)
+@with_accounts
+def refund(
+    client: redislock.Client,
+    name: Name,
+    request_id: RequestId,
+    amount: Annotated[
+        int | None,
+        argument(
+            "AMOUNT",
+            "What NAME gets or pays back; needs --idempotency-key. Default: the rest of the whole request.",
+            integer(1, MAX_AMOUNT),
+        ),
+    ] = None,
+    *,
+    stock: IsStock = False,
+    idempotency_key: IdempotencyKey = None,
+    memo: Memo = None,
+) -> Output:
+    """Give back what a request has charged, or reverse a deposit or a transfer.
+
+    One request can have charged several accounts and stocks; NAME is one of them (of a tuple, the last).
+    None gets more than it has paid. If the outcome of the command is unknown, repeat it with the same
+    arguments: it never refunds twice.
+
+    Exit code 1 if nothing or less than AMOUNT is left, if a receiver cannot pay back, if no such request is
+    stored, or if an account or a stock no longer exists.
+
+    Examples:
+        redislock refund alice order-1042
+        redislock refund alice order-1042 2 --idempotency-key return-1
+        redislock refund tee web-1043 --stock
+    """
+    if amount is not None and idempotency_key is None:
+        invalid("AMOUNT", "needs --idempotency-key, so that a repetition refunds nothing")
+    budget = client.stock(name) if stock else name
+    part = amount if amount is None or _has_receiver(client.outcome(budget, request_id)) else {budget: amount}
+    result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
+    back = [f"{each} {'got' if n > 0 else 'paid'} {abs(n):,} back" for each, n in result.amounts.items() if n]
+    refunded = ", ".join(back) or "nothing was given back"
+    lost = _list_amounts(result.shortfalls, "{name} no longer exists to get {amount:,}")
+    state = f"is {result.state}" if result.state else "does not exist"
+    too_little = f"less is left of what {result.refused_by} has paid or received"
+    if result.state == "refunded":
+        too_little = f"{request_id} was refunded completely before"
+    elif result.balances:
+        too_little = f"{result.refused_by} has too little to pay back"
+    return show_change(
+        result,
+        str(budget),
+        ok=refunded,
+        partial=f"{refunded}; {lost}",
+        insufficient=too_little,
+        missing=f"{result.refused_by} no longer exists"
+        if result.refused_by
+        else f"{request_id} of {budget} {state}",
+    )
+
+
+def _has_receiver(found: redislock.Result | None) -> bool:
+    """Return whether a request has added to an account. Then its refund changes all its accounts."""
+    return found is not None and any(found.amounts[each] > paid for each, paid in found.paid.items())
+
+
+@app.command()
+@with_accounts
+def outcome(client: redislock.Client, name: Name, request_id: RequestId, stock: IsStock = False) -> Output:
+    """Print the present state of a withdrawal, a deposit, a move, a reservation or an order.
+
+    Exit code 1 if the request was refused, cancelled or completely refunded, if it is a reservation that has
+    expired, or if no result is stored.
+
+    Examples:
+        redislock outcome alice order-1042
+        redislock outcome tee web-1043 --stock --json
+    """
+    budget = client.stock(name) if stock else name
+    found = client.outcome(budget, request_id)
+    if found is None:
+        error = f"no result is stored for the request {request_id} of {budget}"
+        return Output({"status": None}, "", error)
+    return show_result(found, f"{request_id} {_describe_outcome(found, budget)}")
+
+
+def _describe_outcome(found: redislock.Result, budget: object) -> str:
+    name, balance = str(budget), f"{found.balance or 0:,}"
+    if found.state is None:
+        return f"changed nothing; the balance of {name} was {balance}"
+    if found.state == "reserved":
+        return f"has reserved {found.amount:,} of {name} for another {brief_duration(found.expires_in)}"
+    if found.state in ("cancelled", "expired"):
+        return f"is {found.state}"
+    paid, refunded = found.paid.get(budget), found.refunded.get(budget)
+    # `amount` is positive for a deposit, but also for a confirmed reservation. Only the latter has paid.
+    difference = -paid if paid else (found.amount or 0)
+    change = f"changed the balance of {name} by {difference:+,} to {balance}"
+    return f"{change}; {refunded:,} refunded" if refunded else change
+
+
+def show_result(result: redislock.Result, text: str) -> Output:
+    """Return the output for a result. The exit code is 1 if the request was refused."""
+    return Output(result.as_dict(), f"{result.status}: {text}", code=OK if result else REFUSED)
+
+
+def show_change(result: redislock.Result, name: str, **texts: str) -> Output:
+    """Return the output for a change of the account or stock `name`, with its attempts and duration.
+
+    `texts` contains the texts for the statuses ``ok`` and ``missing``, and can replace the others.
+    """
+    refusals = {
+        "insufficient": f"{name} has only {result.balance or 0:,}",
+        "refunded": "the request was charged earlier, and then refunded",
+        "overflow": f"the balance of {result.refused_by or name} would exceed {MAX_BALANCE:,}",
+        "lock_busy": f"the account of {name} is locked by another caller; wait longer with --lock-wait",
+        "lock_lost": "the lock expired before the commit; use a longer --lock-lease",
+        "conflict": "every attempt conflicted with another writer; allow more with --max-retries",
+        "retry_later": "nothing was changed, because the change stream is full; try again",
+    }
+    text = (refusals | texts)[str(result.status)]
+    cost = f"{result.attempts} attempt{'s' * (result.attempts != 1)}, {show_duration(result.elapsed)}"
+    if result.replayed:
+        cost = "stored result of an earlier request"
+    return show_result(result, f"{text} ({cost})")
+
+
+def advise_on_key(key: str, pattern_option: str, create: str) -> str:
+    """Return what to do about a key that does not exist. The data may be in another key."""
+    return (
+        f"there is no key {key}. If your keys have other names, pass {pattern_option}. "
+        f"To create this key, run with the same options: redislock {create}"
+    )
+
+
+def _no_account(client: redislock.Client, user: str) -> str:
+    advice = advise_on_key(client.keys(user)["balance"], "--balance-key", f"init {shlex.quote(user)} BALANCE")
+    return f"{user} has no account; {advice}"
+
+
+def _list_amounts(amounts: Mapping[Any, int], template: str) -> str:
+    """Return a text with the `name` and the `amount` of each budget whose amount is not 0."""
+    return ", ".join(template.format(name=name, amount=amount) for name, amount in amounts.items() if amount)
+
+
+def _history_row(entry: redislock.HistoryEntry) -> tuple[str, ...]:
+    time = entry.time.astimezone().isoformat(sep=" ", timespec="milliseconds")
+    texts = time, entry.strategy, entry.idempotency_key or "", entry.memo or ""
+    return f"{entry.amount:+,}", f"{entry.balance:,}", *texts

@@ -1,0 +1,283 @@
+"""The command `compare`: runs every strategy under the same load, and checks that no money was lost."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import random
+import secrets
+from json import dumps
+from typing import TYPE_CHECKING, Final
+
+import typer
+
+import redislock
+from redislock import load
+from redislock._base.strategies import ON_REDIS, UNSAFE, is_sql_url, runs_on_sqlite
+from redislock._cli._common import (
+    DEFAULT_TIMEOUT,
+    LockWait,
+    MaxRetries,
+    Timeout,
+    check_environment,
+    invalid,
+    write_file,
+)
+from redislock._cli._group import FAULT, INTERRUPTED, REFUSED, USAGE, print_error, print_warnings
+from redislock._cli._target import Target, Url, open_target
+from redislock._cli.compare import options, page, record
+from redislock._cli.compare.console import Printer
+from redislock.load import LoadSettings
+from redislock.load import _plots as plots
+from redislock.load._sweep import Cell, GridPoint, Run, plan
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from redislock._base.strategies import AnyStrategy
+
+
+_DEFAULT: Final = ",".join(ON_REDIS)
+_INCREX_HINT: Final = (
+    "This server also has the command INCREX. To measure it: --strategies lua,lua_no_history,increx"
+)
+
+app = typer.Typer()
+
+
+@app.command()
+def compare(
+    *,
+    url: Url = None,
+    sql_url: options.SqlUrl = None,
+    strategies: options.Strategies = _DEFAULT,
+    users: options.Users = "64",
+    accounts: options.Accounts = "1",
+    rtt: options.Rtt = "0",
+    keys: options.Keys = None,
+    amount: options.Amount = 3,
+    jitter: options.Jitter = 0,
+    balance: options.Balance = None,
+    duration: options.Duration = 3.0,
+    warmup: options.Warmup = 1.0,
+    count: options.Count = None,
+    rate: options.Rate = None,
+    repeat: options.Repeat = 1,
+    processes: options.Processes = 1,
+    seed: options.Seed = None,
+    max_retries: MaxRetries = None,
+    lock_wait: LockWait = 1.0,
+    acks: options.Acks = 0,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    json: options.JsonFile = None,
+    csv: options.CsvFile = None,
+    html: options.HtmlFile = None,
+    plot: options.PlotFile = None,
+) -> None:
+    """Run several strategies under the same load, and check that no money was lost.
+
+    The strategy naive is a counter-example: it loses money under contention. --strategies also accepts
+    increx (Redis 8.8), lua_no_history, and SQL strategies: for_update and serializable on PostgreSQL,
+    version and atomic also on SQLite.
+
+    If --users, --accounts or --rtt is a list, every combination is measured (a sweep).
+
+    Exit codes: 0 after a complete comparison; 1 if a strategy other than naive lost money; 2 for wrong
+    options; 3 if a server cannot be used; 130 after Ctrl-C.
+
+    Examples:
+        redislock compare
+        redislock compare --strategies lua,watch --accounts 1000
+        redislock compare --users 1,8,64,256 --repeat 3 --html result.html
+        redislock compare --rtt 0,0.5ms,2ms --plot chart.png
+        redislock compare --url redis://db.example:6379 --json result.json
+        redislock compare --strategies lua,lock,for_update,version --users 16
+    """
+    url_option = "--sql-url"
+    if sql_url is None and is_sql_url(url):
+        url, sql_url, url_option = None, url, "--url"
+    names = options.parse_strategies(strategies)
+    grid = options.parse_grid(users, accounts, rtt, timeout)
+    settings = LoadSettings(
+        keys=keys or ("uniform" if any(each.accounts > 1 for each in grid) else "hot"),
+        amount=amount,
+        jitter=jitter,
+        balance=balance,
+        duration=duration,
+        warmup=warmup,
+        count=count,
+        rate=rate,
+        seed=random.getrandbits(32) if seed is None else seed,
+        processes=processes,
+        max_retries=max_retries,
+        lock_wait=lock_wait,
+        acks=acks,
+        timeout=timeout,
+    )
+    options.check_settings(settings, grid)
+    on_sql = options.check_sql(names, sql_url, processes, url_option)
+    if acks and on_sql:
+        invalid("--acks", f"must be 0 with {on_sql[0]}: only Redis strategies support it")
+    files = options.OutputFiles(json, csv, html, plot)
+    files.check()
+    check_environment()
+    with contextlib.ExitStack() as stack:
+        database = (
+            stack.enter_context(open_target(sql_url, timeout, sql=True, sqlite=runs_on_sqlite(on_sql)))
+            if on_sql
+            else None
+        )
+        only_sql = len(on_sql) == len(names)
+        target = database if database and only_sql else stack.enter_context(open_target(url, timeout))
+        in_memory = target.shown_url.startswith("memory:")
+        if in_memory and processes > 1:
+            invalid("--processes", "memory:// exists only inside this process; use a server with --url")
+        if acks and target.temporary:
+            invalid("--acks", "needs a server with replicas: use --url")
+        suggest_increx = False
+        if not (only_sql or in_memory or "increx" in names):
+            with contextlib.suppress(redislock.Error):  # a missing hint is no reason to end the comparison
+                suggest_increx = not _why_not_increx(target.url, timeout)
+        if "increx" in names and (reason := _why_not_increx(target.url, timeout)):
+            if names == ["increx"]:
+                invalid("--strategies", reason)
+            print_error(f"without increx: {reason}")
+            names.remove("increx")
+        targets: dict[AnyStrategy, Target] = {
+            name: database if database and name in on_sql else target for name in names
+        }
+        results = record.Results(settings.with_balance(), grid, repeat)
+        printer = Printer(to_stderr=files.use_stdout)
+        _Comparison(printer, targets, results).run()
+        if suggest_increx and results.is_complete:
+            printer.print(_INCREX_HINT)
+        written = _write(files, record.as_dict(target, database, results), results)
+    _exit(results, written=written)
+
+
+def _why_not_increx(url: str, timeout: float) -> str:
+    """Return why the server refuses the command INCREX, or an empty string."""
+    with redislock.Client(url, history_limit=0, timeout=timeout) as client:
+        try:
+            client.withdraw_increx(secrets.token_hex(8), 1)  # no such account, so nothing changes
+        except (redislock.ConfigurationError, redislock.PermissionDeniedError) as error:
+            return str(error)
+    return ""
+
+
+class _Comparison:
+    """Executes the runs one after the other, and prints the results."""
+
+    def __init__(
+        self, printer: Printer, targets: Mapping[AnyStrategy, Target], results: record.Results
+    ) -> None:
+        self._printer = printer
+        self._targets = targets
+        self._results = results
+        self._cells: dict[tuple[GridPoint, str], Cell] = {}
+
+    def run(self) -> None:
+        """Execute the runs until all are done or one is interrupted or fails."""
+        results, printer = self._results, self._printer
+        runs = list(plan(results.grid, list(self._targets), results.repeat))
+        self._print_introduction(len(runs))
+        with print_warnings(load.logger):
+            self._run_all(runs)
+        results.cells = list(self._cells.values())
+        printer.print_cells(results.cells)
+        if results.interrupted and not any(each.report.interrupted for each in results.cells):
+            printer.print("ended early by Ctrl-C")
+        printer.print_conclusion(results)
+
+    def _run_all(self, runs: Sequence[Run]) -> None:
+        run = runs[0]
+        try:
+            for number, run in enumerate(runs, 1):
+                report = self._run_one(run, number, len(runs))
+                self._add(run, report)
+                self._printer.print_run(run, report, runs)
+        except load.Interrupted as stop:
+            # An incomplete round would distort the median of earlier ones: add it only if money was lost.
+            if run.round == 1 or not stop.report.consistency.passed:
+                self._add(run, stop.report)
+            self._results.interrupted = True
+        except KeyboardInterrupt:
+            self._results.interrupted = True
+        except redislock.Error as error:
+            self._results.error = error
+
+    def _run_one(self, run: Run, number: int, total: int) -> load.Report:
+        settings = dataclasses.replace(
+            self._results.settings, strategy=run.strategy, **dataclasses.asdict(run.point)
+        )
+        with self._printer.progress(run, number, total) as on_progress:
+            return load.execute(self._targets[run.strategy].url, settings, on_progress)
+
+    def _add(self, run: Run, report: load.Report) -> None:
+        key = (run.point, run.strategy)
+        self._cells.setdefault(key, Cell(run.point, run.strategy)).reports.append(report)
+
+    def _print_introduction(self, runs: int) -> None:
+        targets, write = self._targets.values(), self._printer.print
+        settings, grid = self._results.settings, self._results.grid
+        for description in dict.fromkeys(each.description for each in targets):
+            write(description)
+        warnings = [warning for each in targets if not each.temporary for warning in each.health.warnings]
+        for warning in dict.fromkeys(warnings):
+            write(f"warning: {warning}", "yellow")
+        variation = f" ± {settings.jitter:,}" if settings.jitter else ""
+        choice = "" if settings.keys == "hot" else f"{settings.keys} choice of accounts, "
+        load_text = f"{choice}amount {settings.amount:,}{variation}"
+        length = f"{settings.count:,} withdrawals" if settings.count else f"{settings.duration:g} s"
+        each_run = f"each run: {settings.warmup:g} s warm-up, then {length}; seed {settings.seed}"
+        if len(grid) == 1:
+            write(f"{grid[0].describe()}, {load_text}; {each_run}")
+        else:
+            total = runs * (settings.warmup + settings.duration)
+            time = "" if settings.count else f", about {_minutes(total)}"
+            write(f"{len(grid):,} combinations, {load_text}; {runs:,} runs{time}; {each_run}")
+        if settings.rate:
+            write(f"open loop: {settings.rate:,g} withdrawals start per second")
+        if settings.processes > 1:
+            write(f"{settings.processes:,} processes generate the load")
+        if settings.acks:
+            write(f"acks {settings.acks}: each withdrawal waits for the acknowledgement of replicas")
+        if self._results.repeat > 1:
+            write(f"{self._results.repeat:,} rounds, strategies in turn")
+        if settings.keys == "hot" and any(each.accounts > 1 for each in grid):
+            write("--keys hot uses the first account only; try --keys uniform or zipf")
+
+
+def _minutes(seconds: float) -> str:
+    minutes, rest = divmod(round(seconds), 60)
+    return f"{minutes} min {rest} s" if minutes else f"{rest} s"
+
+
+def _write(files: options.OutputFiles, facts: dict[str, object], results: record.Results) -> bool:
+    """Write the files; return False if one could not be written."""
+    written = True
+    if files.json is not None:
+        written &= record.write(files.json, dumps(facts, indent=2) + "\n")
+    if files.csv is not None:
+        written &= record.write(files.csv, record.as_csv(results.cells))
+    if files.html is not None:
+        written &= record.write(files.html, page.page(results, facts))
+    if (plot := files.plot) is not None and results.cells:
+        written &= write_file(plot, lambda: plots.draw(results.cells, plot, record.caption(facts)))
+    return written
+
+
+def _exit(results: record.Results, *, written: bool) -> None:
+    reports = [report for each in results.cells for report in each.reports]
+    if any(not each.consistency.passed and each.strategy not in UNSAFE for each in reports):
+        if results.error is not None:
+            print_error(str(results.error))
+        raise typer.Exit(REFUSED)
+    if results.error is not None:
+        raise results.error
+    if results.interrupted:
+        raise typer.Exit(INTERRUPTED)
+    if any(each.errors and not each.statuses for each in reports):  # only errors: there is nothing to compare
+        raise typer.Exit(FAULT)
+    if not written:
+        raise typer.Exit(USAGE)

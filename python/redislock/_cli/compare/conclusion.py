@@ -1,0 +1,220 @@
+"""The conclusion of a comparison: which strategy to use and why, which ones lost money, and notes."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from math import inf
+from statistics import geometric_mean
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from redislock._base.strategies import BACKEND_TITLES, STRATEGIES, UNSAFE, backend_of
+from redislock.load._sweep import DIMENSIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from redislock._cli.compare.record import Results
+    from redislock.load._sweep import Cell, GridPoint
+
+_Rates: TypeAlias = "dict[str, dict[GridPoint, Cell]]"
+"""The comparable results on one server, by strategy."""
+
+_PREFERRED: Final = ("lua", "atomic", "increx")
+"""Recommended unless others are faster. The first two are the defaults of `withdraw`."""
+_UNCERTAINTY: Final = 0.1
+"""How much the rate of a single run may vary, as a share. Several runs have a range instead."""
+_NOTABLE_SHARE: Final = 0.01
+"""The conclusion names each strategy that gave up more than this share of its withdrawals."""
+_MAX_VALUES: Final = 3
+"""How many values of one dimension a note lists."""
+
+
+def conclude(results: Results) -> Iterator[tuple[str, bool]]:
+    """Yield which strategy to use, and which ones gave up or lost money. The bool marks a warning."""
+    # A fixed order, so that the order of the runs changes nothing.
+    cells = [each for name in STRATEGIES for each in results.cells if each.strategy == name]
+    lost: Counter[str] = Counter()
+    for each in cells:
+        lost[each.strategy] += each.lost
+    if results.is_complete:
+        correct = [each for each in cells if not lost[each.strategy] and each.strategy not in UNSAFE]
+        servers = _group(correct)
+        for name, rates in servers.items():
+            if len(rates) > 1:
+                sentences = _recommend(rates, f"on {name}, " if len(servers) > 1 else "")
+                yield from ((each, False) for each in sentences)
+        yield from ((each, False) for each in _name_shares_given_up(cells))
+    for name, amount in lost.items():
+        if name in UNSAFE:
+            can_lose = f"can lose {STRATEGIES[name].can_lose}"
+            loss = f"paid out {amount:,} that it did not deduct" if amount else can_lose
+            yield f"Do not use {name}: it {loss}.", True
+        elif amount:
+            yield f"{name} lost {amount:,}.", True
+    if not lost.total() and UNSAFE.isdisjoint(lost):
+        yield "No money was lost.", False
+
+
+def _name_shares_given_up(cells: Sequence[Cell]) -> Iterator[str]:
+    for name in dict.fromkeys(each.strategy for each in cells):
+        own = [each for each in cells if each.strategy == name]
+        if (share := _gave_up(own)) > _NOTABLE_SHARE:
+            at_worst = "as much as " if len(own) > 1 else ""
+            yield f"{name} gave up {at_worst}{share:.1%} of its withdrawals."
+
+
+def _gave_up(cells: Iterable[Cell]) -> float:
+    """Return the largest share of withdrawals that gave up."""
+    return max(each.value("gave_up") or 0.0 for each in cells)
+
+
+def notes(cells: Sequence[Cell]) -> Iterator[tuple[str, str | None]]:
+    """Yield what else is important for the results, with a colour."""
+    found: dict[tuple[str, str | None], list[Cell]] = defaultdict(list)
+    for cell in cells:
+        for note in _notes_on(cell):
+            found[note].append(cell)
+    for (text, colour), about in found.items():
+        subject = _describe(about, cells)
+        yield f"{subject}: {text}" if subject else text, colour
+    if any(len(each.reports) > 1 for each in cells):
+        sums = "; money lost is the sum of all rounds" * any(each.lost for each in cells)
+        yield f"the table shows medians{sums}", None
+
+
+def _describe(some: Sequence[Cell], cells: Sequence[Cell]) -> str:
+    """Return the strategies and the grid points of some cells, without what all cells have in common."""
+    names = dict.fromkeys(each.strategy for each in some)
+    parts = [_join(names)] if len(names) < len({each.strategy for each in cells}) else []
+    parts += _describe_points([each.point for each in some], {each.point for each in cells})
+    return ", ".join(parts)
+
+
+def _describe_points(some: Sequence[GridPoint], grid: set[GridPoint]) -> Iterator[str]:
+    """Yield the values that select these points from the grid. If they select more, also yield a count."""
+    selected = grid
+    for dimension in DIMENSIONS:
+        values = dict.fromkeys(each.describe([dimension]) for each in some)
+        matching = {each for each in selected if each.describe([dimension]) in values}
+        if len(values) <= _MAX_VALUES and matching != selected:
+            selected = matching
+            yield _join(values)
+    if selected != set(some):
+        yield f"{len(set(some)):,} of {len(selected):,} combinations"
+
+
+def _join(parts: Iterable[str]) -> str:
+    *others, last = parts
+    return f"{', '.join(others)} and {last}" if others else last
+
+
+def _notes_on(cell: Cell) -> Iterator[tuple[str, str | None]]:
+    report = cell.report
+    if report.interrupted:
+        yield "ended early by Ctrl-C", None
+    if not report.consistency.passed and report.strategy not in UNSAFE:
+        yield report.consistency.detail, "red"
+    for kind, each in report.errors.items():
+        yield f"{each['count']:,} errors of kind {kind}, the first: {each['first']}", "yellow"
+    if refused := cell.refused_statuses():
+        counts = " and ".join(f"{name} {report.statuses[name]:,}" for name in refused)
+        yield f"! some requests moved no money: {counts}", "yellow"
+    if report.strategy == "increx":
+        yield "writes no history and has no idempotency keys", None
+    if report.strategy == "lua_no_history":
+        yield "lua with the option history_limit=0", None
+    if report.url.startswith("memory:"):
+        yield "memory:// has no network, so its rates do not show which strategy is faster on Redis", None
+    for note in report.notes:
+        yield note, None
+
+
+# ---- recommendations
+
+
+def _group(cells: Sequence[Cell]) -> dict[str, _Rates]:
+    """Return the comparable results on each server.
+
+    SQL strategies are compared only with each other, because their load comes from a slower generator.
+    """
+    servers: dict[str, _Rates] = defaultdict(lambda: defaultdict(dict))
+    for each in cells:
+        report = each.report
+        # In an open loop, --rate limits the throughput. Refused withdrawals are cheaper than others.
+        if not report.settings.rate and not each.refused_statuses():
+            servers[BACKEND_TITLES[backend_of(report.url) or "redis"]][each.strategy][each.point] = each
+    return servers
+
+
+def _recommend(rates: _Rates, where: str) -> Iterator[str]:
+    """Recommend the fastest strategy, and one for accounts without a history unless it is slower."""
+    others: list[str] = []
+    for condition, with_history in (("", True), ("if you need no history of changes, ", False)):
+        names = [each for each in rates if STRATEGIES[each].writes_history == with_history]
+        if not any(cell.report.throughput for each in names for cell in rates[each].values()):
+            continue
+        best = _choose(rates, names)
+        factors = {each: _ratios(rates, best, each) for each in others + names if each != best}
+        if not any(_is_faster(rates, each, best) for each in others):
+            ties = [name for name, each in factors.items() if set(each) == {1.0}]
+            reasons = [
+                _compare_with(name, each) for name, each in factors.items() if each and name not in ties
+            ]
+            advice = f"{where}{condition}use {best}"
+            reason = f": it is {_join(reasons)}" if reasons else ""
+            tie = f" In speed, it is a tie between {_join([best, *ties])}." if ties else ""
+            yield f"{advice[0].upper()}{advice[1:]}{reason}.{tie}"
+        others = [best]
+
+
+def _choose(rates: _Rates, names: Sequence[str]) -> str:
+    """Return the fastest strategy. In a tie, return a preferred one, or else the one that gave up least."""
+
+    def rank(name: str) -> tuple[int, bool, float]:
+        faster_ones = sum(_is_faster(rates, each, name) for each in names)
+        return faster_ones, name not in _PREFERRED, _gave_up(rates[name].values())
+
+    return min(names, key=rank)
+
+
+def _is_faster(rates: _Rates, one: str, other: str) -> bool:
+    """Compare how often only one of them had successes, and then their rates."""
+    ratios = _ratios(rates, one, other)
+    if lead := ratios.count(inf) - ratios.count(0):
+        return lead > 0
+    return geometric_mean([each for each in ratios if 0 < each < inf] or [1.0]) > 1
+
+
+def _ratios(rates: _Rates, one: str, other: str) -> list[float]:
+    """Return the ratio of two strategies at each point where their speeds can be compared."""
+    return [
+        _ratio(cell, rates[other][point])
+        for point, cell in rates[one].items()
+        # Without a connection, round trips cost nothing.
+        if point in rates[other] and not cell.report.url.startswith("memory:")
+    ]
+
+
+def _ratio(one: Cell, other: Cell) -> float:
+    """Return how many times as fast a strategy is; 1 if the difference may be chance."""
+    (low, high), (other_low, other_high) = map(_range, (one, other))
+    if low <= other_high and other_low <= high:
+        return 1.0
+    return one.report.throughput / other.report.throughput if other.report.throughput else inf
+
+
+def _range(cell: Cell) -> tuple[float, float]:
+    rate = cell.report.throughput
+    return cell.spread("throughput") or (rate * (1 - _UNCERTAINTY), rate * (1 + _UNCERTAINTY))
+
+
+def _compare_with(name: str, ratios: Sequence[float]) -> str:
+    if inf in ratios:
+        return f"faster than {name} (which had a run without a successful withdrawal)"
+    return f"{_show(ratios)} times as fast as {name}"
+
+
+def _show(ratios: Sequence[float]) -> str:
+    """Return the range of the ratios, such as ``1.5``, ``1.5 to 12`` or ``up to 12``."""
+    low, high = (f"{each:.{int(each < 10)}f}" for each in (min(ratios), max(ratios)))  # noqa: PLR2004
+    return high if low == high else f"up to {high}" if low == "1.0" else f"{low} to {high}"

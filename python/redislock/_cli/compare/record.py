@@ -1,0 +1,184 @@
+"""Converts the results of a comparison to the JSON of `--json` and the rows of `--csv`.
+
+A comparison is one object. A sweep repeats the comparison with several numbers of users or accounts, or with
+several added latencies. It has a list ``cells`` of such objects, each with its own ``settings``, ``note`` and
+``strategies``.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import csv
+import dataclasses
+import datetime as dt
+import io
+import os
+import platform
+import re
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import redislock
+from redislock import load
+from redislock._cli._common import write_file
+from redislock.load._metrics import METRICS
+from redislock.load._sweep import DIMENSIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from redislock._cli._target import Target
+    from redislock.load import LoadSettings
+    from redislock.load._sweep import Cell, GridPoint
+
+
+@dataclasses.dataclass
+class Results:
+    """The results of a comparison, which may have ended early."""
+
+    settings: LoadSettings
+    """The settings that all runs have in common."""
+    grid: Sequence[GridPoint]
+    repeat: int
+    cells: list[Cell] = dataclasses.field(default_factory=list)
+    interrupted: bool = False
+    error: redislock.Error | None = None
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all runs were executed."""
+        return not self.interrupted and self.error is None
+
+
+def as_dict(target: Target, database: Target | None, results: Results) -> dict[str, Any]:
+    """Return everything as a dict for JSON."""
+    details = target.health.details
+    facts = {
+        "command": _command(target),
+        "started": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
+        "interrupted": results.interrupted,
+        "error": None if results.error is None else str(results.error),
+        "seed": results.settings.seed,
+        **_cells(results),
+        "versions": {
+            "redislock": redislock.__version__,
+            "hiredis": redislock.build_info()["hiredis"],
+            "python": platform.python_version(),
+            "server": f"{target.health.server} {target.health.version}",
+        },
+        "server": {
+            **_server(target),
+            "role": target.health.role,
+            "persistence": {"aof": details.get("aof_enabled") == "1", "save": details.get("save")},
+            "maxmemory": details.get("maxmemory"),
+            "maxmemory_policy": details.get("maxmemory_policy"),
+        },
+        "cpu": _cpu(),
+        "round_trip": target.round_trip,
+    }
+    if database is not None:
+        facts["database"] = {**_server(database), "round_trip": database.round_trip}
+    return facts
+
+
+def caption(facts: dict[str, Any]) -> str:
+    """Return the text below a chart."""
+    versions, cores = facts["versions"], facts["cpu"]["usable"]
+    return f"{versions['server']}, {cores} cores, redislock {versions['redislock']}"
+
+
+def _server(target: Target) -> dict[str, Any]:
+    return {**target.as_dict(), "details": target.health.details, "warnings": target.health.warnings}
+
+
+def _cells(results: Results) -> dict[str, Any]:
+    """Return the fields of a single comparison, or for a sweep the list ``cells``."""
+    grid = results.grid
+    if len(grid) == 1:
+        return _comparison(results, grid[0])
+    values = {name: list(dict.fromkeys(getattr(each, name) for each in grid)) for name in DIMENSIONS}
+    points = dict.fromkeys(each.point for each in results.cells)
+    return {
+        "settings": {**_common(results), **values},
+        "cells": [_comparison(results, each) for each in points],
+    }
+
+
+def _comparison(results: Results, point: GridPoint) -> dict[str, Any]:
+    return {
+        "settings": {**_common(results), **dataclasses.asdict(point)},
+        "note": load.NO_CONFLICT if point.users == 1 else None,
+        "strategies": {each.strategy: each.as_dict() for each in results.cells if each.point == point},
+    }
+
+
+def _common(results: Results) -> dict[str, Any]:
+    settings = dataclasses.asdict(results.settings)
+    del settings["strategy"], settings["prefix"]  # different in each run
+    return {**settings, "repeat": results.repeat}
+
+
+def _command(target: Target) -> list[str]:
+    """Return the command line, without the passwords that URLs may contain."""
+    secret = "***" in target.shown_url
+    arguments = (each.replace(target.url, target.shown_url) if secret else each for each in sys.argv[1:])
+    arguments = (re.sub(r"(password=)[^&]*", r"\1***", each) for each in arguments)
+    return ["redislock", *(re.sub(r"(\w+://[^/\s]*?:)[^/\s]*@", r"\1***@", each) for each in arguments)]
+
+
+def _cpu() -> dict[str, Any]:
+    model = platform.processor()
+    with contextlib.suppress(OSError):
+        text = Path("/proc/cpuinfo").read_text(encoding="utf-8", errors="replace")
+        if found := re.search(r"^model name[^:\n]*:(.*)", text, re.MULTILINE):
+            model = found[1].strip()
+    usable = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    return {"model": model, "machine": platform.machine(), "count": os.cpu_count(), "usable": usable}
+
+
+# ---- CSV
+
+_STATUSES: Final = ("ok", "insufficient", "missing", "lock_busy", "conflict", "lock_lost")
+
+
+def as_csv(cells: Sequence[Cell]) -> str:
+    """Return a header and one row per cell; durations are seconds."""
+    text = io.StringIO()
+    rows = [_row(each) for each in cells]
+    writer = csv.DictWriter(text, list(rows[0]) if rows else ["strategy"], lineterminator="\n")
+    writer.writeheader()
+    writer.writerows(rows)
+    return text.getvalue()
+
+
+def _row(cell: Cell) -> dict[str, Any]:
+    report = cell.report
+    low, high = cell.spread("throughput") or (report.throughput, report.throughput)
+    return {
+        "strategy": cell.strategy,
+        "consistency": report.consistency.summary,
+        "lost": report.consistency.lost,
+        "unknown": report.consistency.unknown,
+        **dataclasses.asdict(cell.point),
+        "rate": report.settings.rate,
+        "keys": report.settings.keys,
+        "processes": report.settings.processes,
+        "rounds": len(cell.reports),
+        **{each.csv_name: cell.value(name) for name, each in METRICS.items()},
+        "throughput_min": low,
+        "throughput_max": high,
+        "min": report.latency.min,
+        **{f"service_{name}": value for name, value in vars(report.service).items() if name != "count"},
+        **{name: report.statuses.get(name, 0) for name in _STATUSES},
+        "errors": sum(each["count"] for each in report.errors.values()),
+        "missed": report.missed,
+    }
+
+
+def write(name: str, text: str) -> bool:
+    """Write to the file of that name; - means standard output. Return False after an error."""
+    if name == "-":
+        sys.stdout.write(text)
+        return True
+    return write_file(name, lambda: Path(name).write_text(text, encoding="utf-8"))

@@ -1,0 +1,124 @@
+"""A buyer in a race on Redis: an ordinary client in its own thread, behind a proxy that holds its requests.
+
+The proxy listens on a Unix socket in a private folder. So other users of this computer cannot reach the
+server through it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
+
+import redislock
+from redislock import _core
+from redislock._servers.folder import PrivateFolder
+from redislock._servers.proxy import Proxy
+from redislock.demos._explain.model import HISTORY_LIMIT, MAX_BUYERS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from redislock import Client, Result
+    from redislock._servers.proxy import Request
+
+__all__ = ["Buyer", "open_buyers"]
+
+_WAIT: Final = 3600.0  # seconds; long, because requests are held most of the time
+_LOCK_LEASE: Final = 300.0  # seconds; long enough for the attempts of all other buyers
+_MAX_FOLDER: Final = 100  # bytes; the path of a socket has at most 103
+_LOGIN_PARAMETERS: Final = ("username=", "password=", "client_name=")
+# A client sends this on a new connection after seconds without a reply. If the server answered, the client
+# would close the connection whose request is held.
+_LIVENESS_CHECK: Final = [(b"EVAL", b"return 1", b"0")]
+
+
+class Buyer:
+    """Makes one purchase, one round trip at a time. Its methods raise `redislock.Error`."""
+
+    def __init__(self, name: str, client: Client, proxy: Proxy, server: str, timeout: float) -> None:
+        self.name = name
+        self.result: Result | None = None
+        """The result of the purchase, once it has ended."""
+        self._client, self._proxy, self._server, self._timeout = client, proxy, server, timeout
+        self._error: Exception | None = None
+
+    def start(self, purchase: Callable[[Client, str], Result]) -> None:
+        """Call the function with the client and the name of this buyer, in a new thread."""
+
+        def run() -> None:
+            try:
+                self.result = purchase(self._client, self.name)
+            except Exception as error:  # noqa: BLE001 - `wait` raises it
+                error.args = (str(error).replace(self._client.url, self._server),)  # not the proxy's address
+                self._error = error
+            self._proxy.notify()
+
+        threading.Thread(target=run, name=f"redislock-buyer-{self.name}", daemon=True).start()
+
+    def wait(self) -> Request | None:
+        """Wait for the buyer's next request, and return it. Return None if the purchase has ended."""
+        if not self._proxy.wait(
+            lambda: self._held() or self.result is not None or self._error, self._timeout
+        ):
+            raise self._to_error(self._proxy.error or TimeoutError())
+        if self._error is not None:
+            raise self._error
+        return self._held() if self.result is None else None
+
+    def forward(self, request: Request, *, lose_reply: bool) -> list[Any]:
+        """Let the server execute the request, and return its replies."""
+        try:
+            return self._proxy.forward(request, lose_reply=lose_reply)
+        except OSError as error:
+            raise self._to_error(error) from None
+
+    def close(self) -> None:
+        """End the purchase. Its held requests are never sent."""
+        self._client.close()
+
+    def _held(self) -> Request | None:
+        return next((each for each in self._proxy.held if each.commands != _LIVENESS_CHECK), None)
+
+    def _to_error(self, error: OSError) -> redislock.Error:
+        problem = f"buyer {self.name} got no reply from {self._server}"
+        if isinstance(error, TimeoutError):
+            return redislock.TimeoutError(f"{problem} within {self._timeout:g} s")
+        return redislock.ConnectionError(f"{problem}: {error}")
+
+
+@contextlib.contextmanager
+def open_buyers(url: str, names: tuple[str, ...], *, prefix: str, timeout: float) -> Iterator[list[Buyer]]:
+    """Yield a buyer for each name. `timeout` is for each round trip, in seconds."""
+    server = _core.Options(url)
+    address = server.path or (server.host, server.port)
+    with contextlib.ExitStack() as stack:
+        folder = PrivateFolder(max_path=_MAX_FOLDER)
+        stack.callback(folder.remove)
+        buyers = []
+        for name in names:
+            path = str(folder.path / name)
+            proxy = stack.enter_context(Proxy(address, timeout=timeout, path=path))
+            proxy.holding = True
+            client = redislock.Client(
+                _replace_address(url, path),
+                db=server.db,
+                prefix=prefix,
+                timeout=_WAIT,
+                history_limit=HISTORY_LIMIT,
+                max_retries=MAX_BUYERS,  # enough, because one buyer's EXEC succeeds in each round
+                lock_wait=_WAIT,
+                lock_lease=_LOCK_LEASE,
+            )
+            buyers.append(Buyer(name, stack.enter_context(client), proxy, server.url, timeout))
+        yield buyers
+
+
+def _replace_address(url: str, path: str) -> str:
+    """Return the URL of a Unix socket, with the user name and the password of `url`."""
+    location, _, query = url.partition("?")
+    authority, _, _ = location.split("://", 1).pop().partition("/")
+    login, _, _ = authority.rpartition("@")
+    parameters = "&".join(each for each in query.split("&") if each.startswith(_LOGIN_PARAMETERS))
+    return f"unix://{login.replace('@', '%40')}@{quote(path)}?{parameters}"

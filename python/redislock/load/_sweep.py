@@ -1,0 +1,177 @@
+"""A comparison as a grid: the order of its runs, and the combined results of each cell.
+
+A grid point is one combination of users, accounts and added latency. A cell is one strategy at one grid
+point, run once or several times.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import statistics
+from typing import TYPE_CHECKING, Any, Final
+
+from redislock._base.text import show_duration
+from redislock.load._consistency import Consistency
+from redislock.load._metrics import METRICS
+from redislock.load._multi_process import add_counts, add_errors
+from redislock.load._report import COUNTERS, Latency, Report
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from redislock._base.strategies import AnyStrategy
+    from redislock.load._settings import LoadSettings
+
+__all__ = ["Cell", "GridPoint", "Run", "plan"]
+
+DIMENSIONS: Final = ("users", "accounts", "rtt")
+
+
+@dataclasses.dataclass(frozen=True)
+class GridPoint:
+    """One combination of the values that a sweep varies."""
+
+    users: int
+    accounts: int = 1
+    rtt: float = 0.0
+
+    @classmethod
+    def of(cls, settings: LoadSettings) -> GridPoint:
+        """Return the grid point of a run."""
+        return cls(settings.users, settings.accounts, settings.rtt)
+
+    def describe(self, dimensions: Sequence[str] = DIMENSIONS) -> str:
+        """Return the values of these dimensions as text."""
+        texts = {
+            "users": f"{self.users:,} user{'s' * (self.users != 1)}",
+            "accounts": f"{self.accounts:,} account{'s' * (self.accounts != 1)}",
+            "rtt": f"{show_duration(self.rtt) if self.rtt else 'no'} added latency",
+        }
+        return ", ".join(texts[name] for name in DIMENSIONS if name in dimensions)
+
+
+@dataclasses.dataclass(frozen=True)
+class Run:
+    """One run of a sweep."""
+
+    point: GridPoint
+    strategy: AnyStrategy
+    round: int
+    """From 1."""
+
+
+@dataclasses.dataclass
+class Cell:
+    """One strategy at one grid point, with the reports of its rounds."""
+
+    point: GridPoint
+    strategy: str
+    reports: list[Report] = dataclasses.field(default_factory=list)
+
+    @property
+    def report(self) -> Report:
+        """All rounds as one: medians of measurements, sums of counts, the worst consistency check."""
+        return _combine(self.reports)
+
+    def value(self, metric: str) -> float | None:
+        """Return the median over the rounds; None if no withdrawal succeeded."""
+        values = self._values(metric)
+        return statistics.median(values) if values else None
+
+    def spread(self, metric: str) -> tuple[float, float] | None:
+        """Return the minimum and the maximum of several rounds."""
+        values = self._values(metric)
+        return (min(values), max(values)) if len(self.reports) > 1 and values else None
+
+    @property
+    def lost(self) -> int:
+        """Units of money that were lost or created, in all rounds."""
+        return sum(each.consistency.lost for each in self.reports)
+
+    def describe(self, dimensions: Sequence[str] = DIMENSIONS) -> str:
+        """Return the strategy and these values of the grid point as text."""
+        return ", ".join(filter(None, (self.strategy, self.point.describe(dimensions))))
+
+    def refused_statuses(self) -> list[str]:
+        """Return which statuses of refused withdrawals occurred. They make measurements incomparable."""
+        counts = self.report.statuses
+        return [each for each in ("insufficient", "missing") if counts.get(each)]
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return report and metrics as a dict; for several rounds also their spread, and each of them."""
+        result = {**self.report.as_dict(), "metrics": {name: self.value(name) for name in METRICS}}
+        if len(self.reports) > 1:
+            result["spread"] = {name: self.spread(name) for name in METRICS}
+            result["rounds"] = [each.as_dict() for each in self.reports]
+        return result
+
+    def _values(self, metric: str) -> list[float]:
+        values = map(METRICS[metric].read, self.reports)
+        return [each for each in values if each is not None]
+
+
+def plan(points: Sequence[GridPoint], strategies: Sequence[AnyStrategy], rounds: int) -> Iterator[Run]:
+    """Yield the runs. Each round contains all strategies, so that a slow period affects all of them."""
+    for point in points:
+        for number in range(1, rounds + 1):
+            for strategy in strategies:
+                yield Run(point, strategy, number)
+
+
+def varying(points: Sequence[GridPoint]) -> list[str]:
+    """Return the dimensions that take more than one value."""
+    return [name for name in DIMENSIONS if len({getattr(each, name) for each in points}) > 1]
+
+
+def group(cells: Sequence[Cell], dimensions: Sequence[str]) -> dict[str, list[Cell]]:
+    """Return the cells that have the same values of these dimensions, by a text with these values."""
+    groups: dict[str, list[Cell]] = {}
+    for each in cells:
+        groups.setdefault(each.point.describe(dimensions), []).append(each)
+    return groups
+
+
+def tick(point: GridPoint, dimension: str) -> str:
+    """Return the label of a value on the x axis."""
+    value = getattr(point, dimension)
+    return show_duration(value) if dimension == "rtt" else f"{value:,}"
+
+
+def _combine(reports: Sequence[Report]) -> Report:
+    first = reports[0]
+    if len(reports) == 1:
+        return first
+    sums = [name for name in ("elapsed", "withdrawn", *COUNTERS) if getattr(first, name) is not None]
+    return dataclasses.replace(
+        first,
+        throughput=statistics.median(each.throughput for each in reports),
+        **{name: sum(getattr(each, name) for each in reports) for name in sums},
+        latency=_median([each.latency for each in reports]),
+        service=_median([each.service for each in reports]),
+        latency_all=_median([each.latency_all for each in reports]),
+        statuses=add_counts(each.statuses for each in reports),
+        errors=add_errors(each.errors for each in reports),
+        consistency=_worst([each.consistency for each in reports]),
+        notes=tuple(dict.fromkeys(note for each in reports for note in each.notes)),
+        interrupted=any(each.interrupted for each in reports),
+    )
+
+
+def _median(latencies: Sequence[Latency]) -> Latency:
+    measured = [each for each in latencies if each.count] or list(latencies)
+    names = ("mean", "p50", "p95", "p99", "p999", "max")
+    return Latency(
+        count=sum(each.count for each in latencies),
+        min=min(each.min for each in measured),
+        **{name: statistics.median(getattr(each, name) for each in measured) for name in names},
+    )
+
+
+def _worst(checks: Sequence[Consistency]) -> Consistency:
+    details = [f"round {number}: {each.detail}" for number, each in enumerate(checks, 1) if each.detail]
+    return Consistency(
+        passed=all(each.passed for each in checks),
+        unknown=sum(each.unknown for each in checks),
+        lost=sum(each.lost for each in checks),
+        detail="; ".join(details),
+    )
