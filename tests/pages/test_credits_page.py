@@ -10,7 +10,7 @@ from shared.examples.doc_snippets import run_snippets
 
 from redislock import Client
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = Path(__file__).parents[2] / "docs"
 METERING, PAYMENTS, CREDITS = (
     (DOCS / "how-to" / f"{name}.md").read_text(encoding="utf-8")
     for name in ("metering", "payments", "credits")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from shared.processes.nested_pytest import run_pytest
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
 CODE = "\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 REPORTS = dict(re.findall(r"^def (test_\w+)[^`]*```\n\n```text\n([^`]*)```", PAGE, re.MULTILINE))

@@ -10,7 +10,7 @@ import pytest
 import redislock
 from redislock import sql
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 STRATEGIES = TOP / "docs" / "explanation" / "strategies"
 INDEX = (STRATEGIES / "README.md").read_text(encoding="utf-8")
 

@@ -16,7 +16,7 @@ from redislock import Client
 from redislock.demos._explain import redis as redis_race
 from redislock.demos._explain import sql as sql_race
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 DIAGRAMS = TOP / "docs" / "diagrams"
 SOURCES = sorted(DIAGRAMS.glob("*.puml"))
 MAX_WIDTH = 1440  # pixels; wider diagrams are scaled down on a page and become unreadable

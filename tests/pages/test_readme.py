@@ -27,7 +27,7 @@ from redislock import Client, load
 from redislock._servers.redis import TemporaryServer
 from redislock.demos._explain import redis as redis_race
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 README = (TOP / "README.md").read_text(encoding="utf-8")
 USAGE = (TOP / "docs" / "how-to" / "usage.md").read_text(encoding="utf-8")
 CONNECTING = (TOP / "docs" / "how-to" / "connecting.md").read_text(encoding="utf-8")

@@ -10,7 +10,7 @@ from pathlib import Path
 import redis
 from shared.examples.doc_snippets import snippets
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 PAGE = (TOP / "docs" / "how-to" / "locks.md").read_text(encoding="utf-8")
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from shared.examples.doc_snippets import run_snippets, snippets
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 TEXTS = {
     str(page.relative_to(TOP)): text
     for page in [TOP / "README.md", *TOP.glob("docs/**/*.md")]

@@ -11,7 +11,7 @@ from shared.processes.programs import run, skip_without
 import redislock
 from redislock._base.options import ClientOptions
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 FOLDER = TOP / "docs" / "reference"
 
 

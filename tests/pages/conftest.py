@@ -1,4 +1,4 @@
-"""Fixtures for the tests of pages and examples."""
+"""Fixtures for the tests of pages."""
 
 import pytest
 from shared.examples.recipes import Recipes
