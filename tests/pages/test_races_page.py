@@ -1,0 +1,49 @@
+"""docs/how-to/races.md and README: the reports are what `race` prints, and the corrections pass."""
+
+import re
+from pathlib import Path
+
+import pytest
+from shared.processes.nested_pytest import run_pytest
+
+TOP = Path(__file__).parents[2]
+PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
+CODE = "\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
+REPORTS = dict(re.findall(r"^def (test_\w+)[^`]*```\n\n```text\n([^`]*)```", PAGE, re.MULTILINE))
+CORRECT = [name for name in re.findall(r"^def (test_\w+)", CODE, re.MULTILINE) if name not in REPORTS]
+
+
+@pytest.fixture
+def names(race, monkeypatch, close_redis_py):
+    monkeypatch.setitem(type(race).__call__.__kwdefaults__, "timeout", 60)  # for slow machines
+    names = {}
+    exec(CODE, names)
+    return names
+
+
+def test_five_mistakes_have_a_report_and_a_correction():
+    assert len(REPORTS) == 5
+    assert {f"{name}_corrected" for name in REPORTS} <= set(CORRECT)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("name", REPORTS)
+def test_report(race, names, name):
+    with pytest.raises(AssertionError) as failure:
+        names[name](race)
+    assert f"{failure.value}\n" == REPORTS[name]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("name", CORRECT)
+def test_correct_program_passes(race, names, name):
+    names[name](race)
+
+
+def test_block_of_readme_runs_in_a_file_of_its_own(tmp_path):
+    section = (TOP / "README.md").read_text(encoding="utf-8").split("\n## pytest\n")[1]
+    code, report = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:2]
+    (tmp_path / "test_shop.py").write_text(code, encoding="utf-8")
+    result = run_pytest("test_shop.py", cwd=tmp_path)
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines([f"E *{line}" for line in report.splitlines()])
