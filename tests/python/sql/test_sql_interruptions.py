@@ -3,13 +3,13 @@
 import contextlib
 import functools
 import gc
-import os
 import random
 import signal
 import sys
 
 import pytest
 import sqlalchemy as sa
+from shared.suite.matrix import LONG
 from shared.timing.interruptions import InterruptionError, interrupt_each_call
 from sqlalchemy.orm import Session
 
@@ -18,7 +18,7 @@ from redislock import sql
 
 LIMITS = {"lock_wait": 5, "timeout": 5}
 TOTAL = 1_000_000
-SIGNALS = 2000 if os.environ.get("REDISLOCK_LONG") == "1" else 100
+SIGNALS = 2000 if LONG else 100
 
 
 @pytest.fixture(params=["postgresql", "sqlite"])
@@ -87,7 +87,7 @@ def interrupt_each_function(accounts, client, connection=None):
             raise
 
     accounts.use(client)
-    return interrupt_each_call(use)
+    return interrupt_each_call(use, after_c_calls=LONG)
 
 
 @pytest.mark.ci

@@ -8,7 +8,7 @@ class InterruptionError(Exception):
     pass
 
 
-def interrupt_each_call(function):
+def interrupt_each_call(function, *, after_c_calls=True):
     """Call `function(number)` repeatedly, and interrupt another call of redislock's Python code each time.
 
     Yields `number` and the name of the interrupted function, until a run was not interrupted. Meanwhile, the
@@ -17,7 +17,7 @@ def interrupt_each_call(function):
     Use the same names of locks in all runs. Otherwise the cleanup of old names makes each run longer.
     """
     number = 0
-    while (error := _interrupt(function, number)) is not None:
+    while (error := _interrupt(function, number, after_c_calls)) is not None:
         yield number, str(error)
         number += 1
     assert number > 5
@@ -30,10 +30,12 @@ def _is_interruptible(frame, event, called):
     return event == "call" and frame.f_code.co_name != "<genexpr>"
 
 
-def _interrupt(function, number):
+def _interrupt(function, number, after_c_calls):
     places = []
 
     def count(frame, event, called):
+        if event == "c_return" and not after_c_calls:
+            return
         if frame.f_globals.get("__name__", "").startswith(("redislock.", "weakref")) and _is_interruptible(
             frame, event, called
         ):
