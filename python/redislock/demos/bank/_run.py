@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     _Bank: TypeAlias = Client | redislock.sql.asyncio.Client
 
-__all__ = ["MAX_RUNS", "Functions", "PlanRun", "create_accounts", "reset", "run"]
+__all__ = ["MAX_RUNS", "Functions", "PlanRun", "reset", "run"]
 
 MAX_RUNS: Final = 5
 """Maximum number of runs if no race occurs."""
@@ -210,7 +210,7 @@ async def _run_once(  # noqa: PLR0917 - has one caller
     withdraw: Callable[..., Any] = bank.withdraw
     deposit = bank.deposit_naive if strategy in UNSAFE else bank.deposit
     functions = Functions(functools.partial(withdraw, strategy=strategy), deposit, bank.transfer)
-    await create_accounts(bank, plan)
+    await _create_accounts(bank, plan)
     plan_run = PlanRun(
         plan, functions, account_of, concurrency=_CONCURRENCY, timeout=timeout, stop_at_error=True
     )
@@ -248,11 +248,8 @@ async def _execute(plan_run: PlanRun, on_progress: Callable[[int, float], object
     return False
 
 
-async def create_accounts(bank: _Bank, plan: Plan = BUILT_IN) -> dict[str, int]:
-    """Set the accounts of a plan to their initial balances, with an asyncio client. Return these by name."""
-    balances = {account_of(user.name): user.start for user in plan.users}
-    await asyncio.gather(*(bank.init(name, balance) for name, balance in balances.items()))
-    return balances
+async def _create_accounts(bank: _Bank, plan: Plan) -> None:
+    await asyncio.gather(*(bank.init(account_of(user.name), user.start) for user in plan.users))
 
 
 async def _read_balance(bank: _Bank, user: str) -> tuple[int | None, str]:
@@ -269,6 +266,6 @@ def reset(
 
     async def create() -> None:
         async with _connect(url, "naive", prefix, timeout) as bank:  # naive runs on every server
-            await create_accounts(bank, plan)
+            await _create_accounts(bank, plan)
 
     asyncio.run(create())
