@@ -47,7 +47,7 @@ std::optional<request> find_stored_request(const wire::reply& reply, const setti
 
 bool contains(const std::vector<budget>& budgets, const std::string& identity) {
     return std::any_of(budgets.begin(), budgets.end(),
-                       [&](const budget& each) { return identity_of(each) == identity; });
+                       [&](const budget& candidate) { return identity_of(candidate) == identity; });
 }
 
 // If the caller gives up before it has the reply, cancels what may be reserved.
@@ -70,8 +70,8 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
 // If the caller has named the request by its dict, the script compares the amounts.
 void add_requested(std::string& options, const request& request) {
     std::string requested;
-    for (const auto& each : request.budgets) {
-        if (each.amount) add_item(requested, std::abs(*each.amount));
+    for (const auto& requested_budget : request.budgets) {
+        if (requested_budget.amount) add_item(requested, std::abs(*requested_budget.amount));
     }
     if (!requested.empty()) add_field(options, "requested", requested);
 }
@@ -129,15 +129,15 @@ result<done> set_charges(std::vector<budget>& budgets, const charges& charges) {
         }
         return std::nullopt;
     };
-    for (auto& each : budgets) {
-        const account_keys& keys = each.sources.back().keys;
-        each.amount = find_charge(each);
+    for (auto& charged_budget : budgets) {
+        const account_keys& keys = charged_budget.sources.back().keys;
+        charged_budget.amount = find_charge(charged_budget);
         for (const auto& other : budgets) {
             const account_keys& stock = other.sources.back().keys;
-            if (!each.amount && keys.is_limit() && stock.is_stock() && stock.name == keys.name)
-                each.amount = find_charge(other);
+            if (!charged_budget.amount && keys.is_limit() && stock.is_stock() && stock.name == keys.name)
+                charged_budget.amount = find_charge(other);
         }
-        if (!each.amount) each.amount = charges.others;
+        if (!charged_budget.amount) charged_budget.amount = charges.others;
     }
     return check_names(budgets, charges);
 }

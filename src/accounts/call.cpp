@@ -21,8 +21,8 @@ std::string record_key_of(const source& source, const request& request, const ca
 
 // Without recovery, quotas have no entries, so they need not be in the slot of the stream.
 bool uses_stream(const client_state& client, const request& request) {
-    const auto has_account = [](const budget& each) {
-        return each.is_tuple || !each.sources.back().keys.is_quota();
+    const auto has_account = [](const budget& named_budget) {
+        return named_budget.is_tuple || !named_budget.sources.back().keys.is_quota();
     };
     return !client.stream.empty() &&
            (client.uses_recovery() ||
@@ -34,17 +34,17 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
     std::vector<std::string> keys;
     keys.reserve(4 * request.budgets.size() + 4);
     for (const auto& budget : request.budgets) {
-        for (const auto& each : budget.sources) {
-            keys.push_back(each.keys.balance);
-            keys.push_back(each.keys.history());
-            keys.push_back(each.keys.reservations());
-            if (!request.id.empty()) keys.push_back(record_key_of(each, request, call));
+        for (const auto& account : budget.sources) {
+            keys.push_back(account.keys.balance);
+            keys.push_back(account.keys.history());
+            keys.push_back(account.keys.reservations());
+            if (!request.id.empty()) keys.push_back(record_key_of(account, request, call));
         }
     }
     const auto first_foreign = static_cast<std::ptrdiff_t>(keys.size());
     for (const auto& budget : request.budgets) {
-        for (const auto& each : budget.sources) {
-            for (const auto key : foreign_keys(ctx, settings, each.keys)) {
+        for (const auto& account : budget.sources) {
+            for (const auto key : foreign_keys(ctx, settings, account.keys)) {
                 if (std::find(keys.begin() + first_foreign, keys.end(), key) == keys.end())
                     keys.emplace_back(key);
             }
@@ -124,7 +124,7 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
     std::string floors;
     for (const auto& budget : request.budgets) {
         add_item(amounts, budget.amount);
-        for (const auto& each : budget.sources) add_item(floors, each.floor);
+        for (const auto& account : budget.sources) add_item(floors, account.floor);
     }
     const client_state& client = *settings.client;
     const std::string names = names_of(request.budgets);

@@ -80,10 +80,10 @@ result<done> check_naive(const client_state& client, const change& change, bool 
 
 result<done> check_tuple(const budget& tuple) {
     if (tuple.sources.empty()) return invalid("a tuple of accounts must not be empty");
-    for (const auto& each : tuple.sources) {
-        if (each.keys.is_stock())
+    for (const auto& member : tuple.sources) {
+        if (member.keys.is_stock())
             return invalid("a tuple cannot contain a stock; make the stock a budget of its own in a dict");
-        if (each.keys.is_loaded_quota())
+        if (member.keys.is_loaded_quota())
             return invalid("a tuple cannot contain a quota with create=False; make it a budget of its own");
     }
     return done{};
@@ -124,7 +124,7 @@ result<done> prepare_add(settings& settings, const change& change) {
 }
 
 result<done> check_move(const request& request) {
-    const auto pays = [](const budget& each) { return each.amount.value_or(0) < 0; };
+    const auto pays = [](const budget& moved_budget) { return moved_budget.amount.value_or(0) < 0; };
     if (std::any_of(request.budgets.begin(), request.budgets.end(), pays)) return done{};
     return invalid(
         "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, so "
@@ -132,7 +132,9 @@ result<done> check_move(const request& request) {
 }
 
 result<done> check_confirm(const request& request, const charges& charges) {
-    const auto is_stock = [](const budget& each) { return each.sources.back().keys.is_stock(); };
+    const auto is_stock = [](const budget& reserved_budget) {
+        return reserved_budget.sources.back().keys.is_stock();
+    };
     if (charges.floor && std::any_of(request.budgets.begin(), request.budgets.end(), is_stock))
         return invalid(no_floor_for_orders);
     const bool is_dict = request.budgets.front().amount.has_value();  // then it names all budgets

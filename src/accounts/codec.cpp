@@ -43,7 +43,7 @@ bool read_common_fields(std::string_view text, std::string_view id, receipt& rec
 
 bool read_lists(std::string_view text, const std::vector<budget>& budgets, budget_receipt& receipt) {
     std::size_t sources = 0;
-    for (const auto& each : budgets) sources += each.sources.size();
+    for (const auto& named_budget : budgets) sources += named_budget.sources.size();
     if (const auto number = parse_canonical(field(text, "refused_by")))
         receipt.refused_by = static_cast<std::size_t>(*number) - 1;
     return receipt.refused_by.value_or(0) < budgets.size() &&
@@ -124,8 +124,9 @@ error script_error(const wire::reply& reply, std::string_view id) {
     if (status == "wrong_type") return wrong_type_error(key);
     if (status == "needs_recovery") return needs_recovery_error();
     if (status == "mismatch") return mismatch_error(key.empty() ? id : key);
-    for (const auto& each : refusals) {
-        if (status == each.status) return {each.code, std::string(each.message) + "; nothing was changed"};
+    for (const auto& known_refusal : refusals) {
+        if (status == known_refusal.status)
+            return {known_refusal.code, std::string(known_refusal.message) + "; nothing was changed"};
     }
     return wire::unexpected_reply(reply);
 }

@@ -122,7 +122,8 @@ private:
 
     engine::task<result<T>> body(engine::context& ctx) final {
         const auto run = [this, &ctx] {
-            return std::apply([&](const auto&... each) { return function_(ctx, each...); }, arguments_);
+            return std::apply([&](const auto&... argument) { return function_(ctx, argument...); },
+                              arguments_);
         };
         if constexpr (is_on_accounts) return complete<T>(ctx, *settings_of_call(), run);
         else return run();

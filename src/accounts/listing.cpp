@@ -41,7 +41,7 @@ engine::task<result<scan_order>> find_order(engine::context& ctx, bool is_first_
         return one->name() < two->name();
     });
     std::string names;
-    for (const engine::backend* each : *masters) names.append(each->name()).append(" ");
+    for (const engine::backend* master : *masters) names.append(master->name()).append(" ");
     co_return scan_order{std::move(*masters), std::to_string(std::hash<std::string>{}(names))};
 }
 
@@ -106,8 +106,8 @@ engine::task<result<removal_step>> remove_limits(engine::context& ctx, const set
     }
     removal_step step;
     step.cursor = page->cursor;
-    for (const auto& each : requests) {
-        const auto removed = co_await remove(ctx, settings, each);
+    for (const auto& removal : requests) {
+        const auto removed = co_await remove(ctx, settings, removal);
         if (!removed) co_return removed.error();
         step.entry = removed->entry;
     }

@@ -139,8 +139,8 @@ engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, c
     auto reply = co_await read_history(ctx, settings, keys);
     if (!reply) co_return std::move(reply.error());
     if (reply->type != wire::reply::kind::array) co_return script_error(*reply);
-    for (const auto& each : reply->items) {
-        auto entry = decode_entry(each.text);
+    for (const auto& item : reply->items) {
+        auto entry = decode_entry(item.text);
         if (!entry) {
             co_return error{errc::wrong_type,
                             "key '" + keys.history() + "' contains an entry that is not from redislock"};

@@ -37,8 +37,8 @@ std::string find_repetition(const std::vector<budget>& budgets) {
     std::set<std::pair<std::string_view, std::string_view>> names;
     std::set<std::string_view> balances;  // balance_key or stock_key can match a default key
     for (const auto& budget : budgets) {
-        for (const auto& each : budget.sources) {
-            const auto& keys = each.keys;
+        for (const auto& account : budget.sources) {
+            const auto& keys = account.keys;
             if (!names.emplace(keys.name, keys.kind).second)
                 return "'" + keys.name + (keys.kind.empty() ? "'" : "' (" + keys.kind + ")");
             if (!balances.emplace(keys.balance).second) return "the key '" + keys.balance + "'";
@@ -74,10 +74,10 @@ std::string names_of(const std::vector<budget>& budgets) {
     std::string names;
     for (const auto& budget : budgets) {
         if (budget.sources.size() == 1 && budget.is_tuple) names.append(",");
-        for (const auto& each : budget.sources) {
-            names.append(identity_of(each));
-            if (each.period) {
-                for (const auto time : {each.period->begin, each.period->end})
+        for (const auto& account : budget.sources) {
+            names.append(identity_of(account));
+            if (account.period) {
+                for (const auto time : {account.period->begin, account.period->end})
                     names.append("~").append(digits(time).view()).append("000");
             }
             names.append(",");
@@ -110,7 +110,7 @@ std::optional<std::vector<budget>> parse_budgets(const key_scheme& scheme, std::
 
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
     std::size_t count = 0;
-    for (const auto& each : budgets) count += each.sources.size();
+    for (const auto& named_budget : budgets) count += named_budget.sources.size();
     if (count == 0) return {errc::invalid_argument, "name at least one account"};
     if (count > max_accounts) return {errc::invalid_argument, "name at most 100 accounts, stocks and quotas"};
     if (const std::string twice = find_repetition(budgets); !twice.empty())
@@ -120,11 +120,11 @@ result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets) {
     if (budgets.size() == 1) return order;
     std::vector<std::string> names;
     names.reserve(budgets.size());
-    for (const auto& each : budgets) names.push_back(identity_of(each));
+    for (const auto& named_budget : budgets) names.push_back(identity_of(named_budget));
     std::sort(order.begin(), order.end(), [&](std::size_t a, std::size_t b) { return names[a] < names[b]; });
     std::vector<budget> sorted;
     sorted.reserve(budgets.size());
-    for (const auto each : order) sorted.push_back(std::move(budgets[each]));
+    for (const auto position : order) sorted.push_back(std::move(budgets[position]));
     budgets = std::move(sorted);
     return order;
 }

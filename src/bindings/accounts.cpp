@@ -16,15 +16,15 @@ using accounts::change;
 
 // Python's str cannot contain bytes that are not UTF-8: replaces them by escape sequences, like `decode`.
 void make_valid(std::string& text) {
-    const bool ascii = std::all_of(text.begin(), text.end(), [](char each) { return (each & 0x80) == 0; });
+    const bool ascii = std::all_of(text.begin(), text.end(), [](char byte) { return (byte & 0x80) == 0; });
     if (!ascii) text = decode(text);
 }
 
 py::object history_as_list(std::vector<accounts::history_entry> entries) {
-    for (auto& each : entries) {
-        make_valid(each.strategy);
-        make_valid(each.idempotency_key);
-        make_valid(each.memo);
+    for (auto& entry : entries) {
+        make_valid(entry.strategy);
+        make_valid(entry.idempotency_key);
+        make_valid(entry.memo);
     }
     return py::cast(std::move(entries));
 }
@@ -43,8 +43,8 @@ py::object budgets_as_lists(const std::vector<accounts::budget>& budgets) {
     py::list lists;
     for (const auto& budget : budgets) {
         py::list sources;
-        for (const auto& each : budget.sources)
-            sources.append(py::make_tuple(decode(each.keys.name), decode(each.keys.kind)));
+        for (const auto& account : budget.sources)
+            sources.append(py::make_tuple(decode(account.keys.name), decode(account.keys.kind)));
         lists.append(sources);
     }
     return lists;
@@ -55,13 +55,13 @@ py::object cursor_of(const accounts::removal_step& step) { return py::str(step.c
 // The names of the accounts, and the cursor of the next page.
 py::object page_as_tuple(const accounts::key_page& page) {
     py::list users;
-    for (const auto& each : page.names) users.append(decode(each));
+    for (const auto& user : page.names) users.append(decode(user));
     return py::make_tuple(users, page.cursor);
 }
 
 py::object valid_health(accounts::health_report report) {
     for (auto* text : {&report.server, &report.version, &report.role, &report.error}) make_valid(*text);
-    for (auto& each : report.warnings) make_valid(each);
+    for (auto& warning : report.warnings) make_valid(warning);
     for (auto& [name, value] : report.details) make_valid(value);
     return py::cast(std::move(report));
 }

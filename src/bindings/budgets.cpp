@@ -51,8 +51,8 @@ accounts::budget to_budget(const client_state& client, const py::object& object,
         return budget;
     }
     budget.is_tuple = true;
-    for (const auto& each : object)
-        budget.sources.push_back(to_source(client, py::reinterpret_borrow<py::object>(each), 0, "budget"));
+    for (const auto& member : object)
+        budget.sources.push_back(to_source(client, py::reinterpret_borrow<py::object>(member), 0, "budget"));
     unwrap(accounts::check_tuple(budget));
     return budget;
 }

@@ -29,9 +29,9 @@ event_loop_driver::~event_loop_driver() {
     if (!reactor_) return;
     cancel_all();
     collect_finished();
-    for (const auto& each : finished_) {
-        take_waiter(*each);
-        each->discard();
+    for (const auto& ended_operation : finished_) {
+        take_waiter(*ended_operation);
+        ended_operation->discard();
     }
     disconnect();
 }
@@ -65,8 +65,8 @@ void event_loop_driver::cancel_all() {
 
 void event_loop_driver::collect_finished() {
     if (!is_open()) return;
-    for (const auto& each : reactor_->take_finished())
-        finished_.push_back(std::static_pointer_cast<python_operation>(each));
+    for (const auto& ended_operation : reactor_->take_finished())
+        finished_.push_back(std::static_pointer_cast<python_operation>(ended_operation));
 }
 
 std::optional<event_loop_driver::finished_operation> event_loop_driver::next_finished() {

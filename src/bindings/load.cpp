@@ -46,9 +46,10 @@ py::dict to_python(const std::array<std::uint64_t, status_count>& statuses) {
 
 py::list to_python(const std::vector<load::account_money>& money) {
     py::list accounts;
-    for (const auto& each : money) {
-        accounts.append(py::dict("taken"_a = to_python(each.taken), "unknown"_a = to_python(each.unknown),
-                                 "taken_count"_a = each.taken_count, "unknown_count"_a = each.unknown_count));
+    for (const auto& account : money) {
+        accounts.append(
+            py::dict("taken"_a = to_python(account.taken), "unknown"_a = to_python(account.unknown),
+                     "taken_count"_a = account.taken_count, "unknown_count"_a = account.unknown_count));
     }
     return accounts;
 }
@@ -169,8 +170,8 @@ private:
 std::vector<account_keys> to_accounts(const std::string& prefix, const user_names& users) {
     const auto scheme = unwrap(key_scheme::make(prefix, {}));
     std::vector<account_keys> accounts;
-    for (const auto& each : users) {
-        accounts.push_back(unwrap(scheme.keys_of(to_user(py::reinterpret_borrow<py::object>(each)))));
+    for (const auto& user : users) {
+        accounts.push_back(unwrap(scheme.keys_of(to_user(py::reinterpret_borrow<py::object>(user)))));
     }
     return accounts;
 }

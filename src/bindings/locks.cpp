@@ -59,22 +59,22 @@ std::string kind_or_mutex(char letter) {
 
 py::object locks_as_dicts(const std::vector<locks::lock_info>& listing) {
     py::list found;
-    for (const auto& each : listing) {
+    for (const auto& lock : listing) {
         py::list holders;
-        for (const auto& entry : each.holders) {
+        for (const auto& entry : lock.holders) {
             holders.append(py::dict("token"_a = py::bytes(entry.token), "kind"_a = kind_or_mutex(entry.kind),
                                     "fence"_a = entry.fence, "left"_a = seconds_or_none(entry.left_ms)));
         }
         py::list waiters;
-        for (const auto& entry : each.waiters) {
+        for (const auto& entry : lock.waiters) {
             const double since = static_cast<double>(entry.since_us) / 1e6;
             waiters.append(py::dict("token"_a = py::bytes(entry.token), "kind"_a = kind_or_mutex(entry.kind),
                                     "since"_a = since));
         }
-        found.append(py::dict("name"_a = py::bytes(each.name),
-                              "now"_a = static_cast<double>(each.now_ms) / 1e3, "fence"_a = each.fence,
-                              "holders"_a = holders, "waiters"_a = waiters, "holding"_a = each.holding,
-                              "waiting"_a = each.waiting));
+        found.append(py::dict("name"_a = py::bytes(lock.name),
+                              "now"_a = static_cast<double>(lock.now_ms) / 1e3, "fence"_a = lock.fence,
+                              "holders"_a = holders, "waiters"_a = waiters, "holding"_a = lock.holding,
+                              "waiting"_a = lock.waiting));
     }
     return found;
 }
@@ -88,16 +88,16 @@ std::string to_bytes(const py::handle& object, const char* name) {
 
 std::vector<std::string> to_list_of_bytes(const py::object& objects, const char* name) {
     std::vector<std::string> bytes;
-    for (const auto& each : py::reinterpret_borrow<py::iterable>(objects))
-        bytes.push_back(to_bytes(each, name));
+    for (const auto& item : py::reinterpret_borrow<py::iterable>(objects))
+        bytes.push_back(to_bytes(item, name));
     return bytes;
 }
 
 locks::kind to_kind(const py::object& object) {
     const auto text = to_text(object, "kind");
-    for (const auto each :
+    for (const auto lock_kind :
          {locks::kind::mutex, locks::kind::permit, locks::kind::reader, locks::kind::writer}) {
-        if (text == locks::letter_of(each)) return each;
+        if (text == locks::letter_of(lock_kind)) return lock_kind;
     }
     throw py::value_error("kind must be 'm', 'p', 'r' or 'w'");
 }

@@ -19,14 +19,14 @@ py::object to_value(const wire::reply& reply) {
         case kind::push: break;
     }
     py::list values;
-    for (const auto& each : reply.items) values.append(to_value(each));
+    for (const auto& item : reply.items) values.append(to_value(item));
     return values;
 }
 
 py::object execute(memory::session& session, const py::list& arguments) {
     wire::commands request;
     request.begin(arguments.size());
-    for (const auto each : arguments) request.argument(std::string_view(py::cast<std::string>(each)));
+    for (const auto argument : arguments) request.argument(std::string_view(py::cast<std::string>(argument)));
     std::vector<wire::reply> replies;
     {
         const py::gil_scoped_release waiting;

@@ -21,7 +21,7 @@ py::object reply_as_object(const wire::reply& reply) {
         case kind::push: break;
     }
     py::list items;
-    for (const auto& each : reply.items) items.append(reply_as_object(each));
+    for (const auto& item : reply.items) items.append(reply_as_object(item));
     return items;
 }
 

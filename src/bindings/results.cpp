@@ -101,7 +101,7 @@ py::object amount_of_budget(const py::dict& amounts, const py::object& budget) {
     const py::object zero = py::int_(0);
     if (!py::isinstance<py::tuple>(budget)) return entry_or(amounts, budget, zero);
     py::object sum = zero;
-    for (const auto each : budget) sum = sum + entry_or(amounts, each, zero);
+    for (const auto member : budget) sum = sum + entry_or(amounts, member, zero);
     return sum;
 }
 
@@ -221,8 +221,8 @@ py::object result_as_object(const receipt& receipt, py::handle budget) {
                           has_refused && budget ? py::reinterpret_borrow<py::object>(budget) : py::none());
     fields.balances.set(result, dict_of(budget, balance));
     fields.amounts.set(result, dict_of(budget, amount));
-    for (const auto* each : {&fields.shortfalls, &fields.paid, &fields.refunded})
-        each->set(result, py::dict());
+    for (const auto* field : {&fields.shortfalls, &fields.paid, &fields.refunded})
+        field->set(result, py::dict());
     fields.expires_in.set(result, py::float_(0.0));
     fields.created.set(result, py::bool_(receipt.created));
     fields.attempts.set(result, py::int_(receipt.attempts));

@@ -46,8 +46,8 @@ void statistics::add(std::size_t operation, std::size_t outcome) {
 }
 
 void statistics::clear() noexcept {
-    for (auto& each : calls_) {
-        if (auto* found = each.load()) std::fill(found->begin(), found->end(), 0);
+    for (auto& operation_counters : calls_) {
+        if (auto* found = operation_counters.load()) std::fill(found->begin(), found->end(), 0);
     }
     retries_ = 0;
     lock_waits.clear();
@@ -56,7 +56,7 @@ void statistics::clear() noexcept {
 }
 
 statistics::~statistics() {
-    for (auto& each : calls_) delete each.load();
+    for (auto& operation_counters : calls_) delete operation_counters.load();
 }
 
 }  // namespace redislock::bindings

@@ -16,8 +16,8 @@ namespace {
 bool is_utf8(std::string_view text) {
     int missing = 0;  // bytes of the current character
     unsigned previous = 0;
-    for (const char each : text) {
-        const auto byte = static_cast<unsigned char>(each);
+    for (const char character : text) {
+        const auto byte = static_cast<unsigned char>(character);
         const bool continues = std::countl_one(byte) == 1;
         if (continues != (missing > 0) || byte == 0xC0 || byte == 0xC1 || byte > 0xF4) return false;
         if ((previous == 0xE0 && byte < 0xA0) || (previous == 0xF0 && byte < 0x90)) return false;  // too long
@@ -33,12 +33,12 @@ bool is_utf8(std::string_view text) {
 error escape_message(const error& failure) {
     constexpr std::string_view digits = "0123456789abcdef";
     std::string text;
-    for (const char each : failure.message) {
-        const auto byte = static_cast<unsigned char>(each);
+    for (const char character : failure.message) {
+        const auto byte = static_cast<unsigned char>(character);
         const bool is_c1 = text.ends_with('\xC2') && byte >= 0x80 && byte <= 0x9F;  // U+0080 to U+009F
         if (is_c1) text.pop_back();
         if (is_c1 || byte < ' ' || byte == 0x7F) text += {'\\', 'x', digits[byte >> 4U], digits[byte & 15U]};
-        else text += each;
+        else text += character;
     }
     return {failure.code, std::move(text)};
 }

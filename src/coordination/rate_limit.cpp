@@ -17,8 +17,8 @@ constexpr nanos give_back_timeout = 30 * second;
 // Reads the reply of rate_limit.lua, whose numbers are never negative.
 result<rate_result> decode_rate(const wire::reply& reply, std::int64_t max_wait_us) {
     const auto& items = reply.items;
-    const bool valid = std::all_of(items.begin(), items.end(), [](const wire::reply& each) {
-        return each.type == wire::reply::kind::integer && each.integer >= 0;
+    const bool valid = std::all_of(items.begin(), items.end(), [](const wire::reply& item) {
+        return item.type == wire::reply::kind::integer && item.integer >= 0;
     });
     if (items.size() != 8 || !valid || items[4].integer > max_wait_us) return wire::unexpected_reply(reply);
     return rate_result{items[0].integer == 1, items[1].integer, items[2].integer, items[3].integer,

@@ -295,8 +295,8 @@ void generator::enter_draining(nanos now) {
     phase_ = phase::draining;
     phase_started_at_ = now;
     phase_ends_at_ = now + settings_.timeout + drain_grace;
-    for (const auto& each : users_) {
-        if (each->idle && each->due >= now) reactor_->cancel(*each);  // not due before the end
+    for (const auto& user : users_) {
+        if (user->idle && user->due >= now) reactor_->cancel(*user);  // not due before the end
     }
 }
 
@@ -311,10 +311,10 @@ void generator::stop() {
 void generator::abort() {
     stop();
     phase_ = phase::over;
-    for (const auto& each : users_) {
-        if (!each->busy) continue;
-        each->busy = false;
-        count_fault(*each, {errc::outcome_unknown, "the run ended before the reply arrived"});
+    for (const auto& user : users_) {
+        if (!user->busy) continue;
+        user->busy = false;
+        count_fault(*user, {errc::outcome_unknown, "the run ended before the reply arrived"});
     }
     in_flight_ = 0;
 }

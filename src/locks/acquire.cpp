@@ -308,11 +308,11 @@ engine::task<result<done>> acquisition::warn() {
     if (!found) co_return done{};
     for (const auto& lock : *found) {  // meanwhile, this caller may have got the lock
         if (std::any_of(lock.holders.begin(), lock.holders.end(),
-                        [&](const holder_info& each) { return each.token == token_; }))
+                        [&](const holder_info& listed_holder) { return listed_holder.token == token_; }))
             co_return done{};
     }
     std::string text = "waiting for " + std::to_string(ctx_.elapsed() / second) + " s for ";
-    for (const auto& each : *found) text += (&each == found->data() ? "" : ", ") + describe(each);
+    for (const auto& lock : *found) text += (&lock == found->data() ? "" : ", ") + describe(lock);
     ctx_.loop().log(engine::log_level::warning, std::move(text));
     co_return done{};
 }

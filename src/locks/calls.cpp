@@ -45,9 +45,9 @@ std::string acl_rule(const lock_keys& lock) {
 std::vector<std::string_view> all_keys(std::span<const lock_keys> locks) {
     std::vector<std::string_view> keys;
     keys.reserve(locks.size() * 7);
-    for (const auto& each : locks) {
+    for (const auto& lock : locks) {
         keys.insert(keys.end(),
-                    {each.key, each.queue, each.waiters, each.alive, each.fence, each.holders, each.absent});
+                    {lock.key, lock.queue, lock.waiters, lock.alive, lock.fence, lock.holders, lock.absent});
     }
     return keys;
 }
@@ -135,9 +135,9 @@ error with_acl_rule(error refusal, std::span<const lock_keys> locks) {
     if (refusal.code != errc::no_permission || refusal.message.find(" key") == std::string::npos)
         return refusal;
     std::set<std::string> rules;
-    for (const auto& each : locks) rules.insert(acl_rule(each));
+    for (const auto& lock : locks) rules.insert(acl_rule(lock));
     refusal.message += "; a lock needs several keys and a channel, so add this rule to the ACL:";
-    for (const auto& each : rules) refusal.message += " " + each;
+    for (const auto& rule : rules) refusal.message += " " + rule;
     return refusal;
 }
 

@@ -55,8 +55,8 @@ void held_lock::set_deadline(nanos next) {
     deadline_.store(next, std::memory_order_release);
     changes_.fetch_add(1, std::memory_order_acq_rel);
     if (next >= before) return;
-    for (const auto& each : watchers_) {
-        if (const auto watcher = each.lock()) watcher->post("sooner");
+    for (const auto& weak_watcher : watchers_) {
+        if (const auto watcher = weak_watcher.lock()) watcher->post("sooner");
     }
 }
 
@@ -77,8 +77,8 @@ bool held_lock::end(state final_state) {
     count_end(final_state == state::lost);
     if (!watched_.load(std::memory_order_acquire)) return true;
     const std::scoped_lock lock(mutex_);
-    for (const auto& each : watchers_) {
-        if (const auto watcher = each.lock()) watcher->post("ended");
+    for (const auto& weak_watcher : watchers_) {
+        if (const auto watcher = weak_watcher.lock()) watcher->post("ended");
     }
     watchers_.clear();
     return true;
@@ -90,7 +90,7 @@ bool held_lock::release() { return end(state::released); }
 void held_lock::watch(const std::shared_ptr<engine::async_queue>& queue) {
     {
         const std::scoped_lock lock(mutex_);
-        std::erase_if(watchers_, [](const auto& each) { return each.expired(); });
+        std::erase_if(watchers_, [](const auto& weak_watcher) { return weak_watcher.expired(); });
         watchers_.push_back(queue);
         watched_.store(true, std::memory_order_release);
     }

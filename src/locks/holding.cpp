@@ -49,7 +49,7 @@ engine::task<result<bool>> extend(engine::context& ctx, const target& target, co
                                   nanos lease, bool adding) {
     ctx.keeps_waiting = true;
     std::vector<std::string_view> keys;
-    for (const auto& each : target.locks) keys.insert(keys.end(), {each.key, target.lifetime_key(each)});
+    for (const auto& lock : target.locks) keys.insert(keys.end(), {lock.key, target.lifetime_key(lock)});
     // A repeated request would add the lease twice.
     const auto policy = adding ? engine::resend::never : engine::resend::harmless;
     auto reply = co_await ctx.execute_script(policy, scripts::extend, keys, token, letter_of(target.kind),

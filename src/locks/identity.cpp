@@ -20,9 +20,9 @@ struct identity {
 };
 
 void append_safe(std::string& out, std::string_view text) {
-    for (const char each : text.substr(0, max_part_size)) {
-        const auto c = static_cast<unsigned char>(each);
-        out.push_back(c <= ' ' || c >= 127 || c == ':' || c == '/' ? '_' : each);
+    for (const char character : text.substr(0, max_part_size)) {
+        const auto c = static_cast<unsigned char>(character);
+        out.push_back(c <= ' ' || c >= 127 || c == ':' || c == '/' ? '_' : character);
     }
 }
 

@@ -68,8 +68,8 @@ void lease_registry::forget(const held_lock& lock) {
 std::vector<std::shared_ptr<held_lock>> lease_registry::ending_with(const void* client) {
     std::vector<std::shared_ptr<held_lock>> found;
     const std::scoped_lock guard(mutex_);
-    for (const auto& [key, each] : records_) {
-        auto lock = each.renew ? each.lock.lock() : nullptr;
+    for (const auto& [key, record] : records_) {
+        auto lock = record.renew ? record.lock.lock() : nullptr;
         if (lock && lock->ends_with_client() && (client == nullptr || lock->client == client))
             found.push_back(std::move(lock));
     }
@@ -124,7 +124,7 @@ void lease_registry::on_wake() {
         const std::scoped_lock guard(mutex_);
         to_inspect.swap(to_inspect_);
     }
-    for (auto& each : to_inspect) reactor_.submit(std::make_shared<inspect_request>(std::move(each)));
+    for (auto& lock : to_inspect) reactor_.submit(std::make_shared<inspect_request>(std::move(lock)));
     arm_timer();
 }
 
@@ -177,14 +177,14 @@ void lease_registry::on_timer() {
     std::vector<std::shared_ptr<held_lock>> to_renew;
     std::vector<std::shared_ptr<held_lock>> ended;
     collect_due(to_renew, ended);
-    for (const auto& each : ended) {
-        if (each->lose() && each->reports_loss) push_loss(each);
+    for (const auto& lock : ended) {
+        if (lock->lose() && lock->reports_loss) push_loss(lock);
     }
     // Even the locks of one slot can be on two nodes, while this slot is being moved.
     if (reactor_.server().has_slots()) renewals_per_call_ = 1;
     // A lock must not be lost because another one waits for more replicas.
     std::map<std::uint32_t, std::vector<std::shared_ptr<held_lock>>> by_acks;
-    for (const auto& each : to_renew) by_acks[each->acks].push_back(each);
+    for (const auto& lock : to_renew) by_acks[lock->acks].push_back(lock);
     for (const auto& [acks, locks] : by_acks) {
         for (std::size_t from = 0; from < locks.size(); from += renewals_per_call_) {
             const auto part =

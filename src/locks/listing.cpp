@@ -118,8 +118,8 @@ engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_spac
             part.emplace_back(names[i], space);
         auto found = co_await inspect(ctx, part, wanted);
         if (!found) co_return found;
-        for (auto& each : *found) {
-            if (!all || each.holding > 0 || each.waiting > 0) listed.push_back(std::move(each));
+        for (auto& lock : *found) {
+            if (!all || lock.holding > 0 || lock.waiting > 0) listed.push_back(std::move(lock));
         }
     }
     co_return listed;

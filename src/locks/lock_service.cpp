@@ -37,12 +37,12 @@ void lock_service::release_unwanted(const std::shared_ptr<held_lock>& lock,
 std::size_t lock_service::release_for(const void* client,
                                       const std::shared_ptr<engine::async_queue>& released) {
     std::size_t count = 0;
-    for (const auto& each : leases_.ending_with(client)) {
-        if (!each->lose()) continue;
-        each->claim_log();  // the program has closed the client itself, so this needs no warning
-        if (each->reports_loss && client != nullptr) push_loss(each);
-        leases_.forget(*each);
-        run_unattended(std::make_shared<release_request>(each, released));
+    for (const auto& lock : leases_.ending_with(client)) {
+        if (!lock->lose()) continue;
+        lock->claim_log();  // the program has closed the client itself, so this needs no warning
+        if (lock->reports_loss && client != nullptr) push_loss(lock);
+        leases_.forget(*lock);
+        run_unattended(std::make_shared<release_request>(lock, released));
         ++count;
     }
     return count;
@@ -74,7 +74,7 @@ void lock_service::start_unattended() {
         connecting_ = true;
         reactor_->submit(std::make_shared<connect_request>());
     }
-    for (auto& each : starting) reactor_->submit(std::move(each));
+    for (auto& request : starting) reactor_->submit(std::move(request));
 }
 
 void lock_service::on_finished(engine::operation& operation) {

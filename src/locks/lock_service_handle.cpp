@@ -12,9 +12,9 @@ struct service_list {
     std::vector<std::pair<server_key, std::weak_ptr<lock_service>>> services;
 
     std::shared_ptr<lock_service> find(const server_key& server) {
-        std::erase_if(services, [](const auto& each) { return each.second.expired(); });
+        std::erase_if(services, [](const auto& entry) { return entry.second.expired(); });
         const auto found = std::find_if(services.begin(), services.end(),
-                                        [&](const auto& each) { return each.first == server; });
+                                        [&](const auto& entry) { return entry.first == server; });
         return found == services.end() ? nullptr : found->second.lock();
     }
 };
@@ -74,11 +74,11 @@ void end_all() {
     {
         auto& list = all_services.get();
         const std::scoped_lock lock(list.mutex);
-        for (const auto& [server, each] : list.services) {
-            if (auto service = each.lock()) services.push_back(std::move(service));
+        for (const auto& [server, weak_service] : list.services) {
+            if (auto service = weak_service.lock()) services.push_back(std::move(service));
         }
     }
-    for (const auto& each : services) each->release_for(nullptr, nullptr);
+    for (const auto& service : services) service->release_for(nullptr, nullptr);
     engine::stop_background_thread();
     stop_losses();
 }

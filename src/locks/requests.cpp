@@ -20,9 +20,9 @@ constexpr nanos reconnect_pause = 500 * millisecond;
 nanos timeout_of(const std::vector<std::shared_ptr<held_lock>>& locks) {
     nanos least = max_lease_timeout;
     const nanos now = monotonic_now();
-    for (const auto& each : locks) {
-        least = std::min(least, each->deadline() - now);
-        if (each->lease() != no_lease) least = std::min(least, each->lease() / 3);
+    for (const auto& lock : locks) {
+        least = std::min(least, lock->deadline() - now);
+        if (lock->lease() != no_lease) least = std::min(least, lock->lease() / 3);
     }
     return std::max(least, millisecond);
 }
@@ -64,9 +64,9 @@ std::optional<bool> lease_request::granted(std::size_t index) {
 std::vector<lease_request::lease_change>& lease_request::prepare(nanos sent_at) {
     sent_at_ = sent_at;
     leases_.reserve(locks_.size());
-    for (const auto& each : locks_) {
-        const auto changes_before = each->changes();  // read first, to notice if the lease changes now
-        const nanos lease = each->lease();
+    for (const auto& lock : locks_) {
+        const auto changes_before = lock->changes();  // read first, to notice if the lease changes now
+        const nanos lease = lock->lease();
         leases_.push_back({lease, changes_before, std::to_string(lease / millisecond)});
     }
     return leases_;
@@ -77,11 +77,11 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
     std::vector<std::string_view> keys;
     std::vector<std::string_view> arguments;
     for (std::size_t i = 0; i < locks().size(); ++i) {
-        const auto& each = *locks()[i];
-        for (const auto& lock : each.target.locks) {
-            keys.insert(keys.end(), {lock.key, each.target.lifetime_key(lock)});
+        const auto& held = *locks()[i];
+        for (const auto& lock : held.target.locks) {
+            keys.insert(keys.end(), {lock.key, held.target.lifetime_key(lock)});
             arguments.insert(arguments.end(),
-                             {letter_of(each.target.kind), each.token, leases[i].milliseconds});
+                             {letter_of(held.target.kind), held.token, leases[i].milliseconds});
         }
     }
     auto request = ctx.make_request();
@@ -97,9 +97,9 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
     std::vector<bool> renewed;
     renewed.reserve(locks().size());
     auto next = reply.items.begin();
-    for (const auto& each : locks()) {
+    for (const auto& lock : locks()) {
         bool all = true;
-        for (std::size_t i = 0; i < each->target.locks.size(); ++i, ++next) all = all && next->integer == 1;
+        for (std::size_t i = 0; i < lock->target.locks.size(); ++i, ++next) all = all && next->integer == 1;
         renewed.push_back(all);
     }
     co_return std::move(renewed);

@@ -35,9 +35,9 @@ std::uint64_t waiter_registry::add(std::shared_ptr<engine::async_queue> queue,
         auto& added = waiters_[number];
         added.position = ++last_position_;
         added.queue = std::move(queue);
-        for (const auto& each : locks) {
-            added.locks.push_back(each.key);
-            ++locks_.try_emplace(each.key, awaited_lock{each, 0}).first->second.waiters;
+        for (const auto& lock : locks) {
+            added.locks.push_back(lock.key);
+            ++locks_.try_emplace(lock.key, awaited_lock{lock, 0}).first->second.waiters;
         }
     }
     if (first) reactor_.loop().poller().wake_handle()->wake();
@@ -48,8 +48,8 @@ void waiter_registry::remove(std::uint64_t number) {
     const std::scoped_lock guard(mutex_);
     const auto found = waiters_.find(number);
     if (found == waiters_.end()) return;
-    for (const auto& each : found->second.locks) {
-        const auto lock = locks_.find(each);
+    for (const auto& key : found->second.locks) {
+        const auto lock = locks_.find(key);
         if (lock != locks_.end() && --lock->second.waiters == 0) locks_.erase(lock);
     }
     waiters_.erase(found);
@@ -65,14 +65,15 @@ void waiter_registry::notify(std::uint64_t number, std::string message) {
 
 void waiter_registry::ask_again(const std::string* lock) {
     std::vector<const waiter*> found;
-    for (const auto& [number, each] : waiters_) {
-        if (lock == nullptr || std::find(each.locks.begin(), each.locks.end(), *lock) != each.locks.end())
-            found.push_back(&each);
+    for (const auto& [number, candidate] : waiters_) {
+        if (lock == nullptr ||
+            std::find(candidate.locks.begin(), candidate.locks.end(), *lock) != candidate.locks.end())
+            found.push_back(&candidate);
     }
     // So that they repeat their requests in the order in which they came.
     std::sort(found.begin(), found.end(),
               [](const waiter* a, const waiter* b) { return a->position < b->position; });
-    for (const auto* each : found) each->queue->post("again");
+    for (const auto* found_waiter : found) found_waiter->queue->post("again");
 }
 
 // ---- in the background thread
@@ -147,7 +148,7 @@ void waiter_registry::on_timer() {
         refreshing_ = !waiters_.empty();
         if (!refreshing_) return;  // the next waiter wakes the thread
         locks.reserve(locks_.size());
-        for (const auto& [key, each] : locks_) locks.push_back(each.keys);
+        for (const auto& [key, awaited] : locks_) locks.push_back(awaited.keys);
         // A new master may lack the last waiters, so all of them repeat their requests.
         const std::uint32_t failovers = reactor_.server().failovers();
         if (std::exchange(failovers_, failovers) != failovers) ask_again();
@@ -177,7 +178,8 @@ void waiter_registry::on_refreshed(refresh_request& request) {
             const std::scoped_lock guard(mutex_);
             ask_again(&request.locks()[i].key);
         }
-        for (const auto& each : std::span(items).subspan(1)) deliver(each.text);  // they may have been lost
+        for (const auto& message : std::span(items).subspan(1))
+            deliver(message.text);  // they may have been lost
     }
 }
 

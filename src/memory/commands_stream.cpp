@@ -23,7 +23,7 @@ std::optional<std::uint64_t> parse_id_part(std::string_view text) noexcept {
 
 wire::reply entry_reply(const stream_id& id, const std::vector<std::string>& strings) {
     auto fields = make_array(strings.size());
-    for (const auto& each : strings) fields.items.push_back(make_text(each));
+    for (const auto& text : strings) fields.items.push_back(make_text(text));
     return make_pair(make_text(to_text(id)), std::move(fields));
 }
 

@@ -55,7 +55,7 @@ void keyspace::expire_at(std::string_view key, entry& entry, micros expires_at) 
 void keyspace::touch_watched(std::string_view key) {
     const auto found = watchers_.find(key);
     if (found == watchers_.end()) return;
-    for (watcher* each : found->second) each->touched = true;
+    for (watcher* watching_client : found->second) watching_client->touched = true;
 }
 
 void keyspace::watch(std::string_view key, watcher& watcher) {

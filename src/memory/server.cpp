@@ -37,16 +37,16 @@ public:
     void lock_all() {
         names_mutex_.lock();
         mutex_.lock();
-        for (server* each : servers_) each->mutex_.lock();
+        for (server* registered_server : servers_) registered_server->mutex_.lock();
     }
     void unlock_all() {
-        for (server* each : servers_) each->mutex_.unlock();
+        for (server* registered_server : servers_) registered_server->mutex_.unlock();
         mutex_.unlock();
         names_mutex_.unlock();
     }
     void unlock_all_in_child() {
         // The subscribers belong to the parent, whose loops must not be woken.
-        for (server* each : servers_) each->state_.subscribers.clear();
+        for (server* registered_server : servers_) registered_server->state_.subscribers.clear();
         unlock_all();
     }
 

@@ -30,8 +30,8 @@ std::string_view hash_tag(std::string_view key) noexcept {
 std::uint16_t hash_slot(std::string_view key) noexcept {
     const auto tag = hash_tag(key);
     std::uint32_t crc = 0;
-    for (const char each : tag.empty() ? key : tag) {
-        crc = (crc << 8U) ^ crc_table[((crc >> 8U) ^ static_cast<unsigned char>(each)) & 0xFFU];
+    for (const char character : tag.empty() ? key : tag) {
+        crc = (crc << 8U) ^ crc_table[((crc >> 8U) ^ static_cast<unsigned char>(character)) & 0xFFU];
     }
     return crc % slot_count;
 }

@@ -73,9 +73,9 @@ result<done> check_public_name(std::string_view name, std::string_view argument)
 
 std::string quote_pattern(std::string_view text) {
     std::string quoted;
-    for (const char each : text) {
-        if (std::string_view("*?[]^-\\").find(each) != std::string_view::npos) quoted += '\\';
-        quoted += each;
+    for (const char character : text) {
+        if (std::string_view("*?[]^-\\").find(character) != std::string_view::npos) quoted += '\\';
+        quoted += character;
     }
     return quoted;
 }
@@ -296,10 +296,10 @@ std::optional<std::string> key_scheme::owner_of(std::string_view key) const {
     // With a template, the other keys contain that of the balance, see `key_template::apply`.
     const std::string_view in_braces = key.starts_with('{') ? key.substr(1, key.find('}') - 1) : "";
     const std::string in_brackets = find_delimited(key, "redislock:").value_or("");
-    for (const key_template* each : {&balance_, &stock_}) {
+    for (const key_template* custom_template : {&balance_, &stock_}) {
         for (const std::string_view inner : {key, in_braces, std::string_view(in_brackets)}) {
-            const auto name = each->empty() ? std::nullopt : each->find_name(inner);
-            const auto found = each->apply(name.value_or(""));
+            const auto name = custom_template->empty() ? std::nullopt : custom_template->find_name(inner);
+            const auto found = custom_template->apply(name.value_or(""));
             if (name && found && (key == found->key || key.starts_with(found->stem + ":")))
                 return std::string(*name);
         }
@@ -328,24 +328,24 @@ result<std::string> key_scheme::layout(std::string_view stream) const {
                 text.append(text.empty() ? "" : ",").append(encode_name(stem + suffix, ", "));
         }
     };
-    const auto stems_of = [&](const key_template& each) {
-        return each.empty() ? default_stems : std::vector{each.stem_pattern()};
+    const auto stems_of = [&](const key_template& custom_template) {
+        return custom_template.empty() ? default_stems : std::vector{custom_template.stem_pattern()};
     };
     const std::array<std::string, 5> others{keys_of("name")->lock(), keys_of("name", stock_kind)->lock(),
                                             std::string(stream), recovery_key_of(stream),
                                             "other-prefix:{name}:balance"};
-    for (const key_template* each : {&balance_, &stock_}) {
-        if (each->empty()) {
-            add(default_stems, {each == &stock_ ? ":stock" : ":balance"});
+    for (const key_template* custom_template : {&balance_, &stock_}) {
+        if (custom_template->empty()) {
+            add(default_stems, {custom_template == &stock_ ? ":stock" : ":balance"});
         } else if (std::none_of(others.begin(), others.end(),
-                                [&](auto& key) { return each->matches(key); })) {
-            add({each->pattern("")}, {""});
+                                [&](auto& key) { return custom_template->matches(key); })) {
+            add({custom_template->pattern("")}, {""});
         } else {
             return {errc::configuration,
-                    std::string(each->option()) +
+                    std::string(custom_template->option()) +
                         " also matches keys of other kinds or prefixes, so recovery cannot tell them apart; "
                         "give it a beginning and an end of its own, as in " +
-                        (each == &stock_ ? "'shop:{sku}:stock'" : "'shop:{user}:balance'")};
+                        (custom_template == &stock_ ? "'shop:{sku}:stock'" : "'shop:{user}:balance'")};
         }
     }
     add(default_stems, {":quota:*"});

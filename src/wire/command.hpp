@@ -44,7 +44,7 @@ public:
         argument(digits(static_cast<std::int64_t>(value)).view());
     }
     void argument(const text_list auto& texts) {
-        for (const auto& each : texts) argument(std::string_view(each));
+        for (const auto& text : texts) argument(std::string_view(text));
     }
 
     void clear() noexcept {

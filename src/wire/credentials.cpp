@@ -24,10 +24,10 @@ struct credentials::state {
 
     // Returns the listeners that still exist, to be called without the mutex.
     std::vector<std::shared_ptr<listener>> take_listeners() {
-        std::erase_if(listeners, [](const auto& each) { return each.expired(); });
+        std::erase_if(listeners, [](const auto& weak_listener) { return weak_listener.expired(); });
         std::vector<std::shared_ptr<listener>> found;
-        for (const auto& each : listeners) {
-            if (auto existing = each.lock()) found.push_back(std::move(existing));
+        for (const auto& weak_listener : listeners) {
+            if (auto existing = weak_listener.lock()) found.push_back(std::move(existing));
         }
         return found;
     }
@@ -89,7 +89,7 @@ void credentials::store(login found, bool called) {
         if (called) now.ended.store(now.begun, std::memory_order_release);
         listeners = now.take_listeners();
     }
-    for (const auto& each : listeners) (*each)();
+    for (const auto& callback : listeners) (*callback)();
 }
 
 void credentials::fail(std::string reason) {
@@ -101,7 +101,7 @@ void credentials::fail(std::string reason) {
         now.ended.store(now.begun, std::memory_order_release);
         listeners = now.take_listeners();
     }
-    for (const auto& each : listeners) (*each)();
+    for (const auto& callback : listeners) (*callback)();
 }
 
 void credentials::stop() {

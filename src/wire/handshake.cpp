@@ -184,8 +184,8 @@ commands make_auth(const login& login) {
 commands make_handshake(const options& settings, const handshake_request& request) {
     commands out;
     std::size_t next_kill = 0;
-    for (step each : make_steps(settings, request)) {
-        switch (each) {
+    for (step handshake_step : make_steps(settings, request)) {
+        switch (handshake_step) {
             case step::hello: add_hello(out, login_of(settings, request)); break;
             case step::auth: add_auth(out, login_of(settings, request)); break;
             case step::client_id: out.add("CLIENT", "ID"); break;

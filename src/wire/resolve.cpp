@@ -31,9 +31,9 @@ result<addresses> resolve(const std::string& host, int flags) {
         return connection_error("host '" + host + "' cannot be found: " + reason);
     }
     addresses numeric_addresses;
-    for (const addrinfo* each = found; each != nullptr; each = each->ai_next) {
+    for (const addrinfo* entry = found; entry != nullptr; entry = entry->ai_next) {
         char text[NI_MAXHOST];
-        if (getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST) ==
+        if (getnameinfo(entry->ai_addr, entry->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST) ==
             0) {
             numeric_addresses.emplace_back(text);
         }

@@ -85,8 +85,8 @@ std::optional<refusal> read_refusal(const reply& reply) {
     refusal unavailable{refusal::kind::unavailable, 0, {}, reply.text};
     constexpr std::array<std::string_view, 5> temporary{"READONLY", "LOADING", "MASTERDOWN", "CLUSTERDOWN",
                                                         "TRYAGAIN"};
-    for (const auto each : temporary) {
-        if (code == each) return unavailable;
+    for (const auto temporary_code : temporary) {
+        if (code == temporary_code) return unavailable;
     }
     // Servers before 7.0 put the errors of a script into a longer text: "ERR Error running script ...:
     // -READONLY ...".

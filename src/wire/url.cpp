@@ -272,8 +272,8 @@ result<options> parse_url(std::string_view url) {
 }
 
 std::string options::redacted() const {
-    const auto& prefix = *std::find_if(prefixes.begin(), prefixes.end(), [this](const url_prefix& each) {
-        return each.scheme == scheme && each.deployment == deployment;
+    const auto& prefix = *std::find_if(prefixes.begin(), prefixes.end(), [this](const url_prefix& candidate) {
+        return candidate.scheme == scheme && candidate.deployment == deployment;
     });
     std::string text(prefix.text);
     if (scheme == wire::scheme::memory) return text + path;
@@ -285,7 +285,7 @@ std::string options::redacted() const {
         return text + path + (db != 0 ? "?db=" + std::to_string(db) : "");
     if (deployment == wire::deployment::single)
         return text + to_text({host, port}) + '/' + std::to_string(db);
-    for (const auto& each : servers) text += to_text(each) + ',';
+    for (const auto& server : servers) text += to_text(server) + ',';
     text.pop_back();
     if (deployment == wire::deployment::sentinel) text += '/' + service + '/' + std::to_string(db);
     return text;

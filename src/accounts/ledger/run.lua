@@ -16,7 +16,7 @@
 local function check_overflow(request)
   for _, account in ipairs(request.accounts) do
     if account.balance and math.abs(account.balance) > MAX_BALANCE then
-      for _, each in ipairs(request.accounts) do each.balance = each.stored_balance end
+      for _, loaded_account in ipairs(request.accounts) do loaded_account.balance = loaded_account.stored_balance end
       stop(encode({status = 'overflow', balances = list_balances(request)}))
     end
   end

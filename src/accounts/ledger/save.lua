@@ -147,8 +147,8 @@ end
 
 local function save_removals(request, account)
   local key = account.reservations_key
-  for _, each in ipairs(account.removed) do
-    write(request, {'ZREM', key, each.member}, each.score and {'ZADD', key, each.score, each.member})
+  for _, removal in ipairs(account.removed) do
+    write(request, {'ZREM', key, removal.member}, removal.score and {'ZADD', key, removal.score, removal.member})
   end
 end
 

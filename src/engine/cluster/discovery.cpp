@@ -108,19 +108,19 @@ void discovery::ask(server_backend& server, wire::commands question) {
 
 void discovery::give_up() {
     std::string condition;
-    for (const auto& each : std::exchange(open_, {})) {
-        condition = each.server->shared().condition(*each.request);
-        each.request->listener = nullptr;
+    for (const auto& question : std::exchange(open_, {})) {
+        condition = question.server->shared().condition(*question.request);
+        question.request->listener = nullptr;
         // If another Sentinel has answered, this one may only be slower, and keeps its connection.
-        each.server->shared().abandon(*each.request, answers_.empty());
+        question.server->shared().abandon(*question.request, answers_.empty());
     }
     if (std::exchange(asks_role_, false)) start();
     else on_failure({errc::timed_out, condition});
 }
 
 void discovery::on_complete(pending_request& request) {
-    const auto found = std::find_if(open_.begin(), open_.end(), [&](const open_question& each) {
-        return each.request.get() == &request;
+    const auto found = std::find_if(open_.begin(), open_.end(), [&](const open_question& question) {
+        return question.request.get() == &request;
     });
     const open_question answered = std::move(*found);
     open_.erase(found);
@@ -220,9 +220,9 @@ void discovery::finish_round(bool has_changed) {
 }
 
 void discovery::finish_readings(const std::optional<error>& failure) {
-    for (const auto& each : std::exchange(readings_, {})) {
-        each->failure = failure;
-        each->ended->post("");
+    for (const auto& reading : std::exchange(readings_, {})) {
+        reading->failure = failure;
+        reading->ended->post("");
     }
     if (!next_readings_.empty()) loop_.timers().arm(*this, loop_.now());
 }

@@ -14,8 +14,8 @@ const failover* last_failover() noexcept { return last.load(std::memory_order_ac
 void add_failover(const wire::server_address& old_master, const wire::server_address& successor, nanos now,
                   const failover* known) {
     const failover* newest = last_failover();
-    for (const auto* each = newest; each != known; each = each->previous) {
-        if (each->old_master == old_master && each->successor == successor) return;
+    for (const auto* recorded = newest; recorded != known; recorded = recorded->previous) {
+        if (recorded->old_master == old_master && recorded->successor == successor) return;
     }
     auto* added =
         new failover{old_master, successor, now, newest};  // NOLINT(cppcoreguidelines-owning-memory)

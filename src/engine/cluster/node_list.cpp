@@ -5,8 +5,8 @@
 namespace redislock::engine {
 
 node& node_list::at(const wire::server_address& address) {
-    for (node& each : nodes_) {
-        if (each.address == address) return each;
+    for (node& known_node : nodes_) {
+        if (known_node.address == address) return known_node;
     }
     endpoint own = common_;
     own.settings = common_.settings.for_server(address);
@@ -24,9 +24,9 @@ wire::server_address node_list::resolve(const endpoint& source, wire::server_add
     const auto& map = common_.settings.address_map;
     if (const auto mapped = map.find(wire::to_text(address)); mapped != map.end())
         return wire::parse_address(mapped->second).value_or(address);
-    for (node& each : nodes_) {
-        if (each.server.endpoint().addresses == std::vector{address.host}) {
-            address.host = each.address.host;
+    for (node& known_node : nodes_) {
+        if (known_node.server.endpoint().addresses == std::vector{address.host}) {
+            address.host = known_node.address.host;
             break;
         }
     }
@@ -40,16 +40,16 @@ node& node_list::named_by(const endpoint& source, const wire::server_address& ad
 }
 
 node* node_list::find(const endpoint& server) noexcept {
-    for (node& each : nodes_) {
-        if (&each.server.endpoint() == &server) return &each;
+    for (node& known_node : nodes_) {
+        if (&known_node.server.endpoint() == &server) return &known_node;
     }
     return nullptr;
 }
 
 // Certificates may contain only names, so a name with this address is expected if the user has given one.
 std::string node_list::name_in_certificate(const std::string& host) {
-    for (node& each : nodes_) {
-        if (contains(each.server.endpoint().addresses, host)) return each.address.host;
+    for (node& known_node : nodes_) {
+        if (contains(known_node.server.endpoint().addresses, host)) return known_node.address.host;
     }
     return host;
 }

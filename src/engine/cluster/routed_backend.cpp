@@ -52,8 +52,8 @@ routed_backend::routed_backend(engine::loop& loop, endpoint common)
 node* routed_backend::random_master() {
     std::vector<node*> found;
     for (const bool failed : {false, true}) {
-        for (node& each : nodes_) {
-            if (each.is_master && failed_recently(each) == failed) found.push_back(&each);
+        for (node& known_node : nodes_) {
+            if (known_node.is_master && failed_recently(known_node) == failed) found.push_back(&known_node);
         }
         if (!found.empty()) return found[loop_.random().below(found.size())];
     }
@@ -70,17 +70,17 @@ bool routed_backend::failed_over_recently() const noexcept {
 
 std::vector<backend*> routed_backend::masters() {
     std::vector<backend*> found;
-    for (node& each : nodes_) {
-        if (each.is_master || &each == master_) found.push_back(&each.server);
+    for (node& known_node : nodes_) {
+        if (known_node.is_master || &known_node == master_) found.push_back(&known_node.server);
     }
     return found;
 }
 
 std::vector<backend*> routed_backend::replicas() {
     std::vector<backend*> found;
-    for (node& each : nodes_) {
-        if (!each.is_master && &each != master_) continue;
-        for (node* replica : each.replicas) found.push_back(&replica->server);
+    for (node& known_node : nodes_) {
+        if (!known_node.is_master && &known_node != master_) continue;
+        for (node* replica : known_node.replicas) found.push_back(&replica->server);
     }
     return found;
 }
@@ -169,9 +169,11 @@ void routed_backend::abandon(pending_request& request, bool timed_out) {
         return;
     }
     request.listener = nullptr;
-    const auto is_abandoned = [&](const request_ptr& each) { return each.get() == &request; };
+    const auto is_abandoned = [&](const request_ptr& queued_request) {
+        return queued_request.get() == &request;
+    };
     std::erase_if(waiting_, is_abandoned);
-    std::erase_if(delayed_, [&](const delayed_request& each) { return is_abandoned(each.request); });
+    std::erase_if(delayed_, [&](const delayed_request& delayed) { return is_abandoned(delayed.request); });
 }
 
 std::string routed_backend::condition(const pending_request& request) const {
@@ -193,9 +195,11 @@ std::string_view routed_backend::connect_failure(const pending_request& request)
     if (master_ != nullptr) return {};
     std::vector<server_backend*> sources = sentinels();
     if (sources.empty()) {
-        for (node& each : nodes_) sources.push_back(&each.server);
+        for (node& known_node : nodes_) sources.push_back(&known_node.server);
     }
-    const auto is_up = [&](server_backend* each) { return each->shared().connect_failure(request).empty(); };
+    const auto is_up = [&](server_backend* source) {
+        return source->shared().connect_failure(request).empty();
+    };
     if (std::any_of(sources.begin(), sources.end(), is_up)) return {};
     return sources.front()->shared().connect_failure(request);
 }
@@ -205,7 +209,7 @@ std::string_view routed_backend::connect_failure(const pending_request& request)
 void routed_backend::on_cluster_detected() {
     if (can_fail_over()) return;
     slots_.assign(slot_count, nullptr);
-    for (auto& each : std::exchange(master_, nullptr)->server.take_queued()) send(std::move(each));
+    for (auto& request : std::exchange(master_, nullptr)->server.take_queued()) send(std::move(request));
     discovery_.start();
 }
 
@@ -263,8 +267,9 @@ void routed_backend::replace_master(node& old_master, node& successor) {
 
 void routed_backend::on_promoted(server_backend& successor) {
     node* const promoted = nodes_.find(successor.endpoint());
-    for (node& each : nodes_) {
-        if (each.is_master && contains(each.replicas, promoted)) replace_master(each, *promoted);
+    for (node& known_node : nodes_) {
+        if (known_node.is_master && contains(known_node.replicas, promoted))
+            replace_master(known_node, *promoted);
     }
     send_queued_again();
 }
@@ -290,10 +295,12 @@ void routed_backend::apply_failovers() {
     const failover* const newest = last_failover();
     if (newest == known_failover_) return;
     std::vector<const failover*> added;
-    for (const auto* each = newest; each != known_failover_; each = each->previous) added.push_back(each);
+    for (const auto* recorded = newest; recorded != known_failover_; recorded = recorded->previous)
+        added.push_back(recorded);
     for (; can_fail_over() && !added.empty(); added.pop_back()) {
-        const auto replaced = std::find_if(nodes_.begin(), nodes_.end(), [&](const node& each) {
-            return (each.is_master || &each == master_) && each.address == added.back()->old_master;
+        const auto replaced = std::find_if(nodes_.begin(), nodes_.end(), [&](const node& known_node) {
+            return (known_node.is_master || &known_node == master_) &&
+                   known_node.address == added.back()->old_master;
         });
         if (replaced == nodes_.end()) continue;
         node& old_master = *replaced;
@@ -308,15 +315,15 @@ void routed_backend::apply_failovers() {
 
 void routed_backend::on_timer() {
     const nanos now = loop_.now();
-    for (node* each : std::exchange(demoted_, {})) {
-        if (!each->is_master) each->server.distrust_connections();
+    for (node* old_master : std::exchange(demoted_, {})) {
+        if (!old_master->is_master) old_master->server.distrust_connections();
     }
-    for (auto& each : std::exchange(delayed_, {})) {
-        if (each.at > now) {
-            wake_at(each.at);
-            delayed_.push_back(std::move(each));
-        } else if (each.request->options.expires_at > now) {
-            send(std::move(each.request));
+    for (auto& delayed : std::exchange(delayed_, {})) {
+        if (delayed.at > now) {
+            wake_at(delayed.at);
+            delayed_.push_back(std::move(delayed));
+        } else if (delayed.request->options.expires_at > now) {
+            send(std::move(delayed.request));
         }
     }
     send_waiting();
@@ -340,7 +347,7 @@ void routed_backend::on_unavailable(endpoint& server) {
     discovery_.start();
     if (failed->is_master || failed == master_) return;
     if (random_master() != nullptr) failed->server.shared().stop_trying();  // it may have gone for ever
-    for (auto& each : failed->server.take_queued()) send(std::move(each));
+    for (auto& request : failed->server.take_queued()) send(std::move(request));
 }
 
 // ---- Learning the topology from the nodes of a cluster, or from Sentinels
@@ -352,12 +359,12 @@ std::vector<server_backend*> routed_backend::start_round() {
         return found;
     }
     moved_.clear();
-    for (node& each : nodes_) found.push_back(&each.server);
+    for (node& known_node : nodes_) found.push_back(&known_node.server);
     for (std::size_t i = found.size(); i > 1; --i) std::swap(found[i - 1], found[loop_.random().below(i)]);
     const auto current = replicas();
-    const auto rank = [&](server_backend* each) {  // the lowest is asked first
-        const node* server = nodes_.find(each->endpoint());
-        const bool is_current = server->is_master || contains(current, static_cast<backend*>(each));
+    const auto rank = [&](server_backend* candidate) {  // the lowest is asked first
+        const node* server = nodes_.find(candidate->endpoint());
+        const bool is_current = server->is_master || contains(current, static_cast<backend*>(candidate));
         return (is_current ? 0 : 2) + (failed_recently(*server) ? 1 : 0);
     };
     std::stable_sort(found.begin(), found.end(),
@@ -367,9 +374,10 @@ std::vector<server_backend*> routed_backend::start_round() {
 
 server_backend* routed_backend::possible_successor() {
     std::vector<node*> found;
-    for (node& each : nodes_) {
-        const bool failed = failed_recently(each) || each.server.shared().is_waiting();
-        if (each.is_master && failed) found.insert(found.end(), each.replicas.begin(), each.replicas.end());
+    for (node& known_node : nodes_) {
+        const bool failed = failed_recently(known_node) || known_node.server.shared().is_waiting();
+        if (known_node.is_master && failed)
+            found.insert(found.end(), known_node.replicas.begin(), known_node.replicas.end());
     }
     return found.empty() ? nullptr : &found[loop_.random().below(found.size())]->server;
 }
@@ -394,7 +402,7 @@ topology_answer routed_backend::on_topology(server_backend& source,
     const auto old_replicas = [this] {
         std::vector<std::vector<node*>> found;
         found.reserve(nodes_.size());
-        for (node& each : nodes_) found.push_back(each.replicas);
+        for (node& known_node : nodes_) found.push_back(known_node.replicas);
         return found;
     }();
     for (const auto& range : ranges) {
@@ -404,11 +412,13 @@ topology_answer routed_backend::on_topology(server_backend& source,
     }
     // MOVED replies that arrived after CLUSTER SLOTS was sent are newer than its reply.
     for (const auto slot : moved_) slots[slot] = slots_[slot];
-    const bool outdated = std::any_of(nodes_.begin(), nodes_.end(), [&](node& each) {
-        return each.is_master && loop_.now() - each.promoted_at < outdated_for && !contains(slots, &each);
+    const bool outdated = std::any_of(nodes_.begin(), nodes_.end(), [&](node& known_node) {
+        return known_node.is_master && loop_.now() - known_node.promoted_at < outdated_for &&
+               !contains(slots, &known_node);
     });
-    const bool has_old_master = std::any_of(
-        nodes_.begin(), nodes_.end(), [&](node& each) { return each.is_master && !contains(slots, &each); });
+    const bool has_old_master = std::any_of(nodes_.begin(), nodes_.end(), [&](node& known_node) {
+        return known_node.is_master && !contains(slots, &known_node);
+    });
     if (outdated) return topology_answer::outdated;
     if (slots == slots_ && !has_old_master) {
         notify_removed_nodes();  // a replica may have left
@@ -416,20 +426,20 @@ topology_answer routed_backend::on_topology(server_backend& source,
     }
     const auto old_slots = std::exchange(slots_, std::move(slots));
     for (std::size_t i = 0; i < nodes_.size(); ++i) {
-        node& each = nodes_[i];
-        const bool was_master = each.is_master;
-        each.is_master = contains(slots_, &each);
-        each.server.endpoint().ever_connected = true;  // so that requests wait if it is unavailable now
-        if (!was_master || each.is_master) continue;
+        node& known_node = nodes_[i];
+        const bool was_master = known_node.is_master;
+        known_node.is_master = contains(slots_, &known_node);
+        known_node.server.endpoint().ever_connected = true;  // so that requests wait if it is unavailable now
+        if (!was_master || known_node.is_master) continue;
         // It was demoted if it is a replica now, or if one of its replicas has the slots. Otherwise, its
         // slots were moved.
-        const auto slot = std::find(old_slots.begin(), old_slots.end(), &each) - old_slots.begin();
+        const auto slot = std::find(old_slots.begin(), old_slots.end(), &known_node) - old_slots.begin();
         node* const successor = slot < slot_count ? slots_[static_cast<std::size_t>(slot)] : nullptr;
         const bool demoted =
-            successor != nullptr && (contains(successor->replicas, &each) ||
+            successor != nullptr && (contains(successor->replicas, &known_node) ||
                                      (i < old_replicas.size() && contains(old_replicas[i], successor)));
-        if (demoted) ignore_replies_of(each, *successor);
-        else each.server.close_silent_connections();
+        if (demoted) ignore_replies_of(known_node, *successor);
+        else known_node.server.close_silent_connections();
     }
     notify_removed_nodes();
     send_queued_again();
@@ -438,15 +448,16 @@ topology_answer routed_backend::on_topology(server_backend& source,
 
 void routed_backend::notify_removed_nodes() {
     const auto current = replicas();
-    for (node& each : nodes_) {
-        if (!each.is_master && !contains<backend*>(current, &each.server)) each.server.on_left_topology();
+    for (node& known_node : nodes_) {
+        if (!known_node.is_master && !contains<backend*>(current, &known_node.server))
+            known_node.server.on_left_topology();
     }
 }
 
 void routed_backend::set_replicas(node& master, const std::vector<wire::server_address>& replicas,
                                   const endpoint& source) {
     master.replicas.clear();
-    for (const auto& each : replicas) master.replicas.push_back(&nodes_.named_by(source, each));
+    for (const auto& address : replicas) master.replicas.push_back(&nodes_.named_by(source, address));
 }
 
 bool routed_backend::switch_master(node& successor) {
@@ -465,10 +476,10 @@ bool routed_backend::switch_master(node& successor) {
 
 void routed_backend::send_queued_again() {
     auto queued = std::exchange(waiting_, {});
-    for (node& each : nodes_) {
-        for (auto& request : each.server.take_queued()) queued.push_back(std::move(request));
+    for (node& known_node : nodes_) {
+        for (auto& request : known_node.server.take_queued()) queued.push_back(std::move(request));
     }
-    for (auto& each : queued) send(std::move(each));
+    for (auto& request : queued) send(std::move(request));
 }
 
 bool routed_backend::on_service(server_backend& source, const wire::monitored_service& service) {
@@ -499,16 +510,17 @@ bool routed_backend::follow(server_backend& source, const wire::monitored_servic
 void routed_backend::on_no_answer(const error& reason) {
     end_check();
     if (master_ != nullptr) return;  // the client keeps it
-    const bool connected_before =
-        std::any_of(nodes_.begin(), nodes_.end(), [](const node& each) { return each.is_master; });
+    const bool connected_before = std::any_of(nodes_.begin(), nodes_.end(),
+                                              [](const node& known_node) { return known_node.is_master; });
     if (reason.code == errc::timed_out || (connected_before && reason.code == errc::connection_failed)) {
-        std::erase_if(waiting_,
-                      [now = loop_.now()](const auto& each) { return each->options.expires_at <= now; });
+        std::erase_if(waiting_, [now = loop_.now()](const auto& request) {
+            return request->options.expires_at <= now;
+        });
         if (!waiting_.empty()) discovery_.start();
         return;
     }
-    for (auto& each : std::exchange(waiting_, {})) {
-        each->fail({reason.code, "cannot find the servers of " + name() + ": " + reason.message});
+    for (auto& request : std::exchange(waiting_, {})) {
+        request->fail({reason.code, "cannot find the servers of " + name() + ": " + reason.message});
     }
 }
 

@@ -220,11 +220,12 @@ void connection::update_poller() {
 nanos connection::silent_at() const noexcept {
     nanos shortest = never;
     nanos longest_of_changes = 0;
-    for (const auto& each : in_flight_) {
+    for (const auto& request : in_flight_) {
         // If the server has not answered a repeated request either, it may just need long for this one.
-        if (each->listener == nullptr || each->delivery.in_doubt) continue;
-        const nanos silence = silence_before_check(*each);
-        if (each->batch.policy == resend::never) longest_of_changes = std::max(longest_of_changes, silence);
+        if (request->listener == nullptr || request->delivery.in_doubt) continue;
+        const nanos silence = silence_before_check(*request);
+        if (request->batch.policy == resend::never)
+            longest_of_changes = std::max(longest_of_changes, silence);
         else shortest = std::min(shortest, silence);
     }
     const nanos silence = longest_of_changes > 0 ? longest_of_changes : shortest;
@@ -286,9 +287,9 @@ void connection::distrust() {
 // client's own requests, such as WAIT, have none. If they were repeated, `silent_at` ignores them, too. So
 // they do not count here, and are sent again on the next connection.
 bool connection::has_waiters() const noexcept {
-    return std::any_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& each) {
-        const bool could_wait_forever = each->delivery.in_doubt && each->options.deadline == never;
-        return each->listener != nullptr && !could_wait_forever;
+    return std::any_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& request) {
+        const bool could_wait_forever = request->delivery.in_doubt && request->options.deadline == never;
+        return request->listener != nullptr && !could_wait_forever;
     });
 }
 
@@ -314,15 +315,16 @@ void connection::fail(const error& reason) {
         loop_.poller().remove(token_, transport_->fd());
         transport_.reset();
     }
-    std::erase_if(in_flight_, [&](const request_ptr& each) { return each.get() == precondition_.running; });
-    for (const auto& each : in_flight_) each->replies.clear();
+    std::erase_if(in_flight_,
+                  [&](const request_ptr& request) { return request.get() == precondition_.running; });
+    for (const auto& request : in_flight_) request->replies.clear();
     owner_->on_lost(*this, reason, std::exchange(in_flight_, {}));
 }
 
 void connection::remember_lost_client() {
     auto& lost_clients = endpoint_.lost;
-    const bool only_reads = std::all_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& each) {
-        return each->batch.policy == resend::read;
+    const bool only_reads = std::all_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& request) {
+        return request->batch.policy == resend::read;
     });
     if (!only_reads) transport_->discard_on_close();
     if (client_id_ != 0 && !only_reads) lost_clients.push_back({client_id_, client_address_});
@@ -475,9 +477,9 @@ void connection::finish_handshake() {
                                           " refuses CLIENT SETNAME: CLIENT LIST does not show client_name");
     }
     if (!handshake_.lost.empty()) loop_.log(log_level::debug, "killed lost connections");
-    std::erase_if(endpoint_.lost, [this](const wire::lost_client& each) {
+    std::erase_if(endpoint_.lost, [this](const wire::lost_client& lost_client) {
         return std::any_of(handshake_.lost.begin(), handshake_.lost.end(),
-                           [&](const wire::lost_client& killed) { return killed.id == each.id; });
+                           [&](const wire::lost_client& killed) { return killed.id == lost_client.id; });
     });
     handshake_ = {};
     replies_.clear();

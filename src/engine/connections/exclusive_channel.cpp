@@ -23,8 +23,8 @@ void exclusive_channel::send(request_ptr request) {
 void exclusive_channel::flush() {
     if (connection_) connection_->probe_if_idle();
     if (!connection_) {
-        for (auto& each : std::exchange(pending_, {})) {
-            each->fail({errc::connection_lost, "the connection was lost while it was idle"});
+        for (auto& request : std::exchange(pending_, {})) {
+            request->fail({errc::connection_lost, "the connection was lost while it was idle"});
         }
         return;
     }
@@ -65,9 +65,9 @@ void exclusive_channel::on_lost(connection& /*connection*/, const error& reason,
     if (endpoint_.router != nullptr) endpoint_.router->on_unavailable(endpoint_);
     // Retrying is also pointless if the server refused the handshake, for example the password.
     const bool permanent = endpoint_.seems_unusable(reason) || reason.code != errc::connection_failed;
-    for (auto& each : unanswered) fail_unanswered(*each, reason.message);
-    for (auto& each : std::exchange(pending_, {})) {
-        each->fail({permanent ? reason.code : errc::connection_lost, reason.message});
+    for (auto& request : unanswered) fail_unanswered(*request, reason.message);
+    for (auto& request : std::exchange(pending_, {})) {
+        request->fail({permanent ? reason.code : errc::connection_lost, reason.message});
     }
 }
 
@@ -91,7 +91,8 @@ void exclusive_channel::abandon(pending_request& request, bool /*timed_out*/) {
         connection_->give_up();
         return;
     }
-    std::erase_if(pending_, [&](const request_ptr& each) { return each.get() == &request; });
+    std::erase_if(pending_,
+                  [&](const request_ptr& queued_request) { return queued_request.get() == &request; });
     if (connection_ && !connection_->ready()) connection_.reset();  // a call that fails fast must not connect
 }
 

@@ -42,13 +42,15 @@ void liveness_check::close_lost_connections() {
     auto open = endpoint_.open;  // a copy, because closing a connection removes it
     std::erase(open, connection_.get());
     nanos lost_since = std::exchange(endpoint_.abandoned_since, 0);
-    for (connection* each : open) {
-        if (!each->is_silent()) continue;
-        lost_since = std::max(lost_since, each->unanswered_since());
-        each->close(reason);
+    for (connection* open_connection : open) {
+        if (!open_connection->is_silent()) continue;
+        lost_since = std::max(lost_since, open_connection->unanswered_since());
+        open_connection->close(reason);
     }
-    for (connection* each : open) {
-        if (each->ready() && each->empty() && each->last_active_at() <= lost_since) each->close(reason);
+    for (connection* open_connection : open) {
+        if (open_connection->ready() && open_connection->empty() &&
+            open_connection->last_active_at() <= lost_since)
+            open_connection->close(reason);
     }
 }
 

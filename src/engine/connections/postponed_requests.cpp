@@ -22,12 +22,12 @@ void postponed_requests::add(request_ptr request) {
 }
 
 void postponed_requests::remove(const pending_request& request) {
-    std::erase_if(waiting_, [&](const request_ptr& each) { return each.get() == &request; });
+    std::erase_if(waiting_, [&](const request_ptr& postponed) { return postponed.get() == &request; });
 }
 
 bool postponed_requests::contains(const pending_request& request) const noexcept {
     return std::any_of(waiting_.begin(), waiting_.end(),
-                       [&](const request_ptr& each) { return each.get() == &request; });
+                       [&](const request_ptr& postponed) { return postponed.get() == &request; });
 }
 
 std::deque<request_ptr> postponed_requests::take() { return std::exchange(waiting_, {}); }
@@ -49,8 +49,8 @@ void postponed_requests::on_complete(pending_request& check) {
         loop_.timers().arm(*this, loop_.now() + check_interval);
         return;
     }
-    for (auto& each : take()) {
-        if (each->options.expires_at > loop_.now()) channel_.send(std::move(each));
+    for (auto& request : take()) {
+        if (request->options.expires_at > loop_.now()) channel_.send(std::move(request));
     }
 }
 

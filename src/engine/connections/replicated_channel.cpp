@@ -40,11 +40,11 @@ void replicated_channel::flush() {
     const auto& first = answered_.empty() ? pending_.front() : answered_.front().request;
     const std::string key(wire::first_key(first->batch.commands));
     std::uint32_t acks = 0;
-    for (const auto& each : pending_) acks = std::max(acks, each->options.acks);
-    for (const auto& each : answered_) acks = std::max(acks, each.request->options.acks);
-    for (auto& each : std::exchange(pending_, {})) {
-        each->ack_listener = this;
-        connection_.send(std::move(each));
+    for (const auto& request : pending_) acks = std::max(acks, request->options.acks);
+    for (const auto& answer : answered_) acks = std::max(acks, answer.request->options.acks);
+    for (auto& request : std::exchange(pending_, {})) {
+        request->ack_listener = this;
+        connection_.send(std::move(request));
     }
     wait_ = loop_.requests().take();
     add_wait(*wait_, key, acks, endpoint_.settings.acks_timeout);
@@ -57,7 +57,7 @@ void replicated_channel::on_complete(pending_request& request) {
         on_confirmed(*std::exchange(wait_, {}));
         return;
     }
-    const auto failed = [](const wire::reply& each) { return each.is_failure(); };
+    const auto failed = [](const wire::reply& reply) { return reply.is_failure(); };
     if (request.failure || std::any_of(request.replies.begin(), request.replies.end(), failed)) {
         request.finish();
         return;
@@ -118,18 +118,21 @@ void replicated_channel::send_again(request_ptr request) {
 }
 
 void replicated_channel::abandon(pending_request& request, bool timed_out) {
-    const auto is_request = [&](const request_ptr& each) { return each.get() == &request; };
+    const auto is_request = [&](const request_ptr& queued_request) {
+        return queued_request.get() == &request;
+    };
     request.listener = nullptr;
     request.ack_listener = nullptr;
     if (std::erase_if(pending_, is_request) > 0) return;
-    if (std::erase_if(answered_, [&](const answered_request& each) { return is_request(each.request); }) > 0)
+    if (std::erase_if(answered_, [&](const answered_request& answer) { return is_request(answer.request); }) >
+        0)
         return;
     connection_.abandon(request, timed_out);
 }
 
 std::string replicated_channel::condition(const pending_request& request) const {
     const bool answered = std::any_of(answered_.begin(), answered_.end(),
-                                      [&](const auto& each) { return each.request.get() == &request; });
+                                      [&](const auto& answer) { return answer.request.get() == &request; });
     if (answered) return "waiting for the replicas of " + endpoint_.settings.redacted();
     return connection_.condition(request);
 }
@@ -140,12 +143,12 @@ bool replicated_channel::is_refused(const pending_request& request) const {
 
 std::deque<request_ptr> replicated_channel::take_queued() {
     auto taken = connection_.take_queued();
-    for (auto& each : std::exchange(pending_, {})) taken.push_back(std::move(each));
+    for (auto& request : std::exchange(pending_, {})) taken.push_back(std::move(request));
     if (!wait_ || wait_->delivery.in_flight) return taken;
     // The connection was lost during the WAIT.
     connection_.abandon(*std::exchange(wait_, {}), false);
-    for (auto& each : std::exchange(answered_, {})) {
-        if (auto again = reset(std::move(each))) taken.push_back(std::move(again));
+    for (auto& answer : std::exchange(answered_, {})) {
+        if (auto again = reset(std::move(answer))) taken.push_back(std::move(again));
     }
     return taken;
 }

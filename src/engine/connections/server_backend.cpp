@@ -59,19 +59,19 @@ std::unique_ptr<subscription> server_backend::subscribe(std::vector<std::string>
 
 std::deque<request_ptr> server_backend::take_queued() {
     auto queued = shared_.take_queued();
-    for (auto& each : replicated_.take_queued()) queued.push_back(std::move(each));
+    for (auto& request : replicated_.take_queued()) queued.push_back(std::move(request));
     return queued;
 }
 
 void server_backend::distrust_connections() {
-    for (connection* each : endpoint_.open) each->distrust();
+    for (connection* open_connection : endpoint_.open) open_connection->distrust();
 }
 
 void server_backend::close_silent_connections() {
     const nanos now = loop_.now();
-    for (connection* each : endpoint_.open) {
-        const nanos since = each->unanswered_since();
-        if (since != never && now - since > lost_after) each->distrust();
+    for (connection* open_connection : endpoint_.open) {
+        const nanos since = open_connection->unanswered_since();
+        if (since != never && now - since > lost_after) open_connection->distrust();
     }
 }
 
@@ -86,7 +86,7 @@ void server_backend::disconnect() {
 
 void server_backend::on_left_topology() const {
     const auto open = endpoint_.open;  // a copy, because a connection that closes removes itself
-    for (connection* each : open) each->on_left_topology();
+    for (connection* open_connection : open) open_connection->on_left_topology();
 }
 
 }  // namespace redislock::engine

@@ -46,8 +46,9 @@ void shared_channel::send_after(request_ptr request, const pending_request& earl
 }
 
 void shared_channel::send_copy_after(const pending_request& request, const pending_request& earlier) {
-    const auto is_carrier = [&](const std::unique_ptr<connection>& each) {
-        return earlier.delivery.in_flight && each && each->id() == earlier.delivery.sent_on && each->ready();
+    const auto is_carrier = [&](const std::unique_ptr<connection>& candidate) {
+        return earlier.delivery.in_flight && candidate && candidate->id() == earlier.delivery.sent_on &&
+               candidate->ready();
     };
     const auto old_connection = std::find_if(retired_.begin(), retired_.end(), is_carrier);
     connection* carrier = nullptr;
@@ -63,10 +64,10 @@ void shared_channel::send_copy_after(const pending_request& request, const pendi
 
 void shared_channel::flush_retired() {
     std::vector<connection*> congested;  // a separate list, because a failed flush changes retired_
-    for (const auto& each : retired_) {
-        if (each->congested()) congested.push_back(each.get());
+    for (const auto& retired_connection : retired_) {
+        if (retired_connection->congested()) congested.push_back(retired_connection.get());
     }
-    for (connection* each : congested) each->flush();
+    for (connection* retired_connection : congested) retired_connection->flush();
 }
 
 void shared_channel::flush() {
@@ -95,7 +96,7 @@ void shared_channel::kill_lost_clients() {
     if (endpoint_.lost.empty()) return;
     auto kills = loop_.requests().take();
     kills->batch.policy = resend::read;  // so it is sent again if this connection is lost, too
-    for (const auto& each : endpoint_.lost) wire::add_kill(kills->batch.commands, each);
+    for (const auto& lost_client : endpoint_.lost) wire::add_kill(kills->batch.commands, lost_client);
     endpoint_.lost.clear();
     ++loop_.unkilled_connections;  // nobody reads the replies
     connection_->enqueue(std::move(kills), loop_.now());
@@ -105,14 +106,14 @@ void shared_channel::kill_lost_clients() {
 // script sends its source. When the others arrive behind it, the server knows the script again.
 void shared_channel::send_unknown_scripts() {
     std::vector<const script*> sent;
-    for (const auto& each : resend_queue_) {
-        const script* script = each->batch.fallback;
-        if (!each->delivery.unknown_script || script == nullptr) continue;
+    for (const auto& request : resend_queue_) {
+        const script* script = request->batch.fallback;
+        if (!request->delivery.unknown_script || script == nullptr) continue;
         if (std::find(sent.begin(), sent.end(), script) != sent.end()) continue;
         loop_.log(log_level::debug,
                   "the server did not know script '" + std::string(script->name) + "': sending its source");
         sent.push_back(script);
-        each->batch.use_eval();
+        request->batch.use_eval();
     }
 }
 
@@ -158,7 +159,7 @@ void shared_channel::on_timer() {
 
 void shared_channel::repeat_refused_cleanups() {
     if (refused_cleanups_.empty()) return;
-    for (auto& each : std::exchange(refused_cleanups_, {})) resend_queue_.push_back(std::move(each));
+    for (auto& cleanup : std::exchange(refused_cleanups_, {})) resend_queue_.push_back(std::move(cleanup));
     loop_.mark_dirty(*this);
 }
 
@@ -179,7 +180,7 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
     }
     const auto& replies = request->replies;
     const bool failed = std::any_of(replies.begin(), replies.end(),
-                                    [](const wire::reply& each) { return each.is_failure(); });
+                                    [](const wire::reply& reply) { return reply.is_failure(); });
     if (failed && handle_failures(connection, request)) return;
     if (request->is_unfinished() && !request->delivery.abandoned) {
         repeat(std::move(request));
@@ -231,7 +232,7 @@ bool shared_channel::handle_failures(connection& connection, request_ptr& reques
     }
     const auto failed_with = [&](std::string_view code) {
         return std::any_of(replies.begin(), replies.end(),
-                           [&](const wire::reply& each) { return each.failed_with(code); });
+                           [&](const wire::reply& reply) { return reply.failed_with(code); });
     };
     if (failed_with("NOSCRIPT") && request->batch.fallback != nullptr && !request->delivery.abandoned) {
         request->replies.clear();
@@ -280,8 +281,9 @@ void shared_channel::replace(connection& connection) {
 
 std::unique_ptr<connection> shared_channel::remove(connection& connection) {
     if (&connection == connection_.get()) return std::move(connection_);
-    const auto found = std::find_if(retired_.begin(), retired_.end(),
-                                    [&](const auto& each) { return each.get() == &connection; });
+    const auto found = std::find_if(retired_.begin(), retired_.end(), [&](const auto& retired_connection) {
+        return retired_connection.get() == &connection;
+    });
     auto removed = std::move(*found);
     retired_.erase(found);
     return removed;
@@ -311,14 +313,14 @@ void shared_channel::on_lost(connection& connection, const error& reason,
 // Requests that may be repeated are queued in their old order. The others fail with an unknown outcome.
 void shared_channel::handle_unanswered(std::deque<request_ptr> unanswered, const error& reason) {
     std::size_t repeated = 0;
-    for (auto& each : unanswered) {
-        each->delivery.in_flight = false;
-        if (each->delivery.abandoned) continue;
-        each->delivery.in_doubt = true;
-        if (each->batch.policy == resend::never) {
-            each->fail(unanswered_error(reason));
+    for (auto& request : unanswered) {
+        request->delivery.in_flight = false;
+        if (request->delivery.abandoned) continue;
+        request->delivery.in_doubt = true;
+        if (request->batch.policy == resend::never) {
+            request->fail(unanswered_error(reason));
         } else {
-            resend_queue_.push_back(std::move(each));
+            resend_queue_.push_back(std::move(request));
             ++repeated;
         }
     }
@@ -330,9 +332,9 @@ void shared_channel::handle_unanswered(std::deque<request_ptr> unanswered, const
 std::deque<request_ptr> shared_channel::take_queued() {
     std::deque<request_ptr> taken = postponed_.take();
     for (auto* queue : {&resend_queue_, &pending_}) {
-        for (auto& each : std::exchange(*queue, {})) {
-            auto& target = each->options.stays_on_server ? *queue : taken;
-            target.push_back(std::move(each));
+        for (auto& request : std::exchange(*queue, {})) {
+            auto& target = request->options.stays_on_server ? *queue : taken;
+            target.push_back(std::move(request));
         }
     }
     return taken;
@@ -340,9 +342,9 @@ std::deque<request_ptr> shared_channel::take_queued() {
 
 void shared_channel::fail_pending(const error& reason) {
     for (auto* queue : {&resend_queue_, &pending_}) {
-        for (auto& each : std::exchange(*queue, {})) {
-            const bool unknown = each->delivery.in_doubt && each->is_change();
-            each->fail(unknown ? unanswered_error(reason) : reason);
+        for (auto& request : std::exchange(*queue, {})) {
+            const bool unknown = request->delivery.in_doubt && request->is_change();
+            request->fail(unknown ? unanswered_error(reason) : reason);
         }
     }
     if (!keeps_trying_) losses_ = failovers_ = 0;
@@ -351,7 +353,8 @@ void shared_channel::fail_pending(const error& reason) {
 void shared_channel::drop_expired() {
     const nanos now = loop_.now();
     for (auto* queue : {&resend_queue_, &pending_}) {
-        std::erase_if(*queue, [now](const request_ptr& each) { return each->options.expires_at <= now; });
+        std::erase_if(*queue,
+                      [now](const request_ptr& request) { return request->options.expires_at <= now; });
     }
 }
 
@@ -361,7 +364,8 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
         request.delivery.abandoned = true;
     } else {
         for (auto* queue : {&resend_queue_, &pending_}) {
-            std::erase_if(*queue, [&](const request_ptr& each) { return each.get() == &request; });
+            std::erase_if(
+                *queue, [&](const request_ptr& queued_request) { return queued_request.get() == &request; });
         }
         postponed_.remove(request);
     }

@@ -126,8 +126,8 @@ void background_thread::add(std::unique_ptr<background_work> work) {
 
 void background_thread::take_new() {
     const std::scoped_lock lock(mutex_);
-    for (auto& each : std::exchange(new_, {})) {
-        auto& added = *running_.emplace_back(std::make_unique<polled_work>(std::move(each)));
+    for (auto& new_work : std::exchange(new_, {})) {
+        auto& added = *running_.emplace_back(std::make_unique<polled_work>(std::move(new_work)));
         added.token = poller_.add(added.work->poller(), added);
     }
 }
@@ -135,10 +135,10 @@ void background_thread::take_new() {
 void background_thread::delete_ended() {
     std::vector<std::unique_ptr<polled_work>> ended;  // deleted without the mutex
     const std::scoped_lock lock(mutex_);
-    for (auto& each : running_) {
-        if (!each->work->has_ended()) continue;
-        poller_.remove(each->token, each->work->poller().fileno());
-        ended.push_back(std::move(each));
+    for (auto& running_work : running_) {
+        if (!running_work->work->has_ended()) continue;
+        poller_.remove(running_work->token, running_work->work->poller().fileno());
+        ended.push_back(std::move(running_work));
     }
     std::erase(running_, nullptr);
 }
@@ -147,7 +147,7 @@ nanos background_thread::time_left() {
     const std::scoped_lock lock(mutex_);
     if (stop_at_ == never) return never;
     const bool urgent = std::any_of(running_.begin(), running_.end(),
-                                    [](const auto& each) { return each->work->is_urgent(); });
+                                    [](const auto& running_work) { return running_work->work->is_urgent(); });
     return urgent || !new_.empty() ? std::max<nanos>(stop_at_ - monotonic_now(), 0) : 0;
 }
 
@@ -175,8 +175,8 @@ void background_thread::stop() {
 
 void background_thread::abandon_after_fork() noexcept {
     poller_.abandon_after_fork();
-    for (const auto& each : running_) each->work->abandon_after_fork();
-    for (const auto& each : new_) each->abandon_after_fork();
+    for (const auto& running_work : running_) running_work->work->abandon_after_fork();
+    for (const auto& new_work : new_) new_work->abandon_after_fork();
 }
 
 class last_requests final : public background_work, private timer {

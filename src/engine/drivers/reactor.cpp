@@ -43,9 +43,9 @@ result<done> reactor::make_backend() {
 
 // Destroys the coroutines before the connections that they use. Nothing is resumed.
 reactor::~reactor() {
-    for (auto& each : running_) {
-        each->destroy_frame();
-        each->context_.reset();
+    for (auto& running_operation : running_) {
+        running_operation->destroy_frame();
+        running_operation->context_.reset();
     }
     loop_.ready().clear();
     connections_.reset();

@@ -263,12 +263,12 @@ void thread_driver::flush(wake_list& to_wake) {
 
 void thread_driver::collect_finished(wake_list& to_wake) {
     if (reactor_->loop().has_log()) has_log_.store(true, std::memory_order_relaxed);
-    for (auto& each : reactor_->take_finished()) {
-        if (each->waiter == nullptr) continue;
-        auto& waiter = *static_cast<sleeper*>(each->waiter);
+    for (auto& ended_operation : reactor_->take_finished()) {
+        if (ended_operation->waiter == nullptr) continue;
+        auto& waiter = *static_cast<sleeper*>(ended_operation->waiter);
         std::erase(sleepers_, &waiter);
         resuming_.fetch_add(1, std::memory_order_relaxed);
-        each.reset();  // the waiting thread must destroy its operation itself
+        ended_operation.reset();  // the waiting thread must destroy its operation itself
         to_wake.add(waiter);
     }
 }

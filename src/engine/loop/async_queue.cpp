@@ -48,7 +48,7 @@ void message_dispatcher::on_wake() {
         const std::scoped_lock lock(mutex_);
         posted.swap(posted_);
     }
-    for (auto& each : posted) each.queue->deliver(std::move(each.message));
+    for (auto& posted_item : posted) posted_item.queue->deliver(std::move(posted_item.message));
 }
 
 }  // namespace redislock::engine

@@ -328,8 +328,8 @@ poller::token poller::add(const poller& inner, pollable& target) {
 }
 
 void poller::close_entries() const noexcept {
-    for (const entry& each : entries_) {
-        if (each.target != nullptr && each.fd >= 0) close(each.fd);
+    for (const entry& registered_entry : entries_) {
+        if (registered_entry.target != nullptr && registered_entry.fd >= 0) close(registered_entry.fd);
     }
 }
 

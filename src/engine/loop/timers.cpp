@@ -11,7 +11,7 @@ void timer::cancel_timer() noexcept {
 }
 
 timer_queue::~timer_queue() {
-    for (timer* each : heap_) each->queue_ = nullptr;
+    for (timer* armed_timer : heap_) armed_timer->queue_ = nullptr;
 }
 
 void timer_queue::arm(timer& timer, nanos at) {

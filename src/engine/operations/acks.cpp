@@ -23,10 +23,10 @@ void add_wait(pending_request& request, std::string_view key, std::uint32_t acks
 }
 
 result<done> check_acks(const wire::reply& first, const wire::reply& last, std::uint32_t acks) {
-    for (const auto* each : {&first, &last}) {
-        if (each->is_failure()) {
+    for (const auto* reply : {&first, &last}) {
+        if (reply->is_failure()) {
             return {errc::not_replicated,
-                    "the master has applied the change, but refused to wait for replicas: " + each->text};
+                    "the master has applied the change, but refused to wait for replicas: " + reply->text};
         }
     }
     const std::int64_t confirmed = last.integer;

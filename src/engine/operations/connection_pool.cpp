@@ -33,7 +33,7 @@ void connection_pool::request(connection_waiter& waiter, std::string_view key) {
 }
 
 void connection_pool::remove_waiter(connection_waiter& waiter) noexcept {
-    std::erase_if(waiters_, [&](const queued_waiter& each) { return each.waiter == &waiter; });
+    std::erase_if(waiters_, [&](const queued_waiter& queued) { return queued.waiter == &waiter; });
 }
 
 void connection_pool::return_channel(std::unique_ptr<channel> channel, bool watching) noexcept {

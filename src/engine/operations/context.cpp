@@ -25,8 +25,8 @@ void wait::resume() {
 }
 
 const wire::reply* batch_replies::failure() const noexcept {
-    for (const auto& each : request_->replies) {
-        if (each.is_failure()) return &each;
+    for (const auto& reply : request_->replies) {
+        if (reply.is_failure()) return &reply;
     }
     return nullptr;
 }

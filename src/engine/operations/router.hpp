@@ -34,14 +34,14 @@ protected:
 
 /// The first refusal among the replies. Without a router, redirections are ordinary errors.
 inline std::optional<wire::refusal> find_refusal(std::span<const wire::reply> replies, const router* router) {
-    for (const auto& each : replies) {
-        if (!each.is_failure()) continue;
-        auto refusal = wire::read_refusal(each);
+    for (const auto& reply : replies) {
+        if (!reply.is_failure()) continue;
+        auto refusal = wire::read_refusal(reply);
         if (refusal && (router != nullptr || refusal->kind == wire::refusal::kind::unavailable))
             return refusal;
         // With min-replicas-to-write, a new master refuses changes until the other replicas have found it.
-        if (each.failed_with("NOREPLICAS") && router != nullptr && router->failed_over_recently())
-            return wire::refusal{wire::refusal::kind::unavailable, 0, {}, each.text};
+        if (reply.failed_with("NOREPLICAS") && router != nullptr && router->failed_over_recently())
+            return wire::refusal{wire::refusal::kind::unavailable, 0, {}, reply.text};
     }
     return std::nullopt;
 }

@@ -54,8 +54,8 @@ local function read_waits(owner, only)
   local key, party = waits_of(owner)
   local text = key and redis.pcall('HGET', key, party)
   local waits = {}
-  for _, each in ipairs(type(text) == 'string' and unpack_strings(text) or {}) do
-    waits[#waits + 1] = read_wait(each, only) or nil
+  for _, packed_wait in ipairs(type(text) == 'string' and unpack_strings(text) or {}) do
+    waits[#waits + 1] = read_wait(packed_wait, only) or nil
   end
   return waits
 end

@@ -86,7 +86,7 @@ local function offer(lock, token, request, caller)
   local fences = #locks > 1 and take_each(locks, MUTEX, token, HANDED_LEASE) or take(lock, request.kind, token, HANDED_LEASE)
   if token == caller then return true, fences end
   request.handed = true
-  for _, each in ipairs(locks) do store_request(each, token, request) end
+  for _, taken_lock in ipairs(locks) do store_request(taken_lock, token, request) end
   notify(request, 'handed')
   return true
 end

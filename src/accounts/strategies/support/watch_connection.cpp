@@ -35,7 +35,7 @@ result<bool> read_exec(const engine::batch_replies& replies, const std::string& 
     if (exec.type != wire::reply::kind::array || exec.items.size() != commands)
         return partly_applied(key, wire::unexpected_reply(exec).message);
     const auto failed = std::find_if(exec.items.begin(), exec.items.end(),
-                                     [](const auto& each) { return each.is_failure(); });
+                                     [](const auto& item) { return item.is_failure(); });
     if (failed != exec.items.end() && commands > 1) return partly_applied(key, failed->text);
     return true;
 }
