@@ -10,9 +10,14 @@ file(GLOB paths "${in_folder}/scripts/*.lua" "${in_folder}/strategies/*.lua") # 
 set(header "// Generated from the Lua files of src/${LAYER} by cmake/embed_lua.cmake. Do not edit.
 #pragma once
 
+#include <string_view>
+
 #include \"engine/loop/script.hpp\"
 
 namespace redislock::${LAYER}::scripts {
+
+// Without the suffix sv, the compiler needs seconds to count the characters of the scripts.
+using namespace std::string_view_literals;
 ")
 
 foreach(path IN LISTS paths)
@@ -39,7 +44,7 @@ foreach(path IN LISTS paths)
 inline constexpr ::redislock::engine::script ${name}{
     \"${name}\",
     \"${sha1}\",
-    R\"lua(${body})lua\"};
+    R\"lua(${body})lua\"sv};
 ")
 endforeach()
 string(APPEND header "
