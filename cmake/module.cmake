@@ -19,6 +19,8 @@ file(GLOB bindings CONFIGURE_DEPENDS "${in_src}/bindings/*.cpp")
 if(NOT bindings)
   message(FATAL_ERROR "src/bindings has no sources; configure with -DREDISLOCK_MODULE=OFF")
 endif()
+# In a unity build, the last files are compiled first. The slowest ones, those of accounts, come first in the alphabet.
+list(REVERSE bindings)
 # NO_EXTRAS: no link-time optimization, and no stripping, which `install` does.
 pybind11_add_module(redislock_core MODULE NO_EXTRAS ${bindings})
 target_link_libraries(redislock_core PRIVATE
