@@ -12,11 +12,13 @@ _CONFLICT_LONGEST: Final = _core.default_settings()["most_conflict_pause"]
 _MAX_DOUBLINGS: Final = 20  # avoids an overflow
 
 
-def retry_pause(failures: int, *, base: float = _CONFLICT_BASE, longest: float = _CONFLICT_LONGEST) -> float:
+def retry_pause(
+    failures: int, *, base: float = _CONFLICT_BASE, longest: float = _CONFLICT_LONGEST, least: float = 0.0
+) -> float:
     """Return a random number of seconds, so that callers do not retry at the same time.
 
-    Its bound is `base`, doubled for each failure so far, but at most `longest`. The defaults are the limits
-    of `withdraw_watch`.
+    Its bound is `base`, doubled for each failure so far, but at most `longest`. It is at least the share
+    `least` of this bound. The defaults are the limits of `withdraw_watch`.
     """
     bound = min(longest, base * 2 ** min(failures, _MAX_DOUBLINGS))
-    return random.uniform(0, bound)  # noqa: S311 - jitter, not a secret
+    return random.uniform(least * bound, bound)  # noqa: S311 - jitter, not a secret

@@ -44,6 +44,7 @@ FAILURES: Final = (sa.exc.DBAPIError, sa.exc.TimeoutError, VersionChangedError)
 """The errors of an attempt that `Call.pause_after` understands. The second one comes from a full pool."""
 _EXPECTED: Final = (*FAILURES, Error, TransactionEndedError)  # these leave no statement unfinished
 
+_LEAST_SHARE_OF_PAUSE: Final = 0.25  # after a conflict; with shorter pauses, fewer calls succeed
 _BASE_RECONNECT_PAUSE: Final = 0.01  # seconds
 _LONGEST_RECONNECT_PAUSE: Final = 1.0
 _ROLLED_BACK: Final = (*CONFLICTS, IDLE_TIMEOUT, LOCK_TIMEOUT)  # a COMMIT with these errors applied nothing
@@ -249,7 +250,7 @@ class Call(Generic[T]):
         if self.max_retries is not None and self._conflicts > self.max_retries:
             raise self._final(RefusedError("conflict")) from None
         busy = TimeoutError("other callers changed the account until the deadline; nothing was applied")
-        return self._unless_too_late(retry_pause(self._conflicts), busy)
+        return self._unless_too_late(retry_pause(self._conflicts, least=_LEAST_SHARE_OF_PAUSE), busy)
 
     def _after_failure_to_connect(self, error: sa.exc.DBAPIError) -> float:
         """A wrong address or password ends the call at once. A server that restarts or is full does not."""

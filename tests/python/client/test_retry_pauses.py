@@ -21,3 +21,7 @@ def test_pauses_are_spread_below_a_bound_that_doubles_up_to_the_longest(failures
     pauses = [retry_pause(failures, **limits) for _ in range(1000)]
     assert 0 <= min(pauses) < 0.3 * bound
     assert 0.9 * bound < max(pauses) <= bound
+
+
+def test_pause_can_have_a_lower_limit():
+    assert min(retry_pause(7, least=0.25) for _ in range(1000)) >= 0.004
