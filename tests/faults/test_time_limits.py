@@ -33,9 +33,9 @@ def plain():
     with client.lock(name, on_lost=print):
         pass
 
-def long_operation(bits=(1 << 20_000) - 1):
+def long_operation(numbers=range(5000)):
     with client.semaphore(name, 1):
-        bits * bits  # runs no signal handler, so Python does this at the start of __exit__
+        0.5 in numbers  # runs no signal handler, so Python does this at the start of __exit__
 
 def drop_in():
     with redislock.Lock(client, name, timeout=30, auto_renew=True):

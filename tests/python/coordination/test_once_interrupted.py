@@ -75,9 +75,9 @@ def test_result_is_stored_before_a_waiting_caller_gets_the_lock(own_server, own_
 LAST_OPERATION = """
 import signal, sys, redislock
 
-def work(bits=(1 << 1_000_000) - 1):
+def work(numbers=range(5_000_000)):
     signal.setitimer(signal.ITIMER_REAL, 0.01)
-    return bits * bits > 0  # runs no signal handler
+    return 0.5 not in numbers  # runs no signal handler
 
 signal.signal(signal.SIGALRM, signal.default_int_handler)
 once = redislock.Client("memory://").once("job", ttl=60)
