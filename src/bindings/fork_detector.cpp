@@ -6,6 +6,7 @@
 namespace redislock::bindings {
 namespace {
 
+// NOLINTNEXTLINE(bugprone-exception-escape): get_value_and_holder throws only if it is given a type
 int truth_of_detector(PyObject* self) noexcept {
     const auto stored = reinterpret_cast<py::detail::instance*>(self)->get_value_and_holder();
     const auto* detector = stored.value_ptr<fork_detector>();  // null if only __new__ was called

@@ -43,10 +43,9 @@ private:
         attempt& operator=(const attempt&) = delete;
         ~attempt() override { take_transport(); }
         std::unique_ptr<wire::transport> take_transport() noexcept;
-
-    private:
         void on_event(bool readable, bool writable) override;
 
+    private:
         connector& parent_;
         std::unique_ptr<wire::transport> transport_;
         poller::token token_;
