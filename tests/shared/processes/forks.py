@@ -21,8 +21,15 @@ def fork_in_c():
         if "gevent" in sys.modules:
             sys.modules["gevent"].reinit()
         if "asyncio" in sys.modules:
-            sys.modules["asyncio"]._set_running_loop(None)
+            leave_event_loop(sys.modules["asyncio"])
     return child
+
+
+def leave_event_loop(asyncio):
+    """Forget the parent's event loop and task, as Python's hooks do, so that the child can run its own."""
+    if (loop := asyncio._get_running_loop()) and (task := asyncio.current_task()):
+        asyncio._leave_task(loop, task)
+    asyncio._set_running_loop(None)
 
 
 def run_after_fork(function, fork=fork_in_c):
