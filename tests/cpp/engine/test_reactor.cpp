@@ -103,9 +103,12 @@ TEST(reactor, exception_fails_only_its_own_operation) {
 }
 
 class throwing_step final : public timer, public flushable, public wakeable {
-    void on_timer() override { throw std::bad_alloc(); }
+public:
     void flush() override { throw std::bad_alloc(); }
     void on_wake() override { throw 1; }  // NOLINT(bugprone-std-exception-baseclass): any type must be caught
+
+private:
+    void on_timer() override { throw std::bad_alloc(); }
 };
 
 TEST(reactor, exception_of_the_loop_fails_all_operations_and_later_ones_work) {
