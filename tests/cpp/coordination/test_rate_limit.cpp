@@ -80,7 +80,7 @@ TEST_F(rate_test, counts_the_call_unless_read_only) {
     auto operation = check(false);
     EXPECT_TRUE(reactor.shared().oldest().ends_with(" 1 {k}:redislock:rate 333333 1 3 4 2 500 1"))
         << reactor.shared().oldest();
-    EXPECT_EQ(reactor.shared().sent.front()->batch.policy, engine::resend::idempotent);
+    EXPECT_EQ(reactor.shared().sent.front()->batch.policy, engine::resend::harmless);
     reactor.shared().answer(reply_with({1, 2, 3, 4, 5, 6, 0, 0}));
     reactor.settle();
     EXPECT_EQ(outcome_of(*operation), "allowed 2 3 4 5 6");
