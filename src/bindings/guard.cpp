@@ -1,7 +1,8 @@
 // Steps that a signal handler cannot interrupt, because they are native. See `redislock._base.guard`.
 //
-// Guarded methods use Python's C API without C++ exceptions, because the Python code that it calls can switch
-// to another greenlet.
+// They call Python code that can switch to another greenlet. So they use Python's C API: pybind11's calls and
+// C++ exceptions keep state for each thread. And they are compiled without AddressSanitizer, which would
+// report that greenlet copies their stack frames.
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -42,7 +43,7 @@ PyObject* take_exception() {
 }
 
 // Calls `undo` while an exception is set. As in an `except` clause, an exception of `undo` replaces it.
-void call_undo(PyObject* undo, PyObject* const* arguments, std::size_t count) {
+[[gnu::no_sanitize_address]] void call_undo(PyObject* undo, PyObject* const* arguments, std::size_t count) {
     PyObject* exception = take_exception();
     if (PyObject* returned = PyObject_Vectorcall(undo, arguments, count, nullptr)) {
         Py_DECREF(returned);
@@ -54,7 +55,8 @@ void call_undo(PyObject* undo, PyObject* const* arguments, std::size_t count) {
     PyErr_Restore(PyObject_Type(exception), exception, PyException_GetTraceback(exception));
 }
 
-PyObject* call_guarded(PyObject* parts, PyObject* const* given, Py_ssize_t count) {
+[[gnu::no_sanitize_address]] PyObject* call_guarded(PyObject* parts, PyObject* const* given,
+                                                    Py_ssize_t count) {
     if (count < 1 || count > max_arguments) {
         PyErr_SetString(PyExc_TypeError, "wrong number of arguments for a method of a context manager");
         return nullptr;
@@ -71,6 +73,23 @@ PyObject* call_guarded(PyObject* parts, PyObject* const* given, Py_ssize_t count
     return returned;
 }
 
+[[gnu::no_sanitize_address]] PyObject* do_work(PyObject* /*self*/, PyObject* given) {
+    PyObject* turn = nullptr;
+    PyObject* function = nullptr;
+    PyObject* args = nullptr;
+    PyObject* kwargs = nullptr;
+    if (PyArg_ParseTuple(given, "OOO!O!", &turn, &function, &PyTuple_Type, &args, &PyDict_Type, &kwargs) ==
+        0) {
+        return nullptr;
+    }
+    PyObject* result = PyObject_Call(function, args, kwargs);
+    if (result == nullptr) return nullptr;
+    const bool is_stored = PyObject_SetAttrString(turn, "result", result) == 0 &&
+                           PyObject_SetAttrString(turn, "_has_new_result", Py_True) == 0;
+    Py_DECREF(result);
+    return is_stored ? Py_NewRef(Py_None) : nullptr;
+}
+
 py::object make_guarded(const py::object& method, const py::object& undo, const py::object& call_type) {
     static PyMethodDef definition{"guarded",
                                   reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&call_guarded)),
@@ -85,21 +104,15 @@ py::object make_guarded(const py::object& method, const py::object& undo, const 
     return bindable;
 }
 
-void do_work(const py::handle& turn, const py::handle& function, const py::tuple& args,
-             const py::dict& kwargs) {
-    const auto result =
-        py::reinterpret_steal<py::object>(PyObject_Call(function.ptr(), args.ptr(), kwargs.ptr()));
-    if (!result) throw py::error_already_set();
-    turn.attr("result") = result;
-    turn.attr("_has_new_result") = true;
-}
-
 }  // namespace
 
 void register_guard(py::module_& m) {
-    m.def("do_work", &do_work, "turn"_a, "function"_a, "args"_a, "kwargs"_a,
-          "Call a function, and store its result in an `OnceTurn`.\n\n"
-          "In Python, a signal handler could raise between the return and the assignment.");
+    static std::array<PyMethodDef, 2> functions{
+        PyMethodDef{"do_work", &do_work, METH_VARARGS,
+                    "do_work(turn: object, function: object, args: tuple, kwargs: dict) -> None\n\n"
+                    "Call a function, and store its result in an `OnceTurn`.\n\n"
+                    "In Python, a signal handler could raise between the return and the assignment."}};
+    if (PyModule_AddFunctions(m.ptr(), functions.data()) != 0) throw py::error_already_set();
     m.def("make_guarded", &make_guarded, "method"_a, "undo"_a, "call_type"_a,
           "Return a native method that calls `method`, and `undo` if that raises.\n\n"
           "Both get an instance of `call_type` after `self`, with the caller's `frame`.");

@@ -153,3 +153,18 @@ print("end")
 gevent.wait()
 """
     assert output_of(program, backend_url) == ["end"]
+
+
+def test_greenlets_switch_during_the_work_of_once():
+    """The stacks differ in depth, and the greenlet that has begun first ends first."""
+    program = """
+import gevent, sys, redislock
+client = redislock.Client(sys.argv[1])
+def run_at_depth(depth, seconds):
+    if depth:
+        return next(map(run_at_depth, [depth - 1], [seconds]))  # also makes the native stack deeper
+    return client.once(f"job:{seconds}", ttl=60).run(gevent.sleep, seconds).ran
+jobs = [gevent.spawn(run_at_depth, 0, 0.05), gevent.spawn(run_at_depth, 5, 0.2)]
+print(*(job.get() for job in jobs))
+"""
+    assert output_of(program, "memory://") == ["True", "True"]
