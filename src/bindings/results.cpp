@@ -63,12 +63,17 @@ struct result_class {
         refunded{type, "refunded"}, expires_in{type, "expires_in"}, created{type, "created"},
         attempts{type, "attempts"}, elapsed{type, "elapsed"}, replayed{type, "replayed"};
     std::array<py::handle, status_count> status_members = find_status_members();
+    const result_class* replaced = nullptr;  // keeps the old one reachable, for LeakSanitizer
 };
 
 // Replaced by each import of the package. Never destroyed, because another thread may still use the old one.
 std::atomic<const result_class*> result_fields = nullptr;
 
-void find_result_classes() { result_fields = new result_class; }
+void find_result_classes() {
+    auto* found = new result_class;
+    found->replaced = result_fields;
+    result_fields = found;
+}
 
 // {budget: number}; empty if one of them is not known.
 py::dict dict_of(py::handle budget, const py::object& number) {
