@@ -195,6 +195,12 @@ py::class_<T> define_class(py::module_& m, const char* name, const char* doc) {
     return type;
 }
 
+/// For a PyMethodDef with METH_FASTCALL, whose function has other parameters than a PyCFunction.
+template <class Function>
+PyCFunction as_c_function(Function* function) noexcept {
+    return reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(function));
+}
+
 void register_fork_detector(py::module_& m);
 void register_options(py::module_& m);
 void register_results(py::module_& m);

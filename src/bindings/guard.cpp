@@ -78,10 +78,9 @@ PyObject* take_exception() {
     PyObject* function = nullptr;
     PyObject* args = nullptr;
     PyObject* kwargs = nullptr;
-    if (PyArg_ParseTuple(given, "OOO!O!", &turn, &function, &PyTuple_Type, &args, &PyDict_Type, &kwargs) ==
-        0) {
-        return nullptr;
-    }
+    const int parsed =
+        PyArg_ParseTuple(given, "OOO!O!", &turn, &function, &PyTuple_Type, &args, &PyDict_Type, &kwargs);
+    if (parsed == 0) return nullptr;
     PyObject* result = PyObject_Call(function, args, kwargs);
     if (result == nullptr) return nullptr;
     const bool is_stored = PyObject_SetAttrString(turn, "result", result) == 0 &&
@@ -91,9 +90,7 @@ PyObject* take_exception() {
 }
 
 py::object make_guarded(const py::object& method, const py::object& undo, const py::object& call_type) {
-    static PyMethodDef definition{"guarded",
-                                  reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&call_guarded)),
-                                  METH_FASTCALL, nullptr};
+    static PyMethodDef definition{"guarded", as_c_function(&call_guarded), METH_FASTCALL, nullptr};
     const py::tuple parts = py::make_tuple(method, undo, call_type);
     const py::object module = method.attr("__module__");
     const auto function =

@@ -141,8 +141,8 @@ operation_object continue_call(py::object self, bool has_sent) {
 
 py::handle make_type() {
     static PyMethodDef methods[] = {
-        {"add_done_callback", reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&add_done_callback)),
-         METH_FASTCALL | METH_KEYWORDS, "Have a callback resume the task that awaits this operation."},
+        {"add_done_callback", as_c_function(&add_done_callback), METH_FASTCALL | METH_KEYWORDS,
+         "Have a callback resume the task that awaits this operation."},
         {"get_loop", &get_loop, METH_NOARGS, "Return the event loop of the task."},
         {}};
     static PyMemberDef members[] = {{"_asyncio_future_blocking", T_BOOL, offsetof(operation_fields, blocking),

@@ -139,18 +139,38 @@ private:
     fork_detector fork_;
 };
 
+// `ThreadDriver.run` uses Python's C API, because a log handler can switch to another greenlet during the
+// call. pybind11 aborts the process unless the calls of a thread end in the reverse order of their start.
+PyObject* run_operation(PyObject* self, PyObject* const* arguments, Py_ssize_t count) {
+    try {
+        const operation_ptr* operation = count == 2 ? unwrap_operation(arguments[0]) : nullptr;
+        if (operation == nullptr) throw py::type_error("run takes an Operation and a bool");
+        const bool interruptible = arguments[1] == Py_True;
+        return py::cast<thread_driver&>(py::handle(self)).run(*operation, interruptible).release().ptr();
+    } catch (const std::exception&) {
+        py::detail::try_translate_exceptions();
+        return nullptr;
+    }
+}
+
 }  // namespace
 
 void register_thread_driver(py::module_& m) {
-    define_class<thread_driver>(m, "ThreadDriver",
-                                "Runs operations for blocking threads. All methods are thread-safe.")
-        .def(py::init<const client_options&>(), "options"_a)
-        .def("run", &thread_driver::run, "operation"_a, "interruptible"_a,
-             "Run an operation and return its result, or raise its error.\n\n"
-             "`interruptible` must be true in the main thread only. It lets signal handlers run meanwhile.")
+    auto type = define_class<thread_driver>(
+        m, "ThreadDriver", "Runs operations for blocking threads. All methods are thread-safe.");
+    type.def(py::init<const client_options&>(), "options"_a)
         .def("close", &thread_driver::close, "Cancel all operations and disconnect.")
         .def("abandon_after_fork", &thread_driver::abandon_after_fork,
              "Close the descriptors in a forked child, without using the connections.");
+    static PyMethodDef run{
+        "run", as_c_function(&run_operation), METH_FASTCALL,
+        "run(self, operation: Operation, interruptible: bool) -> typing.Any\n\n"
+        "Run an operation and return its result, or raise its error.\n\n"
+        "`interruptible` must be true in the main thread only. It lets signal handlers run meanwhile."};
+    const auto method = py::reinterpret_steal<py::object>(
+        PyDescr_NewMethod(reinterpret_cast<PyTypeObject*>(type.ptr()), &run));
+    if (!method) throw py::error_already_set();
+    type.attr("run") = method;
 }
 
 }  // namespace redislock::bindings

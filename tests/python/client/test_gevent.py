@@ -168,3 +168,24 @@ jobs = [gevent.spawn(run_at_depth, 0, 0.05), gevent.spawn(run_at_depth, 5, 0.2)]
 print(*(job.get() for job in jobs))
 """
     assert output_of(program, "memory://") == ["True", "True"]
+
+
+def test_greenlets_switch_in_a_log_handler_during_blocking_calls():
+    """As with eventlet. The greenlet that has begun first ends first."""
+    program = """
+import gevent, logging, sys, redislock
+class WaitingHandler(logging.Handler):
+    def handle(self, record):
+        print("logged")
+        gevent.sleep(0.05)
+logging.getLogger("redislock").addHandler(WaitingHandler())
+def call_at_depth(depth):
+    if depth:
+        return next(map(call_at_depth, [depth - 1]))  # also makes the native stack deeper
+    try:
+        redislock.Client(sys.argv[1], waiter="thread", timeout=0.2).balance("alice")
+    except redislock.Error:
+        print("failed")
+gevent.joinall([gevent.spawn(call_at_depth, 0), gevent.spawn(call_at_depth, 5)], raise_error=True)
+"""
+    assert output_of(program, "redis://127.0.0.1:1") == ["logged", "logged", "failed", "failed"]
