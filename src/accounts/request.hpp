@@ -27,7 +27,7 @@ struct quota_period {
 /// An account, a stock, or a quota in one period.
 struct source {
     account_keys keys;                        ///< of a quota: in this period
-    std::optional<quota_period> period = {};  ///< only of a quota that begins anew
+    std::optional<quota_period> period = {};  ///< only of a quota that begins again
     redislock::amount floor = 0;              ///< the lowest balance; of a quota: -limit
     account_keys records = {};                ///< only with a period: all periods share their records
 };

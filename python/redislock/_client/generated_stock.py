@@ -115,7 +115,7 @@ class Stock(OnlyCopyable, BudgetName):
     ) -> Quota:
         """Return the quota of one buyer for this item: `limit` units. Nothing is sent.
 
-        It never begins anew, unless it gets `per`; see `Client.quota`. It counts only the requests that name
+        It never begins again, unless it gets `per`; see `Client.quota`. It counts only the requests that name
         it.
         """
         return Quota(self._client, self.name, limit, per, start=start, tz=tz, buyer=to_name("user", user))

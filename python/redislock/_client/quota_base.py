@@ -183,7 +183,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
 
     @property
     def per(self) -> Per:
-        """The length of a period. None if the quota never begins anew."""
+        """The length of a period. None if the quota never begins again."""
         return self._per
 
     @property

@@ -241,7 +241,7 @@ TEST_F(memory_accounts, rule_is_committed_only_if_the_balance_is_the_expected_on
     EXPECT_EQ(commit(-30, {100, strategy::watch, ""}), "ok 70 changed by -30");
     EXPECT_EQ(commit(-30, {100, strategy::watch, ""}), "conflict");
     EXPECT_EQ(commit(-71, {70, strategy::watch, ""}, "a"), "insufficient 70");
-    EXPECT_EQ(commit(-5, {70, strategy::watch, ""}, "a"), "=insufficient 70") << "the rule may decide anew";
+    EXPECT_EQ(commit(-5, {70, strategy::watch, ""}, "a"), "=insufficient 70") << "the rule may decide again";
     EXPECT_EQ(ann.withdraw(strategy::lua, 71, "a"), "-idempotency_mismatch");
     EXPECT_EQ(ann.withdraw(strategy::lua, 71, "b"), "insufficient 70");
     EXPECT_EQ(commit(0, {{}, strategy::watch, ""}, "b"), "-idempotency_mismatch");

@@ -125,7 +125,7 @@ def test_limit_counts_only_the_orders_that_name_it(shop, mugs):
     assert (limit.peek().used, mugs.level()) == (1, 4)
 
 
-def test_limit_begins_anew_only_with_a_period(mugs):
+def test_limit_begins_again_only_with_a_period(mugs):
     ever, yearly = mugs.limit("bob", 2).acquire(2), mugs.limit("bob", 2, per="year").acquire()
     assert (ever.used, ever.reset_at, ever.reset_after) == (2, None, math.inf)
     assert (yearly.used, yearly.reset_at.strftime("%m-%d")) == (1, "01-01")
