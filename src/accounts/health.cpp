@@ -80,22 +80,6 @@ private:
     check_names& not_checked_;
 };
 
-// Settings that matter if there are replicas.
-void add_failover_warnings(health_report& report, const info_fields& info, server_config& config) {
-    if (value_of(info, "cluster_enabled") == "1" &&
-        config.value_to_check("cluster-require-full-coverage") == "yes") {
-        report.warnings.emplace_back(
-            "cluster-require-full-coverage is yes: if one master fails, all others refuse requests, too; use "
-            "no");
-    }
-    // With only one replica, this setting would refuse confirmations and releases whenever it is down.
-    if (number_of(info, "connected_slaves") >= 2 && config.value_to_check("min-replicas-to-write") == "0") {
-        report.warnings.emplace_back(
-            "min-replicas-to-write is 0: a master that has lost its replicas accepts changes that a failover "
-            "will undo; use 1");
-    }
-}
-
 // `line` is a master's description of a replica: "ip=10.0.0.2,port=6379,state=online,offset=14,lag=0".
 bool is_in_sync(std::string_view line, std::int64_t master_offset) {
     info_fields replica;
@@ -112,12 +96,34 @@ bool is_in_sync(std::string_view line, std::int64_t master_offset) {
            number_of(replica, "lag") <= max_lag_seconds;
 }
 
-void add_acks_warning(health_report& report, const info_fields& info, std::uint32_t acks) {
+// Not `connected_slaves`, which also counts a client that makes a backup with `redis-cli --rdb`.
+std::uint32_t count_replicas_in_sync(const info_fields& info) {
     const std::int64_t master_offset = number_of(info, "master_repl_offset");
     std::uint32_t in_sync = 0;
     for (std::size_t i = 0; info.contains("slave" + std::to_string(i)); ++i) {
         if (is_in_sync(value_of(info, "slave" + std::to_string(i)), master_offset)) ++in_sync;
     }
+    return in_sync;
+}
+
+// Settings that matter if there are replicas.
+void add_failover_warnings(health_report& report, const info_fields& info, server_config& config) {
+    if (value_of(info, "cluster_enabled") == "1" &&
+        config.value_to_check("cluster-require-full-coverage") == "yes") {
+        report.warnings.emplace_back(
+            "cluster-require-full-coverage is yes: if one master fails, all others refuse requests, too; use "
+            "no");
+    }
+    // With only one replica, this setting would refuse confirmations and releases whenever it is down.
+    if (count_replicas_in_sync(info) >= 2 && config.value_to_check("min-replicas-to-write") == "0") {
+        report.warnings.emplace_back(
+            "min-replicas-to-write is 0: a master that has lost its replicas accepts changes that a failover "
+            "will undo; use 1");
+    }
+}
+
+void add_acks_warning(health_report& report, const info_fields& info, std::uint32_t acks) {
+    const std::uint32_t in_sync = count_replicas_in_sync(info);
     if (in_sync >= acks) return;
     report.warnings.push_back(
         "acks is " + std::to_string(acks) + ", but the number of replicas that are online and in sync is " +

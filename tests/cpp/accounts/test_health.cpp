@@ -124,10 +124,11 @@ TEST_F(health_test, warns_about_a_replica) {
 }
 
 TEST_F(health_test, warns_about_settings_for_failovers) {
-    const std::string node = std::string(healthy) + "cluster_enabled:1\r\nconnected_slaves:2\r\n";
+    const std::string with_replica = std::string(healthy) + "slave0:state=online,offset=14,lag=0\r\n";
+    const std::string node = with_replica + "slave1:state=online,offset=14,lag=0\r\ncluster_enabled:1\r\n";
     EXPECT_EQ(warnings_of(report(node)), (strings{"full-coverage", "min-replicas"}));
     EXPECT_EQ(warnings_of(report(node, "", "no", "1")), strings{});
-    EXPECT_EQ(warnings_of(report(std::string(healthy) + "connected_slaves:1\r\n")), strings{});
+    EXPECT_EQ(warnings_of(report(with_replica)), strings{});
 }
 
 TEST_F(health_test, counts_only_replicas_that_are_in_sync) {

@@ -112,6 +112,16 @@ def test_min_replicas_to_write_is_advised_from_two_replicas(master, admin, add_r
     assert warnings_of(master.url) == []
 
 
+def test_backup_does_not_count_as_a_second_replica(master, admin, add_replica):
+    add_replica()
+    admin.config_set("repl-diskless-sync-delay", 60)  # the backup waits for so long
+    backup = admin.connection_pool.get_connection()
+    backup.send_command("SYNC")  # as redis-cli --rdb does
+    wait_until(lambda: admin.info()["connected_slaves"] == 2)
+    assert warnings_of(master.url) == []
+    backup.disconnect()
+
+
 def test_memory_that_is_nearly_full(master, admin):
     admin.config_set("appendonly", "no")  # its buffer would count, too
     admin.setrange("large", 20_000_000, "x")
