@@ -232,6 +232,7 @@ def undo_failover_to_empty_replica(operator, _):
     operator.run("redis-server /etc/redis/redis.conf", operator.replica)
     assert key not in operator.perform("After a failover by the Sentinels").by("LRANGE")
     operator.perform("After a failover by the Sentinels", part=1)
+    assert key in operator.perform("Find the newest copy").by("LRANGE")
     assert key in operator.perform("Use the master's files").by("LRANGE")
 
 
@@ -305,6 +306,7 @@ def test_procedures_keep_every_payment_that_the_pages_promise_to_keep(operator, 
     ):
         procedure(operator, application)
         application.wait_for_payments()
+    application.events["renewed"].clear()
     application.wait_until(lambda: set(application.events["renewed"]) == set("abc"))
     application.end()
 
