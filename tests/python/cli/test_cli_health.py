@@ -1,11 +1,13 @@
 """The command `health` on servers with replicas: its warnings, and its exit codes."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
 import redis
 from shared.cluster.server_changes import pause, resume
+from shared.processes import programs
 from shared.processes.command_line import FAULT, OK, REFUSED, invoke
 from shared.timing.waiting import wait_until
 
@@ -112,14 +114,17 @@ def test_min_replicas_to_write_is_advised_from_two_replicas(master, admin, add_r
     assert warnings_of(master.url) == []
 
 
-def test_backup_does_not_count_as_a_second_replica(master, admin, add_replica):
+def test_backup_does_not_count_as_a_second_replica(master, admin, add_replica, tmp_path):
+    cli = (
+        shutil.which("redis-cli")
+        or shutil.which("valkey-cli")
+        or pytest.skip("needs redis-cli or valkey-cli")
+    )
     add_replica()
     admin.config_set("repl-diskless-sync-delay", 60)  # the backup waits for so long
-    backup = admin.connection_pool.get_connection()
-    backup.send_command("SYNC")  # as redis-cli --rdb does
+    programs.start([cli, "-p", str(master.port), "--rdb", str(tmp_path / "backup.rdb")])
     wait_until(lambda: admin.info()["connected_slaves"] == 2)
     assert warnings_of(master.url) == []
-    backup.disconnect()
 
 
 def test_memory_that_is_nearly_full(master, admin):
