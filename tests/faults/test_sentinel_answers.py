@@ -1,5 +1,6 @@
 """Answers and announcements of Sentinels that a client must not follow."""
 
+import asyncio
 import contextlib
 import time
 
@@ -8,6 +9,7 @@ from shared.cluster.server_changes import is_master, pause, resume
 from shared.timing.waiting import wait_until
 
 import redislock
+import redislock.asyncio
 from redislock._servers.group import read_info
 from redislock._servers.redis import HOST, send_command
 from redislock._servers.sentinel import TemporarySentinel
@@ -164,3 +166,25 @@ def test_failover_and_failback_while_a_client_is_idle(deployment, client, connec
         payments += pay_for(client, 0.05) + pay_for(busy, 0.05)
     assert (balance_on(original), balance_on(other)) == (1000 - payments, 1000)
     assert busy.stats().reconnects == 0
+
+
+def test_failover_while_the_event_loop_is_blocked_between_watch_and_exec(deployment, client):
+    original, [other] = deployment.master, deployment.replicas
+    wait_until(lambda: balance_on(other) == 1000)
+
+    async def pay():
+        async with redislock.asyncio.Client(deployment.url, timeout=30) as shop:
+            while not has_subscriber(deployment.sentinels[0]):
+                await shop.withdraw_watch("alice", 2000)  # opens the connections
+            await shop.withdraw_watch("alice", 2000)
+            payment = asyncio.ensure_future(shop.withdraw_watch("alice", 1))
+            for _ in range(2):  # the task starts, and then the client sends WATCH
+                await asyncio.sleep(0)
+            fail_over(deployment.sentinels[0], other)
+            time.sleep(1.1)  # noqa: ASYNC251  # so that the announcement is old
+            return await payment
+
+    client.close()
+    wait_until(lambda: not has_subscriber(deployment.sentinels[0]))
+    assert asyncio.run(pay())
+    assert (balance_on(original), balance_on(other)) == (1000, 999)

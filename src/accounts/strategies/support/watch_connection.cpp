@@ -18,6 +18,9 @@ error partly_applied(const std::string& key, const std::string& reason) {
                                       key + "'"};
 }
 
+// While the attempt had its connection, Sentinels may have announced a failover.
+error master_in_doubt() { return {errc::connection_lost, "the master may have been replaced"}; }
+
 // Decodes the replies to MULTI, the commands of the transaction, and EXEC. True: committed. False: a
 // conflict, nothing was applied. An error: nothing was applied, unless it is partly_applied.
 result<bool> read_exec(const engine::batch_replies& replies, const std::string& key) {
@@ -123,6 +126,7 @@ engine::request_ptr watch_connection::make_read() {
 }
 
 engine::task<result<engine::batch_replies>> watch_connection::read(engine::request_ptr request) {
+    if (!knows_server()) co_return master_in_doubt();
     const std::size_t watch = std::exchange(connection_.watching, true) ? 1 : 0;  // the index of its reply
     auto replies = co_await ctx_.send(connection_, std::move(request));
     for (std::size_t i = 0; replies && i <= watch; ++i) {
@@ -132,6 +136,7 @@ engine::task<result<engine::batch_replies>> watch_connection::read(engine::reque
 }
 
 engine::task<result<exec_reply>> watch_connection::commit(engine::request_ptr transaction) {
+    if (!knows_server()) co_return master_in_doubt();
     is_repeatable_ = transaction->batch.policy != engine::resend::never;
     if (ctx_.server().has_slots()) {
         if (auto slot = wire::key_slot(transaction->batch.commands); !slot) co_return std::move(slot.error());
