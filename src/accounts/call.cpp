@@ -77,7 +77,7 @@ std::string options_of(const settings& settings, const request& request, const c
 bool is_refusal(const wire::reply& reply) {
     const auto found = parse_status(field(reply.text, "status"));
     return found == status::insufficient || found == status::missing || found == status::overflow ||
-           found == status::retry_later;
+           found == status::retry_later || found == status::conflict || found == status::lock_lost;
 }
 
 }  // namespace

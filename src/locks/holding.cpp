@@ -50,10 +50,12 @@ engine::task<result<bool>> extend(engine::context& ctx, const target& target, co
     ctx.keeps_waiting = true;
     std::vector<std::string_view> keys;
     for (const auto& lock : target.locks) keys.insert(keys.end(), {lock.key, target.lifetime_key(lock)});
+    auto request = ctx.make_request();
     // A repeated request would add the lease twice.
-    const auto policy = adding ? engine::resend::never : engine::resend::harmless;
-    auto reply = co_await ctx.execute_script(policy, scripts::extend, keys, token, letter_of(target.kind),
-                                             lease / millisecond, adding);
+    request->batch.policy = adding ? engine::resend::never : engine::resend::harmless;
+    request->batch.shows_no_change = [](const wire::reply& extended) { return extended.integer == 0; };
+    request->batch.evalsha(scripts::extend, keys, token, letter_of(target.kind), lease / millisecond, adding);
+    auto reply = co_await ctx.execute(std::move(request));
     if (!reply) co_return with_acl_rule(std::move(reply.error()), target.locks);
     if (reply->type != wire::reply::kind::integer) co_return wire::unexpected_reply(reply->text);
     co_return reply->integer == 1;

@@ -1,6 +1,7 @@
 """Acknowledged writes (`acks`) while the only replica is stopped, and while the master refuses writes."""
 
 import contextlib
+import threading
 import time
 
 import pytest
@@ -289,6 +290,59 @@ def test_answer_of_a_replica_is_discarded(servers, name, call):
             assert count_connections() - before < 20  # there are pauses between the attempts
         assert waiting.result(30).status == expected
         assert client.balance(name) == 90
+
+
+def demote_for_a_moment(server):
+    send_command(server.socket, "REPLICAOF 127.0.0.1 1")
+    threading.Timer(0.3, send_command, [server.socket, "REPLICAOF NO ONE"]).start()
+
+
+def test_conflict_of_a_rule_is_repeated_on_a_replica(servers, name):
+    """Without a key. The balance changes while the rule runs, so the commit writes nothing."""
+    prepare(servers, [name])
+    balances = []
+
+    def rule(balance):
+        balances.append(balance)
+        if len(balances) == 1:
+            client.init(name, 50)
+            demote_for_a_moment(servers[0])
+        return -10
+
+    with redislock.Client(servers[0].url, acks=1, acks_timeout=10, timeout=30) as client:
+        assert client.change(name, rule).balance == 40
+
+
+def test_extension_of_a_deleted_lock_is_repeated_on_a_replica(servers, name):
+    with redislock.Client(servers[0].url, acks=1, acks_timeout=10, timeout=30) as client:
+        lock = redislock.Lock(client, name, timeout=60, thread_local=False)
+        assert lock.acquire()
+        send_command(servers[0].socket, "FLUSHALL")
+        with as_replica(servers[0]):
+            extending = in_background(lambda: lock.extend(10))
+            time.sleep(0.5)
+            assert not extending.done()
+        with pytest.raises(redislock.LockError):
+            extending.result(30)
+
+
+def test_commit_under_a_lock_is_repeated_on_a_replica(servers, name):
+    class DemotingProxy(Proxy):
+        has_demoted = False
+
+        def rewrite(self, request):
+            if b"DECRBY" in request and not self.has_demoted:
+                self.has_demoted = True
+                demote_for_a_moment(servers[0])
+            return request
+
+    prepare(servers, [name])
+    with (
+        DemotingProxy(servers[0].port) as proxy,
+        redislock.Client(proxy.url, acks=1, acks_timeout=10, timeout=30) as client,
+    ):
+        assert client.withdraw_lock(name, 10, lease=30).balance == 90
+        assert proxy.has_demoted
 
 
 def test_process_with_renewed_locks_survives_on_a_replica(servers, name):

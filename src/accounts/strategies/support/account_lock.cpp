@@ -81,6 +81,7 @@ engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, co
     withdrawal.add_writes(writes, decision);
     const auto request = ctx_.make_request();
     request->batch.policy = withdrawal.resend_policy();
+    request->batch.shows_no_change = is_rejected;
     request->batch.evalsha(scripts::commit_under_lock, keys, token, decision.balance_read, writes.words);
     const auto replies = co_await ctx_.send(request);
     // `not_replicated` says that the money has moved. After a rejected commit, it has not.
