@@ -74,6 +74,21 @@ for function in (b"send", b"recv"):
 client.close()
 """
 
+# The client sends the first of many requests while their tasks still start.
+MANY_CALLS = """
+import asyncio, redislock.asyncio
+
+async def main():
+    async with redislock.asyncio.Client(url) as client:
+        await client.init(name, 100)
+        shim.plant(b"send")
+        results = await asyncio.gather(*(client.withdraw(name, 1) for _ in range(50)), return_exceptions=True)
+        assert all(isinstance(result, redislock.Error) and "planted" in str(result) for result in results)
+        assert await client.withdraw(name, 1)
+
+asyncio.run(main())
+"""
+
 BACKGROUND = """
 with redislock.Client(url) as client:
     held = [client.lock(f"{name}:{number}", lease=3).acquire() for number in range(2)]
@@ -101,6 +116,10 @@ def shim(tmp_path_factory):
 @pytest.mark.parametrize("api", ["threads", "asyncio"])
 def test_call_fails_and_later_ones_work(server, name, shim, api):
     programs.run_python(SETUP + CALLS, server.url, name, api, LD_PRELOAD=shim)
+
+
+def test_all_concurrent_calls_fail_and_later_ones_work(server, name, shim):
+    programs.run_python(SETUP + MANY_CALLS, server.url, name, LD_PRELOAD=shim)
 
 
 def test_background_thread_keeps_renewing_locks(server, name, shim):

@@ -34,8 +34,18 @@ void shared_channel::send(request_ptr request) {
     pending_.push_back(std::move(request));
     // If there is much to send, the first requests are written while others are still being prepared.
     // Otherwise the server would be idle meanwhile.
-    if (pending_.size() >= early_flush_size && is_ready()) flush();
+    if (pending_.size() >= early_flush_size && is_ready()) flush_early();
     else loop_.mark_dirty(*this);
+}
+
+// The caller is one operation, but an exception concerns all of them. So the loop's flush throws it again.
+void shared_channel::flush_early() {
+    try {
+        flush();
+    } catch (...) {
+        early_exception_ = std::current_exception();
+        loop_.mark_dirty(*this);
+    }
 }
 
 // If the connection of `earlier` has been replaced, `earlier` may arrive after the requests on the new one.
@@ -71,6 +81,7 @@ void shared_channel::flush_retired() {
 }
 
 void shared_channel::flush() {
+    if (early_exception_) std::rethrow_exception(early_exception_);
     flush_retired();
     if (!needs_connection() || !prepare_connection()) return;
     // The requests in flight may have to be repeated, too (after NOSCRIPT). New requests must not overtake

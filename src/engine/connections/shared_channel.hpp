@@ -3,6 +3,7 @@
 #pragma once
 
 #include <deque>
+#include <exception>
 #include <memory>
 #include <vector>
 
@@ -67,6 +68,7 @@ private:
     void handle_unanswered(std::deque<request_ptr> unanswered, const error& reason);
     void fail_pending(const error& reason);
     void drop_expired();
+    void flush_early();
     void flush_retired();
     void kill_lost_clients();
     void send_unknown_scripts();
@@ -88,6 +90,7 @@ private:
     bool keeps_trying_ = false;    // see `keep_trying`
     std::string connect_failure_;  // why the last of these attempts has failed
     nanos attempt_began_at_ = 0;
+    std::exception_ptr early_exception_;  // see `flush_early`
 };
 
 }  // namespace redislock::engine
