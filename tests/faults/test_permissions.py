@@ -5,10 +5,12 @@ import time
 
 import pytest
 from shared.clients.balance_changes import CHANGES, WITHDRAWALS, change
+from shared.network.proxy import Proxy
 from shared.servers.passwords import SECRET, all_messages, assert_no_password, url_of
 from shared.timing.waiting import at_most
 
 from redislock import OutcomeUnknownError, PermissionDeniedError
+from redislock._servers.redis import send_command
 
 EXPIRED_AFTER = 0.003  # seconds, for a hold of 1 ms: the server counts in whole milliseconds
 
@@ -218,3 +220,19 @@ def test_change_reports_that_money_of_reservations_cannot_return(denied, admin, 
         with pytest.raises(PermissionDeniedError):
             client.change("alice", lambda found: -1, strategy=strategy)
     assert admin.balance("alice") == 100
+
+
+def test_unlock_that_has_released_one_of_two_holders_reports_no_definite_error(own_server, connect):
+    class RevokingProxy(Proxy):
+        def rewrite(self, request):
+            if holders[1].owner.token in request:
+                send_command(own_server.socket, "ACL SETUSER default -evalsha -eval")
+            return request
+
+    client = connect(own_server.url)
+    permits = [client.semaphore("jobs", 2, auto_renew=False).acquire() for _ in range(2)]
+    holders = client.locks("jobs")[0].holders
+    with RevokingProxy(own_server.port) as proxy, pytest.raises(OutcomeUnknownError, match="1 of 2"):
+        connect(proxy.url).unlock("jobs")
+    send_command(own_server.socket, "ACL SETUSER default +@all")
+    assert len(client.locks("jobs")[0].holders) == len(permits) - 1

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.client_parts import ClientParts
+from redislock._base.errors import Error, OutcomeUnknownError
 from redislock._locks.caller import AWAITS, sleep
 from redislock._locks.generated_mutex import MultiLock, Mutex, RWLock, Semaphore
 from redislock._locks.listing import choose_held, read_lock
@@ -255,6 +256,9 @@ class LockFactory(ClientParts):
 
         Returns:
             Those that held the lock until now.
+
+        Raises:
+            OutcomeUnknownError: some holders may have been released. Call this again.
         """
         key = to_key(name, self._encoding)
         if holder is not None:
@@ -262,11 +266,21 @@ class LockFactory(ClientParts):
         else:
             lock = choose_held(*self.locks(key, _core.Coordination.once_lock_name(key)))
             key, holders = lock.key, [candidate for candidate in lock.holders if candidate.looks_like_a_lock]
-        released = []
-        for chosen in holders:
-            operation = self._locks.release_token([key], chosen.kind[0], chosen.owner.token)
-            if self._run(operation):
-                released.append(chosen)
+        return self._release_holders(key, holders)
+
+    def _release_holders(self, key: bytes, holders: list[LockHolder]) -> list[LockHolder]:
+        released: list[LockHolder] = []
+        try:
+            for holder in holders:
+                if self._run(self._locks.release_token([key], holder.kind[0], holder.owner.token)):
+                    released.append(holder)  # noqa: PERF401  # the handler needs those so far
+        except Error as error:
+            if error.outcome_unknown or not released:
+                raise
+            raise OutcomeUnknownError(
+                f"{len(released)} of {len(holders)} holders are released; call unlock again "
+                f"(the last step failed: {error})"
+            ) from error
         return released
 
 
