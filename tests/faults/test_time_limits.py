@@ -49,6 +49,10 @@ def nested():
     with client.lock(name, reentrant=True), client.lock(name, reentrant=True):
         pass
 
+def tried():
+    with client.try_lock(name, reentrant=True, wait=10):
+        pass
+
 def reservation():
     with client.reserve(name, 1, next(numbers), hold=600):
         pass
@@ -104,6 +108,8 @@ CASES = [
     "decorated",
     "nested",
     "inside nested",
+    "tried",
+    "inside tried",
     "reservation",
     "once",
     "once_block",

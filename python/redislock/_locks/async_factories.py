@@ -17,6 +17,7 @@ from redislock._locks.listing import choose_held, read_lock
 from redislock._locks.naming import (
     check_attempts,
     check_function,
+    check_keywords,
     check_result,
     explain_timeout,
     make_namer,
@@ -26,7 +27,7 @@ from redislock._locks.naming import (
 from redislock._locks.target import LEASE, LockOptions, to_key
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterable
+    from collections.abc import Callable, Coroutine, Iterable, Mapping
     from typing import Unpack
 
     from redislock._base.durations import Seconds
@@ -36,6 +37,12 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+
+def _check_options(method: Callable[..., Any], options: Mapping[str, Any]) -> LockOptions:
+    """Return the checked `**options` of a method that has the decorator `with_options_of`."""
+    check_keywords(method, options)
+    return LockOptions(**options).checked()
 
 
 class LockFactory(ClientParts):
@@ -130,9 +137,9 @@ class LockFactory(ClientParts):
         Returns:
             The acquired lock, to be used with `async with` or released; None if another caller holds it.
         """
+        checked = _check_options(LockFactory.try_lock, {"wait": 0, **options})
         delay = check_attempts(retries, retry_delay)
-        options.setdefault("wait", 0)
-        return await _RetryingMutex(self, name, LockOptions(**options).checked(), retries, delay).acquire()
+        return await _RetryingMutex(self, name, checked, retries, delay).acquire()
 
     @with_options_of(lock, without=("reentrant",))
     def semaphore(
@@ -148,7 +155,7 @@ class LockFactory(ClientParts):
             limit: the number of permits. It must be the same for all users of this name.
             options: as for `lock`.
         """
-        checked = LockOptions(**options).checked()
+        checked = _check_options(LockFactory.semaphore, options)
         return Semaphore(self, (name,), checked, limit=limit)
 
     @with_options_of(lock)
@@ -166,7 +173,7 @@ class LockFactory(ClientParts):
             name: the name of the lock.
             options: as for `lock`.
         """
-        checked = LockOptions(**options).checked()
+        checked = _check_options(LockFactory.rw_lock, options)
         return RWLock(self, name, checked)
 
     @with_options_of(lock)
@@ -181,12 +188,12 @@ class LockFactory(ClientParts):
             names: the names, in any order.
             options: as for `lock`.
         """
+        checked = _check_options(LockFactory.multi_lock, options)
         if isinstance(names, (str, bytes, memoryview)):
             raise TypeError("names must be several names, not one")
         names = tuple(names)
         if not names:
             raise ValueError("names must not be empty")
-        checked = LockOptions(**options).checked()
         return MultiLock(self, names, checked)
 
     @with_options_of(lock)
@@ -215,7 +222,7 @@ class LockFactory(ClientParts):
             options: as for `lock`.
         """
         delay = check_attempts(retries, retry_delay)
-        checked = LockOptions(**options).checked()
+        checked = _check_options(LockFactory.locked, options)
 
         def decorate(function: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, Coroutine[Any, Any, R]]:
             check_function(function, "locked('name')", awaits=AWAITS)
@@ -296,9 +303,11 @@ class _RetryingMutex(Mutex):
         self._retries = retries
         self._delay = delay
 
-    async def _acquire(self, *arguments: Any) -> HeldLock | None:
+    async def _acquire(
+        self, wait: Seconds | None, token: bytes | None = None, stored_as: bytes | None = None
+    ) -> HeldLock | None:
         for _ in range(self._retries):
-            if (held := await super()._acquire(*arguments)) is not None:
+            if (held := await super()._acquire(wait, token, stored_as)) is not None:
                 return held
             await sleep(random_delay(self._delay))
-        return await super()._acquire(*arguments)
+        return await super()._acquire(wait, token, stored_as)

@@ -39,6 +39,15 @@ _NOT_RUN = (
 )
 
 
+def _refuse_options_of_redis_py(method: Callable[..., Any], keywords: Mapping[str, Any]) -> None:
+    for name in ("timeout", "blocking_timeout", "blocking"):
+        if name in keywords:
+            raise TypeError(
+                f"{method.__name__}() has no argument {name!r}: lease= is how long the lock lives "
+                "without renewal, wait= how long to wait for it (0: do not wait)"
+            ) from None
+
+
 def explain_timeout(method: F) -> F:
     """Decorate a method so that an error for redis-py's `timeout` or `blocking` names `lease` and `wait`."""
 
@@ -47,15 +56,17 @@ def explain_timeout(method: F) -> F:
         try:
             return method(*args, **kwargs)
         except TypeError:
-            for name in ("timeout", "blocking_timeout", "blocking"):
-                if name in kwargs:
-                    raise TypeError(
-                        f"{method.__name__}() has no argument {name!r}: lease= is how long the lock lives "
-                        "without renewal, wait= how long to wait for it (0: do not wait)"
-                    ) from None
+            _refuse_options_of_redis_py(method, kwargs)
             raise
 
     return call  # type: ignore[return-value]
+
+
+def check_keywords(method: Any, keywords: Mapping[str, Any]) -> None:
+    """Raise TypeError for a keyword that is not in the method's signature, which `with_options_of` sets."""
+    if unknown := keywords.keys() - method.__signature__.parameters.keys():
+        _refuse_options_of_redis_py(method, keywords)
+        raise TypeError(f"{method.__name__}() got an unexpected keyword argument {min(unknown)!r}")
 
 
 def with_options_of(
@@ -63,7 +74,8 @@ def with_options_of(
 ) -> Callable[[F], F]:
     """Decorate a method whose `**options` are the options of `lock`, except `without`.
 
-    It then refuses other names, and `help()` shows each option.
+    Then `help()` shows each option. The method calls `check_keywords` itself: a wrapper would break the rule
+    "store last" in architecture.md.
     """
     options = {
         name: parameter.replace(default=defaults.get(name, parameter.default))
@@ -78,16 +90,8 @@ def with_options_of(
             for parameter in signature.parameters.values()
             if parameter.kind is not parameter.VAR_KEYWORD
         ]
-        known = {parameter.name for parameter in parameters} | options.keys()
-
-        @functools.wraps(method)
-        def call(*args: Any, **kwargs: Any) -> Any:
-            if unknown := kwargs.keys() - known:
-                raise TypeError(f"{method.__name__}() got an unexpected keyword argument {min(unknown)!r}")
-            return method(*args, **kwargs)
-
-        call.__signature__ = signature.replace(parameters=[*parameters, *options.values()])  # type: ignore[attr-defined]
-        return explain_timeout(call)  # type: ignore[return-value]
+        method.__signature__ = signature.replace(parameters=[*parameters, *options.values()])  # type: ignore[attr-defined]
+        return method
 
     return decorate
 

@@ -162,10 +162,15 @@ def test_invalid_options_are_rejected(blocking_client, make_lock, options, messa
 
 @pytest.mark.parametrize("argument", ["timeout", "blocking_timeout", "blocking"])
 def test_error_for_an_argument_of_redis_py_names_the_replacements(server, blocking_client, argument):
+    def call(factory):
+        made = factory("name", **{argument: 10})
+        if asyncio.iscoroutine(made):
+            asyncio.run(made)
+
     for client in (blocking_client, redislock.asyncio.Client(server.url)):
         for factory in (client.lock, client.try_lock, client.rw_lock, client.multi_lock, client.locked):
             with pytest.raises(TypeError, match=rf"no argument '{argument}': lease= .* wait="):
-                factory("name", **{argument: 10})
+                call(factory)
         with pytest.raises(TypeError, match=r"lease= .* wait="):
             client.semaphore("name", 2, **{argument: 10})
         with pytest.raises(TypeError, match="unexpected keyword argument 'leese'"):
