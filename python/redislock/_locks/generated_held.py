@@ -212,6 +212,12 @@ class HeldLock(NotPicklable):
         if owner is not None:
             watch_for_deletion(self._native)
 
+    def _renew_like(self, later: HeldLock) -> None:
+        """Renew like a later acquisition, which this one's `with` block releases instead of this one."""
+        with state_lock:
+            if self._key in self._acquisitions and later._key in self._acquisitions:
+                self._acquisitions[self._key] = self._acquisitions[later._key]
+
     def _update_renewal(self) -> None:
         """Renew the lock as its `with` blocks need it; without any, as its first acquisition does."""
         chosen = None

@@ -116,6 +116,8 @@ class States(dict["weakref.ref[Owner]", State]):
         while not call.has_subject:
             state, block = self._find_block(self.of(caller), _place_of(call.frame))
             held = block and (block.held if block.state is None else block.state.latest())
+            if held and block and block.held and held is not block.held:
+                block.held._renew_like(held)
             try:
                 if block is not None:
                     del state.blocks[block]  # atomic, and not a call: rule "store last" in architecture.md
