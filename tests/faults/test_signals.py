@@ -235,3 +235,31 @@ INTERRUPTED_ACQUIRE = """
 
 def test_interrupted_acquire_leaves_no_lock_behind(own_server, user):
     assert programs.run_python(INTERRUPTED_ACQUIRE, own_server.url, user).strip() == "100 []"
+
+
+STATE_LOCK = """
+import random, signal, threading
+from redislock._base.state_lock import state_lock
+
+def use_lock():
+    with state_lock:
+        pass
+
+signal.signal(signal.SIGALRM, signal.default_int_handler)
+for _ in range(300):
+    try:
+        signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-4, 3e-4))
+        while True:
+            use_lock()
+    except KeyboardInterrupt:
+        pass
+other = threading.Thread(target=use_lock, daemon=True)
+other.start()
+other.join(10)
+print(other.is_alive())
+"""
+
+
+def test_signal_does_not_leave_the_state_lock_held():
+    """On Python 3.14, it does with `threading.RLock`."""
+    assert programs.run_python(STATE_LOCK).strip() == "False"

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import _thread
 import os
+import sys
 import threading  # noqa: F401 - its hook must run before the resets, which ask for the main thread
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from redislock import _core
 from redislock._base.log import logger
@@ -20,6 +21,10 @@ if TYPE_CHECKING:
 
 needs_reset: Final = _core.ForkDetector()
 """True from a fork until the end of the resets. Frequent callers test it to save a call of `notice_fork`."""
+
+# Python 3.14 runs signal handlers after a native `__enter__`, and skips `__exit__` if they raise.
+# https://github.com/python/cpython/issues/148874
+_SKIPS_EXIT = sys.version_info[:2] == (3, 14)
 
 _resets: list[Callable[[], None]] = []
 
@@ -76,10 +81,28 @@ def make_fork_safe_lock() -> AbstractContextManager[bool]:
     os.register_at_fork(before=lock.acquire, after_in_parent=lock.release)
     os.register_at_fork(before=notice_fork)  # runs first; this process may be a child itself
     # eventlet replaces each RLock that it finds in a module by one that fails between real threads. It does
-    # not look into methods. These are native, so that no signal handler can interrupt them.
-    methods = {"__enter__": lock.__enter__, "__exit__": lock.__exit__}
+    # not look into methods. `__exit__` is native, so that no signal handler can interrupt it.
+    methods = {"__enter__": _make_enter(lock), "__exit__": lock.__exit__}
     hidden: AbstractContextManager[bool] = type("ForkSafeLock", (), methods)()
     return hidden
+
+
+def _make_enter(lock: Any) -> Any:
+    """Return an `__enter__` that does not leave the lock held if a signal handler raises."""
+    if not _SKIPS_EXIT:
+        return lock.__enter__
+
+    def enter(_: object) -> bool:
+        depth = lock._recursion_count()  # noqa: SLF001
+        try:
+            lock.acquire()
+        except BaseException:
+            if lock._recursion_count() > depth:  # noqa: SLF001
+                lock.release()
+            raise
+        return True
+
+    return enter
 
 
 os.register_at_fork(after_in_child=notice_fork)

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from redislock._base.fork import notice_fork, reset_in_child
+from redislock._base.state_lock import state_lock
 from redislock.sql._call import FAILURES, run_and_clean_up
 from redislock.sql._database import is_for_call
 
@@ -72,7 +73,6 @@ class _Queue:
         _queues.add(self)
 
     def clear(self) -> None:
-        self._lock = threading.Lock()
         self._calls: list[threading.Lock] = []  # each is released when its call may run
 
     def run(self, call: Call[Any], attempt: Callable[[], T]) -> T:
@@ -81,7 +81,7 @@ class _Queue:
         turn.acquire()
 
         def wait_and_attempt() -> T:
-            with self._lock:
+            with state_lock:
                 self._calls.append(turn)
                 is_next = len(self._calls) <= self._size
             if not is_next and not turn.acquire(timeout=call.remaining):
@@ -91,7 +91,7 @@ class _Queue:
         return run_and_clean_up(wait_and_attempt, lambda: self._leave(turn))
 
     def _leave(self, turn: threading.Lock) -> None:
-        with self._lock:
+        with state_lock:
             self._calls = [other for other in self._calls if other is not turn]
             for admitted in self._calls[: self._size]:
                 if admitted.locked():
