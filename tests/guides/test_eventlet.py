@@ -71,6 +71,8 @@ def test_calls_that_could_wait_are_refused(run_patched):
 
 def test_calls_that_never_wait_work(run_patched):
     run_patched("""
+        import datetime
+
         def work(number):
             name = f"lock-{number}"
             with client.try_lock(name), client.semaphore("permits", 8, wait=0):
@@ -81,7 +83,7 @@ def test_calls_that_never_wait_work(run_patched):
             assert client.once(name, ttl=60).peek().value == 0
             assert client.withdraw("alice", 1) and client.withdraw_lock("alice", 1)
             assert client.change("alice", lambda account: -1)
-            assert client.change("alice", lambda account: -1, strategy="lock", wait=0)
+            assert client.change("alice", lambda account: -1, strategy="lock", wait=datetime.timedelta(0))
             with client.reserve("alice", 5, reservation_id=name) as reservation:
                 eventlet.sleep(0.01)
                 assert reservation.confirm(1)

@@ -91,7 +91,7 @@ _get_ident = find_unpatched("get_ident") if is_patched_by_eventlet() else thread
 
 def check_may_wait(waiter: object, wait: Seconds | None, instead: str = "wait=0") -> None:
     """Raise `ConfigurationError` if a wait would stop all green threads of eventlet, also a lock's holder."""
-    if wait != 0 and is_patched_by_eventlet() and isinstance(waiter, BlockingWaiter):
+    if (wait is None or wait) and is_patched_by_eventlet() and isinstance(waiter, BlockingWaiter):
         from redislock._base.errors import ConfigurationError
 
         raise ConfigurationError(
