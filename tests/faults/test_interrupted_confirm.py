@@ -6,7 +6,7 @@ import contextlib
 import pytest
 from shared.clients.runtimes import make_runtime
 from shared.processes.programs import run_python
-from shared.timing.interruptions import interrupt_each_call
+from shared.timing.interruptions import InterruptionError, interrupt_each_call, interrupt_next_call
 from shared.timing.waiting import at_most, in_background, wait_until
 
 import redislock
@@ -164,6 +164,25 @@ def test_exception_of_a_signal_handler_at_any_point_loses_no_charge():
         for number, interrupted in interrupt_each_call(lambda number: reservations[number].confirm(1)):
             if interrupted not in ("<lambda>", "confirm"):  # otherwise it has not begun
                 wait_until(lambda number=number: client.outcome("ann", number).state == "confirmed")
+
+
+@pytest.mark.parametrize("by_id", [False, True])
+def test_interrupted_end_of_the_block_does_not_cancel_it(proxy, user, read, by_id):
+    def work(client, reservation):
+        with reservation:
+            proxy.hold_new_connections()  # such as that of the background thread
+            interrupt_next_call("run")
+            with pytest.raises(InterruptionError):
+                client.confirm(user, 7, 50) if by_id else reservation.confirm(50)
+            interrupt_next_call("__exit__")
+
+    with redislock.Client(proxy.url, timeout=30) as client:
+        reservation = client.reserve(user, 60, 7)
+        with pytest.raises(InterruptionError, match="__exit__"):
+            work(client, reservation)
+        proxy.release()
+        assert reservation.confirm(50)  # raises if the block has sent a cancellation
+    assert read() == (50, 0)
 
 
 ENDING = """

@@ -23,6 +23,16 @@ def interrupt_each_call(function, *, after_c_calls=True):
     assert number > 5
 
 
+def interrupt_next_call(name):
+    """Interrupt the next call of a function of redislock with this name, before its first line."""
+
+    def interrupt(frame, event, _):
+        if event == "call" and frame.f_code.co_name == name and "redislock." in frame.f_globals["__name__"]:
+            raise InterruptionError(name)  # this also removes the profile function
+
+    sys.setprofile(interrupt)
+
+
 def _is_interruptible(frame, event, called):
     if event == "c_return":  # since Python 3.14, `with` calls `__enter__` like any other function
         return called.__name__ != "__enter__"
