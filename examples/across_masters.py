@@ -4,6 +4,7 @@ No single call can change two masters. So a payment is a row in SQLite, and take
 payer pays, and then the payee gets the money, or the buyer gets the goods. Any process can finish a pending
 row, also while another one works on it. Run `finish_pending` every minute.
 
+- All processes must use the same database file, and each thread its own connection.
 - Create a unique id for each payment. A repeated id continues the first payment.
 - After an exception, the payment may still be completed. Repeat the call with the same id.
 - If the masters have replicas, add `?acks=1` to the URL. Otherwise a failover can undo one of the steps.
@@ -25,7 +26,7 @@ MAX_AGE = 15 * DAY  # an older row is left to a person, long before Redis forget
 
 log = logging.getLogger(__name__)
 client = Client(idempotency_ttl=30 * DAY)
-db = sqlite3.connect("payments.db", isolation_level=None)  # commits each statement; one for each thread
+db = sqlite3.connect("payments.db", isolation_level=None)  # commits each statement
 db.execute(
     """CREATE TABLE IF NOT EXISTS payments (
         id TEXT PRIMARY KEY, status TEXT, created REAL, payer TEXT, amount INTEGER CHECK (amount > 0),
@@ -128,8 +129,8 @@ def save(payment: Payment) -> None:
 
 def check_same(payment_id: str, **fields: object) -> None:
     """Refuse the id of another payment, whose status would be taken for that of this one."""
-    saved = load(payment_id)
-    if saved != saved._replace(**fields):
+    saved = load(payment_id)._asdict()
+    if any(str(saved[name]) != str(value) for name, value in fields.items()):  # SQLite saves 42 as "42"
         raise ValueError(f"{payment_id!r} is the id of another payment")
 
 

@@ -213,6 +213,14 @@ def test_id_of_another_payout_is_refused(payouts):
             payouts.pay_out("id", user, amount)
 
 
+def test_payout_to_an_account_with_a_number_can_be_repeated(payouts):
+    payouts.schedule()
+    payouts.names["send_to_bank"] = lambda *_: "paid"
+    payouts.client.init(42, 100)
+    assert [payouts.pay_out("id", 42, PRICE) for _ in range(2)] == ["done", "done"]
+    assert payouts.client.balance(42) == 100 - PRICE
+
+
 @pytest.mark.ci
 def test_payout_is_charged_exactly_if_the_bank_pays(payouts):
     statuses = Counter()
@@ -379,6 +387,13 @@ def test_id_of_another_payment_is_refused(shop):
         shop.order("id", PAYEE, SKU, 1, PRICE)
     with pytest.raises(ValueError, match="another payment"):
         shop.transfer("id", PAYER, PAYEE, PRICE)
+
+
+@pytest.mark.ci
+def test_transfer_to_an_account_with_a_number_can_be_repeated(shop):
+    shop.client.init(42, 0)
+    assert [shop.transfer("id", PAYER, 42, PRICE) for _ in range(2)] == ["done", "done"]
+    assert shop.client.balance(42) == PRICE
 
 
 @pytest.mark.ci
