@@ -80,14 +80,14 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
 
 @pytest.mark.parametrize(("buyer", "seller"), [("ann", "ann"), ("fees", "ann"), ("ann", "fees")])
 def test_sale_needs_different_accounts(recipes, client, buyer, seller):
-    recipes.names["FEES"] = "fees"
+    recipes.names.update(FEES="fees", KEEP=DAY)
     recipes.run(next(each for each in PAGES["payments"] if each.startswith("def sell")))
     with pytest.raises(ValueError, match="different accounts"):
         recipes.names["sell"](buyer, seller, "sale")
 
 
 def test_sale_is_refunded_in_two_halves_and_no_more(recipes, client):
-    recipes.names["FEES"] = "fees"
+    recipes.names.update(FEES="fees", KEEP=DAY)
     for code in PAGES["payments"]:
         if code.startswith(("def sell", "def refund_half")):
             recipes.run(code)

@@ -60,6 +60,7 @@ class Reservation(OnlyCopyable):
     this id before. Then the block does not run. At the end of the block, it returns what this call has
     reserved, unless `confirm` or `cancel` was called. So the block must enclose the work and `confirm`. If
     another call has used the same id meanwhile, only `cancel` or the end of `hold` returns the money.
+    An exception in the block also cancels, so never call a bank or charge a card there; see `Client.reserve`.
 
     In every method, `timeout` is the total time of the call, in seconds. Default: that of the client.
     """
