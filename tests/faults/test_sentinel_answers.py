@@ -168,23 +168,26 @@ def test_failover_and_failback_while_a_client_is_idle(deployment, client, connec
     assert busy.stats().reconnects == 0
 
 
-def test_failover_while_the_event_loop_is_blocked_between_watch_and_exec(deployment, client):
+# In the first iteration of the loop, the call queues its first request. In the second, the client sends it.
+@pytest.mark.parametrize(("strategy", "iterations"), [("lua", 1), ("watch", 2)])
+def test_failover_while_the_event_loop_is_blocked_during_a_call(deployment, client, strategy, iterations):
     original, [other] = deployment.master, deployment.replicas
+    sentinel = deployment.sentinels[0]
     wait_until(lambda: balance_on(other) == 1000)
 
     async def pay():
         async with redislock.asyncio.Client(deployment.url, timeout=30) as shop:
-            while not has_subscriber(deployment.sentinels[0]):
-                await shop.withdraw_watch("alice", 2000)  # opens the connections
-            await shop.withdraw_watch("alice", 2000)
-            payment = asyncio.ensure_future(shop.withdraw_watch("alice", 1))
-            for _ in range(2):  # the task starts, and then the client sends WATCH
+            while not has_subscriber(sentinel):
+                await shop.balance("alice")
+            await shop.withdraw("alice", 2000, strategy=strategy)  # opens the connection
+            payment = asyncio.ensure_future(shop.withdraw("alice", 1, strategy=strategy))
+            for _ in range(iterations):
                 await asyncio.sleep(0)
-            fail_over(deployment.sentinels[0], other)
-            time.sleep(1.1)  # noqa: ASYNC251  # so that the announcement is old
+            fail_over(sentinel, other)
+            time.sleep(1.1)  # noqa: ASYNC251 - so that the announcement is old
             return await payment
 
     client.close()
-    wait_until(lambda: not has_subscriber(deployment.sentinels[0]))
+    wait_until(lambda: not has_subscriber(sentinel))
     assert asyncio.run(pay())
     assert (balance_on(original), balance_on(other)) == (1000, 999)

@@ -34,6 +34,7 @@ result<std::unique_ptr<backend>> routed_backend::make(engine::loop& loop, wire::
         auto sentinel = made->sentinels_.add_from_url(address);
         if (!sentinel) return std::move(sentinel.error());
     }
+    loop.reads_before_sending = !made->sentinels_.empty();
     if (made->common_.settings.deployment == wire::deployment::cluster)
         made->slots_.assign(slot_count, nullptr);
     else if (!made->can_fail_over()) made->master_ = &made->nodes_[0];

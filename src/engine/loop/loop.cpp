@@ -44,6 +44,10 @@ nanos loop::backoff(std::uint32_t attempt, nanos shortest, nanos longest) noexce
 }
 
 void loop::flush() {
+    if (reads_before_sending && was_idle()) {
+        poller_.wake_handle()->wake();  // for a turn, after which the driver flushes again
+        return;
+    }
     // The order is random. With a fixed order, some callers would have an advantage, and concurrent
     // operations on memory:// would never interleave between WATCH and EXEC. An index is used, because a
     // flush may mark or remove other objects.

@@ -75,6 +75,8 @@ public:
     int reconnecting = 0;
     /// With `fail_fast`: one of these attempts has failed since the reactor's last flush.
     bool has_failed_to_connect = false;
+    /// With Sentinels: if `was_idle`, `flush` sends nothing until the next turn has read their announcements.
+    bool reads_before_sending = false;
 
     /// The next `flush` of the loop will flush `target`.
     void mark_dirty(flushable& target);
