@@ -30,22 +30,23 @@ shared_channel::shared_channel(engine::loop& loop, endpoint& endpoint, bool need
 
 shared_channel::~shared_channel() { loop_.forget(*this); }
 
-void shared_channel::send(request_ptr request) {
-    pending_.push_back(std::move(request));
-    // If there is much to send, the first requests are written while others are still being prepared.
-    // Otherwise the server would be idle meanwhile.
-    if (pending_.size() >= early_flush_size && is_ready()) flush_early();
-    else loop_.mark_dirty(*this);
-}
-
 // The caller is one operation, but an exception concerns all of them. So the loop's flush throws it again.
-void shared_channel::flush_early() {
+template <class Flush>
+void shared_channel::flush_early(Flush flush_now) {
     try {
-        flush();
+        flush_now();
     } catch (...) {
         early_exception_ = std::current_exception();
         loop_.mark_dirty(*this);
     }
+}
+
+void shared_channel::send(request_ptr request) {
+    pending_.push_back(std::move(request));
+    // If there is much to send, the first requests are written while others are still being prepared.
+    // Otherwise the server would be idle meanwhile.
+    if (pending_.size() >= early_flush_size && is_ready()) flush_early([this] { flush(); });
+    else loop_.mark_dirty(*this);
 }
 
 // If the connection of `earlier` has been replaced, `earlier` may arrive after the requests on the new one.
@@ -69,7 +70,7 @@ void shared_channel::send_copy_after(const pending_request& request, const pendi
     copy->batch = request.batch;
     copy->options.expires_at = request.options.expires_at;
     carrier->enqueue(std::move(copy), loop_.now());
-    carrier->flush();
+    flush_early([carrier] { carrier->flush(); });
 }
 
 void shared_channel::flush_retired() {
@@ -81,7 +82,7 @@ void shared_channel::flush_retired() {
 }
 
 void shared_channel::flush() {
-    if (early_exception_) std::rethrow_exception(early_exception_);
+    if (early_exception_) std::rethrow_exception(std::exchange(early_exception_, nullptr));
     flush_retired();
     if (!needs_connection() || !prepare_connection()) return;
     // The requests in flight may have to be repeated, too (after NOSCRIPT). New requests must not overtake

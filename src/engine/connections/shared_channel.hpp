@@ -68,7 +68,8 @@ private:
     void handle_unanswered(std::deque<request_ptr> unanswered, const error& reason);
     void fail_pending(const error& reason);
     void drop_expired();
-    void flush_early();
+    template <class Flush>
+    void flush_early(Flush flush_now);
     void flush_retired();
     void kill_lost_clients();
     void send_unknown_scripts();
