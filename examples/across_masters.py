@@ -127,10 +127,20 @@ def save(payment: Payment) -> None:
     db.execute("INSERT INTO payments VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", payment)
 
 
-def check_same(payment_id: str, **fields: object) -> None:
+def check_same(
+    payment_id: str,
+    payer: str,
+    amount: int,
+    *,
+    payee: str | None = None,
+    sku: str | None = None,
+    quantity: int | None = None,
+) -> None:
     """Refuse the id of another payment, whose status would be taken for that of this one."""
-    saved = load(payment_id)._asdict()
-    if any(str(saved[name]) != str(value) for name, value in fields.items()):  # SQLite saves 42 as "42"
+    # In SQL, which converts the values as it did for the row: the account 42 is saved as "42".
+    query = """SELECT 1 FROM payments
+        WHERE id = ? AND payer = ? AND amount = ? AND payee IS ? AND sku IS ? AND quantity IS ?"""
+    if not db.execute(query, (payment_id, payer, amount, payee, sku, quantity)).fetchone():
         raise ValueError(f"{payment_id!r} is the id of another payment")
 
 

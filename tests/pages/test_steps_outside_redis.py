@@ -393,7 +393,8 @@ def test_id_of_another_payment_is_refused(shop):
 def test_transfer_to_an_account_with_a_number_can_be_repeated(shop):
     shop.client.init(42, 0)
     assert [shop.transfer("id", PAYER, 42, PRICE) for _ in range(2)] == ["done", "done"]
-    assert shop.client.balance(42) == PRICE
+    assert shop.transfer("other", PAYER, 42, 1.0) == "done"
+    assert shop.client.balance(42) == PRICE + 1
 
 
 @pytest.mark.ci
