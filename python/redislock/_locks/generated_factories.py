@@ -265,7 +265,8 @@ class LockFactory(ClientParts):
             Those that held the lock until now.
 
         Raises:
-            OutcomeUnknownError: some holders may have been released. Call this again.
+            OutcomeUnknownError: some holders may have been released, and waiters may have their places. So
+                see with `locks` who holds the lock now, and pass `holder`.
         """
         key = to_key(name, self._encoding)
         if holder is not None:
@@ -285,8 +286,8 @@ class LockFactory(ClientParts):
             if error.outcome_unknown or not released:
                 raise
             raise OutcomeUnknownError(
-                f"{len(released)} of {len(holders)} holders are released; call unlock again "
-                f"(the last step failed: {error})"
+                f"{len(released)} of {len(holders)} holders are released; list the remaining ones, and "
+                f"unlock them one by one (the last step failed: {error})"
             ) from error
         return released
 
