@@ -71,7 +71,8 @@ constexpr std::array<refusal, 12> refusals{{
      "amount; cancel always ends the whole request"},
     {"several_stocks", errc::invalid_argument,
      "this order has several stocks, so amount must be a dict, e.g. {caps: 1}; omit it to confirm or refund "
-     "everything. If the order has added to an account, a dict needs changes that sum to zero"},
+     "everything. If the order has added to an account, a dict works only if the order's changes sum to "
+     "zero"},
     {"floor_for_order", errc::invalid_argument, no_floor_for_orders},
     {"different_sizes", errc::invalid_argument,
      "amount can be a number only if all budgets have changed by the same size; omit it to refund "
