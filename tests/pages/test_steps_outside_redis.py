@@ -24,6 +24,8 @@ SEEDS = range(1_500 if LONG else 300)
 MAX_BALANCE = 2**53 - 1
 PRICE = 30
 
+pytestmark = pytest.mark.timeout(600 if LONG else 120)
+
 
 def example(name):
     return (TOP / "examples" / name).read_text(encoding="utf-8")

@@ -167,9 +167,10 @@ def test_total_never_changes_while_users_transfer_money(server, raw, user):
         *(pytest.param(each, marks=pytest.mark.ci) for each in ("for_update", "version", "serializable")),
     ],
 )
+@pytest.mark.timeout(600 if LONG else 120)
 def test_sql_strategies_reach_the_expected_balances(postgres, strategy):
     for _ in range(3 if LONG else 1):
-        report = bank.run(postgres.url, strategy=strategy, plan=PLAN)
+        report = bank.run(postgres.url, strategy=strategy, plan=PLAN, timeout=100)
         assert report, str(report)
     with sql.Client(postgres.url) as client:
         assert {name: client.balance(account_of(name)) for name in EXPECTED_BALANCES} == EXPECTED_BALANCES
