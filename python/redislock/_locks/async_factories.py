@@ -265,8 +265,8 @@ class LockFactory(ClientParts):
             Those that held the lock until now.
 
         Raises:
-            OutcomeUnknownError: some holders may have been released, and waiters may have their places. So
-                see with `locks` who holds the lock now, and pass `holder`.
+            OutcomeUnknownError: some holders may have been released, and waiters may have replaced them. So
+                call `locks` to see who holds the lock now, and pass `holder`.
         """
         key = to_key(name, self._encoding)
         if holder is not None:

@@ -213,7 +213,7 @@ class HeldLock(NotPicklable):
             watch_for_deletion(self._native)
 
     def _renew_like(self, later: HeldLock) -> None:
-        """Renew like a later acquisition, which this one's `with` block releases instead of this one."""
+        """Copy the renewal of a later acquisition. A `with` block ends that one, and this one remains."""
         with state_lock:
             if self._key in self._acquisitions and later._key in self._acquisitions:
                 self._acquisitions[self._key] = self._acquisitions[later._key]
