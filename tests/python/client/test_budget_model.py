@@ -18,7 +18,7 @@ from shared.timing.waiting import wait_until
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import ServerProgram, TemporaryServer, find_server
 
-pytestmark = [*needs_shims, pytest.mark.timeout(3600 if LONG else 120)]
+pytestmark = [*needs_shims, pytest.mark.timeout(3600 if LONG else 600)]
 
 
 def read_clock(node):

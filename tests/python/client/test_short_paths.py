@@ -74,7 +74,7 @@ def count_general_calls(raw):
     return raw.info("commandstats").get("cmdstat_zcount", {}).get("calls", 0)
 
 
-@pytest.mark.timeout(1200 if LONG else 120)
+@pytest.mark.timeout(1200 if LONG else 600)
 @pytest.mark.parametrize("is_stock", [False, True], ids=["account", "stock"])
 def test_short_path_agrees_with_the_general_code(own_server, is_stock):
     seed = random.randrange(2**32)

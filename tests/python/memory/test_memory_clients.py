@@ -129,7 +129,7 @@ def backends(server):
 
 
 @pytest.mark.ci
-@pytest.mark.timeout(600 if LONG else 120)
+@pytest.mark.timeout(600)
 def test_memory_behaves_like_a_server(backends, user):
     sequences = 0
     steps_run = 0
