@@ -83,7 +83,8 @@ def test_calls_that_never_wait_work(run_patched):
             assert client.once(name, ttl=60).peek().value == 0
             assert client.withdraw("alice", 1) and client.withdraw_lock("alice", 1)
             assert client.change("alice", lambda account: -1)
-            assert client.change("alice", lambda account: -1, strategy="lock", wait=datetime.timedelta(0))
+            no_wait = datetime.timedelta(0) if number % 2 else 0
+            assert client.change("alice", lambda account: -1, strategy="lock", wait=no_wait)
             with client.reserve("alice", 5, reservation_id=name) as reservation:
                 eventlet.sleep(0.01)
                 assert reservation.confirm(1)
