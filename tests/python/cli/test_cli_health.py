@@ -1,7 +1,6 @@
 """The command `health` on servers with replicas: its warnings, and its exit codes."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -115,11 +114,7 @@ def test_min_replicas_to_write_is_advised_from_two_replicas(master, admin, add_r
 
 
 def test_backup_does_not_count_as_a_second_replica(master, admin, add_replica, tmp_path):
-    cli = (
-        shutil.which("redis-cli")
-        or shutil.which("valkey-cli")
-        or pytest.skip("needs redis-cli or valkey-cli")
-    )
+    cli = programs.find_redis_cli()
     add_replica()
     admin.config_set("repl-diskless-sync-delay", 60)  # the backup waits for so long
     programs.start([cli, "-p", str(master.port), "--rdb", str(tmp_path / "backup.rdb")])

@@ -7,13 +7,11 @@ import contextlib
 import re
 import secrets
 import shlex
-import shutil
 import socket
 import subprocess
 import textwrap
 import time
 
-import pytest
 from shared.examples.acl_rules import DOCS
 from shared.processes import programs
 from shared.processes.command_line import OK, invoke
@@ -53,11 +51,8 @@ def poll(condition, seconds=90):
 
 def link_programs(folder):
     """Give the programs of Redis or Valkey the names that the pages use."""
-    cli = shutil.which("redis-cli") or shutil.which("valkey-cli")
-    if cli is None:
-        pytest.skip("needs redis-cli or valkey-cli")
     folder.mkdir()
-    (folder / "redis-cli").symlink_to(cli)
+    (folder / "redis-cli").symlink_to(programs.find_redis_cli())
     for name in ("redis-server", "redis-check-aof"):  # one program, whose name decides what it does
         (folder / name).symlink_to(find_server().path)
 

@@ -5,6 +5,7 @@ Keyword arguments in capitals are environment variables; None removes one. All o
 
 import importlib.util
 import os
+import shutil
 import subprocess
 import sys
 import warnings
@@ -112,6 +113,14 @@ def run_in_child(function):
 def _fork_without_warning():
     with warnings.catch_warnings(action="ignore"):  # the process has threads
         return os.fork()
+
+
+def find_redis_cli():
+    """Return the path of redis-cli or valkey-cli, or skip the test."""
+    cli = shutil.which("redis-cli") or shutil.which("valkey-cli")
+    if cli is None:
+        pytest.skip("needs redis-cli or valkey-cli")
+    return cli
 
 
 def skip_without(package):
