@@ -28,9 +28,9 @@ def _make_calls(client: Any, job: Job) -> Callable[[int], Call]:
     def make_call(index: int) -> Call:
         user = user_name(index % job.accounts)
         if job.options.get("idempotency_key"):
-            make_command = command_maker(user, cluster=job.cluster)
+            make_command = command_maker(user)
             return lambda: client.custom_command(make_command())
-        command = withdraw_command(user, cluster=job.cluster)
+        command = withdraw_command(user)
         return functools.partial(client.custom_command, command)
 
     return make_call

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 import redis
 
 import redislock.asyncio
-from bench import growth_calls, machine, recovery, report
+from bench import growth_calls, machine, report
 from bench.figures import ROUNDS, SECONDS, tie, two_digits
 from bench.growth_calls import HOUR, Scene
 from bench.work import BALANCE
@@ -59,7 +59,7 @@ async def _hold_and_reserve(client: redislock.asyncio.Client, size: int) -> list
 @contextlib.contextmanager
 def _open_scene(size: int) -> Iterator[Scene]:
     with contextlib.ExitStack() as stack:
-        server, restored = (stack.enter_context(TemporaryServer(port=0)) for _ in range(2))
+        server = stack.enter_context(TemporaryServer(port=0))
         raw = stack.enter_context(redis.Redis.from_url(server.url))
         runner = stack.enter_context(asyncio.Runner())
         others = redislock.asyncio.Client(server.url, timeout=60)
@@ -67,8 +67,7 @@ def _open_scene(size: int) -> Iterator[Scene]:
         held = runner.run(_hold_and_reserve(others, size))
         growth_calls.add_waiters(raw, "queue", size)
         client = stack.enter_context(redislock.Client(server.url, timeout=60))
-        relay = stack.enter_context(recovery.open_relay(restored.url))
-        yield Scene(size, (server.pid, restored.pid), client, raw, relay, held)
+        yield Scene(size, server.pid, client, raw, held)
         if raw.zcard("permits") != size or raw.zcard("readers") != size:
             raise RuntimeError("the number of holders has changed")
         if raw.zcard("{queue}:redislock:queue") < size:
@@ -80,9 +79,9 @@ def _time_calls(scenes: tuple[Scene, Scene], key: str) -> Iterator[tuple[tuple[s
     for group, list_calls in growth_calls.GROUPS.items():
         for index, scene in enumerate(scenes):
             for name, call in list_calls(scene, key):
-                before = machine.server_seconds(*scene.pids)
+                before = machine.server_seconds(scene.pid)
                 result = call()
-                yield (group, name, index), machine.server_seconds(*scene.pids) - before
+                yield (group, name, index), machine.server_seconds(scene.pid) - before
                 if isinstance(result, redislock.Result | redislock.Reservation) and not result:
                     raise RuntimeError(f"{name} was refused: {result}")
 

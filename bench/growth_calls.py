@@ -10,16 +10,14 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-import redis
 from typer.testing import CliRunner
 
 import redislock
-from bench import recovery
 from bench.work import BALANCE
 from redislock._commands import app
 
 if TYPE_CHECKING:
-    from redislock._recovery.relay import Relay
+    import redis
 
 HOUR: Final = 3600
 WAIT: Final = 0.02
@@ -30,14 +28,13 @@ Calls = Iterator[tuple[str, Callable[[], object]]]
 class Scene:
     """A server with `size` readers, holders of permits, waiters, and reservations of the account `ann`.
 
-    The stored results of the reservations are the other keys. The relay has a second server.
+    The stored results of the reservations are the other keys.
     """
 
     size: int
-    pids: tuple[int, int]
+    pid: int
     client: redislock.Client
     raw: redis.Redis
-    relay: Relay
     held: list[Any]
 
     def command(self, name: str, *arguments: str) -> tuple[str, Callable[[], None]]:
@@ -203,16 +200,6 @@ def many_budgets(scene: Scene, key: str) -> Calls:
     scene.raw.delete(*scene.raw.keys("*part-*"))
 
 
-def relays(scene: Scene, _: str) -> Calls:
-    url = scene.relay.stream.client.url
-    with redislock.Client(url, recovery=True) as client, redis.Redis.from_url(url) as raw:
-        client.init("ann", 1)
-        yield "copying a change", lambda: recovery.drain(scene.relay)
-        raw.flushall()
-        raw.mset({f"other:{number}": 1 for number in range(scene.size)})
-        yield "restoring one account", lambda: recovery.drain(scene.relay)
-
-
 GROUPS: Final = {
     "readers": readers,
     "holders of permits": permits,
@@ -224,5 +211,4 @@ GROUPS: Final = {
     "expired reservations": expired_reservations,
     "other keys": other_keys,
     "other keys (large request)": many_budgets,
-    "other keys (relay)": relays,
 }

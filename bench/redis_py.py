@@ -31,19 +31,19 @@ def is_ok(reply: bytes) -> bool:
     return reply.startswith(b"status=ok ")
 
 
-def _without_key(client: Any, user: str, *, cluster: bool) -> Call:
-    _, sha, count, *arguments = withdraw_command(user, cluster=cluster)
+def _without_key(client: Any, user: str) -> Call:
+    _, sha, count, *arguments = withdraw_command(user)
     return functools.partial(client.evalsha, sha, int(count), *arguments)
 
 
-def _with_key(client: Any, user: str, *, cluster: bool) -> Call:
-    make_command = command_maker(user, cluster=cluster)
+def _with_key(client: Any, user: str) -> Call:
+    make_command = command_maker(user)
     return lambda: client.execute_command(*make_command())
 
 
 def _make_calls(client: Any, job: Job) -> Callable[[int], Call]:
     make_call = _with_key if job.options.get("idempotency_key") else _without_key
-    return lambda index: make_call(client, user_name(index % job.accounts), cluster=job.cluster)
+    return lambda index: make_call(client, user_name(index % job.accounts))
 
 
 @contextlib.contextmanager

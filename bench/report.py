@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
 TOP: Final = Path(__file__).parents[1]
 RESULTS: Final = Path(__file__).with_name("results.json")
-RELAY_BATCH: Final = 5000  # a relay that keeps up leaves less than one batch in the stream
 
 
 def describe(title: str, samples: dict[str, list[Sample]]) -> str:
@@ -116,8 +115,6 @@ class _Cell:
         text = show(self.figure, statistics.median(self.measured[self.figure]))
         if self.shows_gave_up and (share := statistics.median(self.measured["gave_up"])):
             text += f" ({show('gave_up', share)} gave up)"
-        if self.figure == "rate" and statistics.median(self.measured.get("backlog", [0])) > RELAY_BATCH:
-            text += " (the relay did not keep up)"
         return text
 
 
@@ -156,7 +153,7 @@ def _describe_recommended() -> str:
 def _update_settings(old: str) -> str:
     """Return the table of settings with current figures. Each row begins with the name of a client."""
     results = load()
-    one, many = (results[f"safe-{n}"]["clients"] | results[f"database-{n}"]["clients"] for n in (1, 64))
+    one, many = (results[f"safe-{n}"]["clients"] for n in (1, 64))
     head, rule, *rows = old.splitlines()
     lines = [head, rule]
     for row in rows:

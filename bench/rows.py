@@ -14,7 +14,6 @@ _MODULES: Final = {
     "locust_run": ("redis", "locust"),
     "memory": ("redis",),
     "pgbench": ("psycopg", "sqlalchemy"),
-    "recovery": ("redis", "sqlalchemy"),
     "server_cost": ("redis",),
 }
 
@@ -110,11 +109,6 @@ def _acks(title: str, users: int) -> Row:
     return Row(title, tuple(map(client, range(3))), users, check_balance=False)
 
 
-def _with_relay(name: str, acks: int | str, pause: float = 0) -> Client:
-    options = {"keyed": True, "client": {"recovery": True, "acks": acks}, "pause": pause}
-    return Client(name, "recovery", "with_relay", options, needs=("psycopg", "typer"))
-
-
 def _safe_settings(title: str, users: int) -> Row:
     def client(name: str, server: str, acks: int = 0) -> Client:
         return Client(name, "timed", "timed", {"keyed": True, "client": {"acks": acks}}, server=server)
@@ -123,15 +117,8 @@ def _safe_settings(title: str, users: int) -> Row:
         client("no persistence", "redis"),
         client("`appendfsync always`", "disk"),
         client(RECOMMENDED, "replicated disk", acks=1),
-        _with_relay("recovery", acks=0),
     )
     return Row(title, clients, users, check_balance=False)
-
-
-def _acks_of_database(title: str, users: int, pause: float = 0) -> Row:
-    """Return the last row of the safe settings. It is a benchmark of its own for `--old-build`."""
-    client = _with_relay('recovery, `acks="database"`', "database", pause)
-    return Row(title, (client,), users, check_balance=False)
 
 
 def _strategies(title: str, *names: str, users: int = 64, accounts: int = 1, **options: Any) -> Row:
@@ -161,16 +148,6 @@ def _databases(title: str, accounts: int) -> Row:
         for strategy in ("atomic", "for_update")
     )
     return Row(title, tuple(clients), 16, accounts, check_balance=False)
-
-
-def _speed_of_relay() -> Row:
-    clients = (
-        Client(name, "recovery", "copy", {"postgres": name == "PostgreSQL"}, needs=("psycopg",))
-        for name in ("PostgreSQL", "SQLite")
-    )
-    return Row(
-        "withdrawals that one relay copies", tuple(clients), users=1, accounts=1000, check_balance=False
-    )
 
 
 def _hardening(title: str, client: Client, users: int) -> Row:
@@ -266,9 +243,6 @@ _SERVER: Final = {
         client={"change_stream": True},
         keyed=False,
     ),
-    "server-recovery": Row(
-        "a withdrawal with recovery", (Client("redislock", "recovery", "cost"),), users=1, check_balance=False
-    ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
     "server-reserve": Row(
@@ -332,13 +306,8 @@ GROUPS: Final = {
     },
     "safe": {
         "safe-1": _safe_settings("1 task", 1),
-        "database-1": _acks_of_database("1 task", 1),
         "safe-64": _safe_settings("64 tasks", 64),
-        "database-64": _acks_of_database("64 tasks", 64),
-        # The relay is idle after such a pause, as with one call per second, and there are more calls to time.
-        "database-idle": _acks_of_database("1 task that pauses for 0.25 s", 1, pause=0.25),
     },
-    "relay": {"recovery-copy": _speed_of_relay()},
     "memory": {"memory": _memory()},
     "hardening": {
         "hardening-threads": _hardening("a withdrawal, 8 threads", _clients("threads")[0], 8),

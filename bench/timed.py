@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import itertools
 import random
@@ -26,12 +25,12 @@ TIMEOUT: Final = 60.0
 def run_timed(job: Job) -> Sample:
     """Withdraw from random accounts, and check the balances.
 
-    The options, all optional: `client`, the options of the client; `keyed`, whether the calls have
-    idempotency keys; and `pause`, the seconds before each call.
+    The options, both optional: `client`, the options of the client; and `keyed`, whether the calls have
+    idempotency keys.
     """
     results: list[tuple[Any, float]] = []
     users = [user_name(index) for index in range(job.accounts)]
-    draw, pause = random.Random(1).choice, job.options.get("pause")
+    draw = random.Random(1).choice
     keys = itertools.count() if job.options.get("keyed") else itertools.repeat(None)
 
     @contextlib.asynccontextmanager
@@ -39,8 +38,6 @@ def run_timed(job: Job) -> Sample:
         client = Client(job.url, timeout=TIMEOUT, **job.options.get("client", {}))
 
         async def withdraw() -> Any:
-            if pause:
-                await asyncio.sleep(pause)
             start = time.perf_counter()
             result = await client.withdraw(draw(users), AMOUNT, idempotency_key=next(keys))
             results.append((result, time.perf_counter() - start))

@@ -41,8 +41,8 @@ class Keys:
     balance: str
     history: str
     reservations: str
-    recovery: str
-    """The hash that exists if recovery is switched on."""
+    absent: str
+    """A key that never exists: see "Slot migration" in docs/explanation/protocols.md."""
     once: str
     """The start of the keys that record the results of requests with an idempotency key."""
 
@@ -59,7 +59,7 @@ def keys_of(user: str) -> Keys:
         balance=f"{stem}:balance",
         history=f"{stem}:history",
         reservations=f"{stem}:reservations",
-        recovery=f"{PREFIX}:changes:recovery",
+        absent=f"{stem}:absent",
         once=f"{stem}:once:",
     )
 
@@ -78,7 +78,7 @@ def sha1() -> str:
     return hashlib.sha1(script().encode()).hexdigest()
 
 
-def withdraw_command(user: str, idempotency_key: str = "", *, cluster: bool = False) -> list[str]:
+def withdraw_command(user: str, idempotency_key: str = "") -> list[str]:
     """Return the command of a withdrawal by script, as `add_call` in the core builds it."""
     keys = keys_of(user)
     names = [keys.balance, keys.history, keys.reservations]
@@ -86,17 +86,16 @@ def withdraw_command(user: str, idempotency_key: str = "", *, cluster: bool = Fa
     if idempotency_key:
         names.append(keys.once + idempotency_key)
         arguments += [idempotency_key, str(TTL_MS)]
-    if not cluster:  # there, it is in another slot
-        names.append(keys.recovery)
+    names.append(keys.absent)
     return ["EVALSHA", sha1(), str(len(names)), *names, *arguments]
 
 
-def command_maker(user: str, *, cluster: bool = False) -> Callable[[], list[str]]:
+def command_maker(user: str) -> Callable[[], list[str]]:
     """Return a function that returns the command of a withdrawal with a new idempotency key.
 
     It only replaces the key in a prepared command, because its CPU time counts as the client's.
     """
-    template, once = withdraw_command(user, "key", cluster=cluster), keys_of(user).once
+    template, once = withdraw_command(user, "key"), keys_of(user).once
     record, key = template.index(f"{once}key"), template.index("key")
 
     def make_command() -> list[str]:

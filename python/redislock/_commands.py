@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from typer.core import TyperCommand
 
-from redislock._cli import accounts, recovery, server, stock
+from redislock._cli import accounts, relay, server, stock
 from redislock._cli._group import (
     PIPE_CLOSED,
     Command,
@@ -54,7 +54,7 @@ app = typer.Typer(
 _PANELS: Final = {
     "Compare and demonstrate": (compare, explain_command, bank, flash_sale),
     "Accounts and stock": (accounts,),
-    "Database": (recovery,),
+    "Database": (relay,),
     "Locks": (locks, unlock),
     "Servers": (server,),
 }
@@ -64,7 +64,6 @@ for panel, modules in _PANELS.items():
         for command_info in module.app.registered_commands:
             command_info.rich_help_panel = panel
 app.add_typer(stock.app, name="stock", rich_help_panel="Accounts and stock")
-app.add_typer(recovery.switch, name="recovery", rich_help_panel="Database")
 
 
 def _read_docstrings(group: typer.Typer) -> None:

@@ -22,13 +22,10 @@ if TYPE_CHECKING:
 
 _NO_SCRIPTS: Final = "the server does not run scripts"
 _NO_TIME: Final = "scripts may not call TIME"
-_NO_INFO: Final = "scripts may not call INFO"
-_NO_REPLICATION_ID: Final = "INFO does not show whether the server was restarted"
 _NO_UNDECLARED_KEYS: Final = "scripts may not use the keys redislock:waits:*, which they have not declared"
 _NO_TRANSACTIONS: Final = "the server refuses WATCH, MULTI or EXEC"
 _NO_WAIT: Final = "the server refuses WAIT"
 _NO_STREAMS: Final = "scripts may not use streams"
-_NO_RECOVERY_COMMANDS: Final = "scripts may not call HGET, HMGET, ZCARD or XTRIM with MINID"
 _NO_PUB_SUB: Final = "the server refuses Pub/Sub"
 _NO_KILL: Final = "the server refuses CLIENT KILL or CLIENT ID"
 _NO_WITHDRAWAL: Final = "the server refuses a withdrawal"
@@ -46,7 +43,6 @@ _FEATURES: Final = {
     "deadlock detection": (*_SCRIPTS, _NO_LOCK, _NO_UNDECLARED_KEYS),
     "acks": (_NO_WAIT,),
     "change_stream": (*_SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS),
-    "recovery": (*_SCRIPTS, _NO_WITHDRAWAL, _NO_STREAMS, _NO_INFO, _NO_REPLICATION_ID, _NO_RECOVERY_COMMANDS),
     "protection from late requests": (_NO_KILL,),
 }
 """For each feature, the problems that prevent it."""
@@ -109,13 +105,10 @@ class Probe:
         attempts: dict[str, Callable[[], object]] = {
             _NO_SCRIPTS: self._try_eval,
             _NO_TIME: lambda: self._script("redis.call('TIME')"),
-            _NO_INFO: lambda: self._script("redis.call('INFO', 'replication')"),
-            _NO_REPLICATION_ID: self._try_replication_id,
             _NO_UNDECLARED_KEYS: lambda: self._script("redis.call('HDEL', ARGV[1], '')", self._waits),
             _NO_TRANSACTIONS: lambda: self._run(self._make.watch(self._key)),
             _NO_WAIT: lambda: self._command("WAIT", "1", "1"),
             _NO_STREAMS: self._try_stream,
-            _NO_RECOVERY_COMMANDS: self._try_recovery_commands,
             _NO_PUB_SUB: self._try_pub_sub,
             _NO_KILL: self._try_kill,
             _NO_WITHDRAWAL: lambda: self._try_withdrawal("lua"),
@@ -140,22 +133,10 @@ class Probe:
         digest = hashlib.sha1(source.encode(), usedforsecurity=False).hexdigest()
         self._command("EVALSHA", digest, "1", self._key)
 
-    def _try_replication_id(self) -> None:
-        self._script(
-            "if not string.find(redis.call('INFO', 'replication'), 'master_replid:', 1, true) then "
-            "return redis.error_reply('ERR no master_replid') end"
-        )
-
     def _try_stream(self) -> None:
         stream = f"{self._key}:stream"
         delete = "redis.call('DEL', KEYS[1])"  # also first, so that no key remains if DEL is forbidden
         self._command("EVAL", f"{delete} redis.call('XADD', KEYS[1], '*', 'a', 'b') {delete}", "1", stream)
-
-    def _try_recovery_commands(self) -> None:
-        self._script(
-            "redis.call('HGET', KEYS[1], '') redis.call('HMGET', KEYS[1], '') redis.call('ZCARD', KEYS[1]) "
-            "redis.call('XTRIM', KEYS[1], 'MINID', 0)"
-        )
 
     def _try_pub_sub(self) -> None:
         channel = f"{self._client._locks.start}redislock:wake:{self._name}"
@@ -167,9 +148,8 @@ class Probe:
         self._command("CLIENT", "KILL", "ID", str(2**62))  # no client has this id
 
     def _try_withdrawal(self, strategy: Literal["lua", "watch"]) -> None:
-        # Recovery is never on for this longer prefix. So the trial needs no relay, and adds no entries.
-        prefix = f"{self._client._prefix}:{self._name}"
-        accounts = _core.Accounts(self._client._options, prefix=prefix)
+        # Without the client's other options, so that the trial adds nothing to the change stream.
+        accounts = _core.Accounts(self._client._options, prefix=self._client._prefix)
         run = functools.partial(self._run, acks=0)
         tomorrow = 1000 * (int(time.time()) + 86_400)  # in case it cannot be deleted
         run(accounts.init(self._name, 1, expires_at_ms=tomorrow))

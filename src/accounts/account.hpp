@@ -3,13 +3,13 @@
 #pragma once
 
 #include <array>
-#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <variant>
 #include <vector>
 
 #include "types/amount.hpp"
@@ -18,37 +18,17 @@
 #include "types/keys.hpp"
 #include "types/status.hpp"
 
-namespace redislock::engine {
-struct precondition;
-}
-
 namespace redislock::accounts {
 
 /// What all calls of a client share.
 struct client_state {
     key_scheme scheme;
-    std::string stream;        ///< the key of the change stream; empty if it is not used
-    std::string recovery_key;  ///< the hash of this stream; empty without `recovery`, and on memory://
-    /// The hash of the default stream. If it exists and is not the client's own, the ledger refuses the
-    /// client.
-    std::string default_recovery_key;
-    /// With recovery, calls require that the guard is open, and was written for this server.
-    std::shared_ptr<const engine::precondition> open_guard;
-    std::string unchecked;  ///< the last argument of a call, if its connection has not checked `open_guard`
-    bool has_recovery_option = false;  ///< also on memory://
-
-    /// False on memory://, which ignores the option.
-    bool uses_recovery() const noexcept { return open_guard != nullptr; }
-
-    /// The server has refused keys in different slots, so calls omit `default_recovery_key`.
-    mutable std::atomic<bool> has_shards = false;
-    /// A call without a script has been refused too late, so the next one must use the script.
-    mutable std::atomic<bool> was_refused = false;
+    std::string stream;  ///< the key of the change stream; empty if it is not used
 };
 
-/// `stream` is the key of the change stream, or empty. `recovery`: whether calls must check the guard.
-result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream = {},
-                                                        bool recovery = false);
+/// `change_stream` is false, true, or the name of a stream.
+std::shared_ptr<const client_state> make_client_state(
+    key_scheme scheme, const std::variant<bool, std::string>& change_stream = false);
 
 /// Settings of a call.
 struct settings {
@@ -60,7 +40,6 @@ struct settings {
     nanos lock_lease = defaults::lock_lease;
     amount floor = 0;                          ///< lowest balance that withdrawals may leave; at most 0
     std::int64_t backlog = defaults::backlog;  ///< maximum length of the change stream
-    bool waits_for_database = false;           ///< acks="database"
     std::string memo;                          ///< for history and change stream; empty: none
     std::optional<std::string> buyer;          ///< from `Stock`; a repetition must have the same one, or ""
 
@@ -72,13 +51,6 @@ struct change {
     account_keys keys;
     redislock::amount amount = 0;  ///< positive for a deposit or withdrawal; signed for `move` and rules
     std::string idempotency_key;   ///< empty: without a key
-};
-
-/// An entry of the change stream, for which a caller with acks="database" waits.
-struct stream_entry {
-    std::string id;              ///< empty: there is none
-    std::string guard;           ///< under which it was appended
-    bool is_repeatable = false;  ///< whether the request may be sent again if the entry is lost
 };
 
 enum class request_state : std::uint8_t { none, reserved, confirmed, cancelled, expired, refunded };
@@ -96,7 +68,6 @@ struct receipt {
     std::optional<redislock::amount> amount = std::nullopt;  ///< the change of the balance, if there was one
     request_state state = request_state::none;
     bool is_unstored_refusal = false;  ///< of an order or a refund: the same request can still succeed
-    stream_entry entry = {};
 };
 
 struct open_reservation {

@@ -54,13 +54,13 @@ bool contains(const std::vector<budget>& budgets, const std::string& identity) {
 engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const settings& settings,
                                                const request& request) {
     engine::undo_guard guard(ctx, request.hold, [&](engine::batch& batch) {
-        add_call(ctx, batch, settings, request, reservation_call(scripts::cancel, settings, request));
+        add_call(batch, settings, request, reservation_call(scripts::cancel, settings, request));
         batch.policy = engine::resend::idempotent;
     });
     call reserving = reservation_call(scripts::reserve, settings, request);
     reserving.obeys_backlog = true;
     auto sent = ctx.make_request();
-    add_call(ctx, sent->batch, settings, request, reserving);
+    add_call(sent->batch, settings, request, reserving);
     if (!request.token.empty()) guard.arm(sent);  // otherwise, this call reserves nothing
     auto reply = co_await ctx.execute(sent);
     if (reply || reply.error().code == errc::partly_applied || sent->delivery.sent_on == 0) guard.disarm();
@@ -236,8 +236,7 @@ budget_outcome use_quota(engine::context& ctx, const settings& settings, const r
     call counting{.script = &scripts::quota,
                   .action = "quota",
                   .policy = only_peeks ? engine::resend::read : engine::resend::recorded,
-                  .ttl = settings.idempotency_ttl,
-                  .obeys_backlog = true};
+                  .ttl = settings.idempotency_ttl};
     if (only_peeks) add_field(counting.options, "peek");
     const auto reply = co_await run_call(ctx, settings, request, counting);
     if (!reply) co_return reply.error();

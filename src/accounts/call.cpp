@@ -4,11 +4,11 @@
 #include <array>
 #include <span>
 #include <utility>
+#include <vector>
 
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/scripts.hpp"
-#include "types/hash_slot.hpp"
 
 namespace redislock::accounts {
 namespace {
@@ -19,18 +19,15 @@ std::string record_key_of(const source& source, const request& request, const ca
     return call.action == "add" ? keys.delivery(request.id) : keys.record(request.id);
 }
 
-// Without recovery, quotas have no entries, so they need not be in the slot of the stream.
+// Quotas have no entries, so they need not be in the slot of the stream.
 bool uses_stream(const client_state& client, const request& request) {
     const auto has_account = [](const budget& named_budget) {
         return named_budget.is_tuple || !named_budget.sources.back().keys.is_quota();
     };
-    return !client.stream.empty() &&
-           (client.uses_recovery() ||
-            std::any_of(request.budgets.begin(), request.budgets.end(), has_account));
+    return !client.stream.empty() && std::any_of(request.budgets.begin(), request.budgets.end(), has_account);
 }
 
-std::vector<std::string> keys_of_call(const engine::context& ctx, const settings& settings,
-                                      const request& request, const call& call) {
+std::vector<std::string> keys_of_call(const settings& settings, const request& request, const call& call) {
     std::vector<std::string> keys;
     keys.reserve(4 * request.budgets.size() + 4);
     for (const auto& budget : request.budgets) {
@@ -41,22 +38,12 @@ std::vector<std::string> keys_of_call(const engine::context& ctx, const settings
             if (!request.id.empty()) keys.push_back(record_key_of(account, request, call));
         }
     }
-    const auto first_foreign = static_cast<std::ptrdiff_t>(keys.size());
-    for (const auto& budget : request.budgets) {
-        for (const auto& account : budget.sources) {
-            for (const auto key : foreign_keys(ctx, settings, account.keys)) {
-                if (std::find(keys.begin() + first_foreign, keys.end(), key) == keys.end())
-                    keys.emplace_back(key);
-            }
-        }
-    }
     const account_keys& first = request.budgets.front().sources.front().keys;
     // At least one key must be missing: see "Slot migration" in protocols.md. This does not depend on
     // `has_slots`, because a client may learn only from the reply that its server belongs to a cluster.
-    if (std::ssize(keys) == first_foreign) keys.push_back(first.stem + ":absent");
+    keys.push_back(first.stem + ":absent");
     const client_state& client = *settings.client;
     if (call.has_trials) keys.push_back(first.stem + ":unused");
-    if (client.uses_recovery()) keys.push_back(client.recovery_key);
     if (uses_stream(client, request)) keys.push_back(client.stream);
     if (!call.lock_token.empty()) keys.push_back(first.lock());
     return keys;
@@ -69,8 +56,6 @@ std::string options_of(const settings& settings, const request& request, const c
     if (!uses_stream(*settings.client, request)) return options;
     add_field(options, "stream");
     if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
-    if (settings.waits_for_database && settings.client->uses_recovery())
-        add_field(options, "acks", "database");
     return options;
 }
 
@@ -82,58 +67,28 @@ bool is_refusal(const wire::reply& reply) {
 
 }  // namespace
 
-result<std::shared_ptr<client_state>> make_client_state(key_scheme scheme, std::string stream,
-                                                        bool recovery) {
-    auto client = std::make_shared<client_state>();
-    client->default_recovery_key = recovery_key_of(scheme.changes());
-    if (recovery) {
-        auto layout = scheme.layout(stream);
-        if (!layout) return std::move(layout.error());
-        client->recovery_key = recovery_key_of(stream);
-        add_field(client->unchecked, "layout", *layout);
-        const auto tag = hash_tag(stream);
-        const std::string options =
-            " --database URL" + (tag.empty() ? "" : " --stream '{" + std::string(tag) + "}'");
-        client->open_guard = std::make_shared<engine::precondition>(
-            engine::precondition{&scripts::check, client->recovery_key, std::move(*layout), "recovering",
-                                 "recovery: run `redislock relay" + options +
-                                     "`; if recovery was never switched on for this server, "
-                                     "run `redislock recovery enable" +
-                                     options + "`"});
-    }
-    client->scheme = std::move(scheme);
-    client->stream = std::move(stream);
-    return client;
+std::shared_ptr<const client_state> make_client_state(key_scheme scheme,
+                                                      const std::variant<bool, std::string>& change_stream) {
+    std::string stream;
+    if (const auto* name = std::get_if<std::string>(&change_stream)) stream = scheme.changes(*name);
+    else if (std::get<bool>(change_stream)) stream = scheme.changes();
+    return std::make_shared<client_state>(client_state{std::move(scheme), std::move(stream)});
 }
 
-std::vector<std::string_view> foreign_keys(const engine::context& ctx, const settings& settings,
-                                           const account_keys& keys) {
-    const client_state& client = *settings.client;
-    std::vector<std::string_view> found;
-    const auto add = [&](const std::string& key) {
-        if (!key.empty() && key != client.recovery_key) found.emplace_back(key);
-    };
-    if (!client.has_shards && !ctx.server().has_slots()) add(client.default_recovery_key);
-    add(keys.recovery);
-    return found;
-}
-
-void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings,
-              const request& request, const call& call) {
+void add_call(engine::batch& batch, const settings& settings, const request& request, const call& call) {
     std::string amounts;
     std::string floors;
     for (const auto& budget : request.budgets) {
         add_item(amounts, budget.amount);
         for (const auto& account : budget.sources) add_item(floors, account.floor);
     }
-    const client_state& client = *settings.client;
     const std::string names = names_of(request.budgets);
     const std::string options = options_of(settings, request, call);
     const std::string memo = encode_memo(settings.memo);
     const digits history_limit(settings.history_limit);
     const digits ttl(call.ttl / millisecond);
     const bool needs_ttl = !request.id.empty() || !call.lock_token.empty() || !options.empty();
-    const std::array<std::string_view, 11> all{call.action,
+    const std::array<std::string_view, 10> all{call.action,
                                                names,
                                                amounts,
                                                floors,
@@ -142,20 +97,18 @@ void add_call(const engine::context& ctx, engine::batch& batch, const settings& 
                                                needs_ttl ? ttl.view() : "",
                                                memo,
                                                call.lock_token,
-                                               options,
-                                               client.unchecked};
+                                               options};
     std::span<const std::string_view> arguments = all;
     while (arguments.back().empty()) arguments = arguments.first(arguments.size() - 1);
     batch.policy = call.policy;
     batch.shows_no_change = is_refusal;
-    batch.evalsha(*call.script, keys_of_call(ctx, settings, request, call), arguments);
-    if (client.uses_recovery() && !call.is_in_transaction) batch.require(client.open_guard, client.unchecked);
+    batch.evalsha(*call.script, keys_of_call(settings, request, call), arguments);
 }
 
 engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,
                               const call& call) {
     auto sent = ctx.make_request();
-    add_call(ctx, sent->batch, settings, request, call);
+    add_call(sent->batch, settings, request, call);
     return ctx.execute(std::move(sent));
 }
 

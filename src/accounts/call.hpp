@@ -3,7 +3,6 @@
 
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "accounts/request.hpp"
 #include "engine/operations/context.hpp"
@@ -21,13 +20,11 @@ struct call {
     std::string_view lock_token = {};
     bool obeys_backlog = false;  ///< a full change stream refuses it
     bool has_trials = false;     ///< it first tries commands that it cannot undo, on a key that never exists
-    bool is_in_transaction = false;
 };
 // NOLINTEND(readability-redundant-member-init)
 
 /// Appends the call to a batch, and sets the resend policy.
-void add_call(const engine::context& ctx, engine::batch& batch, const settings& settings,
-              const request& request, const call& call);
+void add_call(engine::batch& batch, const settings& settings, const request& request, const call& call);
 
 /// Sends the call. The arguments need not outlive this function.
 engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,
@@ -40,10 +37,5 @@ inline engine::resend policy_of(std::string_view idempotency_key) noexcept {
 
 /// The call of change.lua.
 call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key);
-
-/// The recovery hashes of other clients. If one exists, this client must not use the account. They refer to
-/// the arguments.
-std::vector<std::string_view> foreign_keys(const engine::context& ctx, const settings& settings,
-                                           const account_keys& keys);
 
 }  // namespace redislock::accounts

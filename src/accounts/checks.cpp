@@ -24,24 +24,8 @@ result<done> check_increx(const settings& settings, const change& change) {
 
 }  // namespace
 
-result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
-                                                      const std::variant<bool, std::string>& change_stream,
-                                                      bool recovery, bool is_in_memory) {
-    const auto* name = std::get_if<std::string>(&change_stream);
-    // With recovery, the ledger must find the stream by the hash tag of an account.
-    if (name != nullptr && recovery && *name != "{" + std::string(hash_tag(*name)) + "}")
-        return invalid("with recovery, change_stream must be True or a hash tag, e.g. '{eu}'");
-    std::string stream = name != nullptr ? scheme.changes(*name) : "";
-    if (name == nullptr && (recovery || std::get<bool>(change_stream))) stream = scheme.changes();
-    auto client = make_client_state(std::move(scheme), std::move(stream), recovery && !is_in_memory);
-    if (client) (*client)->has_recovery_option = recovery;
-    return client;
-}
-
 result<done> check_settings(const settings& settings) {
     if (settings.idempotency_ttl < second) return invalid("idempotency_ttl must be at least 1 second");
-    if (settings.waits_for_database && !settings.client->has_recovery_option)
-        return invalid("acks='database' needs recovery=True");
     if (settings.memo.size() > 256) return invalid("memo must be at most 256 bytes long");
     auto checked = check_range(settings.history_limit, "history_limit", allowed::history_limit);
     return checked ? check_range(settings.floor, "floor", allowed::floor) : checked;
@@ -58,19 +42,15 @@ result<done> check_idempotency_key(std::string_view key) {
 }
 
 result<done> check_hash_tag(const client_state& client, const account_keys& keys) {
-    if (client.stream.empty() || (keys.is_quota() && !client.uses_recovery()))
-        return done{};  // it has no entries
+    if (client.stream.empty() || keys.is_quota()) return done{};  // it has no entries
     const auto tag = hash_tag(client.stream);
-    const bool has_own_hash = client.recovery_key.empty() || keys.recovery == client.recovery_key;
-    if (tag.empty() || (hash_tag(keys.balance) == tag && has_own_hash)) return done{};
+    if (tag.empty() || hash_tag(keys.balance) == tag) return done{};
     const std::string name = "{" + std::string(tag) + "}";
     return invalid("with change_stream='" + name + "', all names need this common hash tag, e.g. '" + name +
                    ":ann'");
 }
 
 result<done> check_naive(const client_state& client, const change& change, bool is_order) {
-    if (is_order && client.has_recovery_option)
-        return invalid("the naive strategy does not support recovery=True; use lua");
     if (is_order) return done{};  // its id only appears in history and change stream
     if (!change.idempotency_key.empty())
         return invalid("the naive strategy does not support idempotency_key");

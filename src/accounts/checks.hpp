@@ -2,17 +2,10 @@
 // layer rely on them. Errors are errc::invalid_argument.
 #pragma once
 
-#include <variant>
-
 #include "accounts/budgets.hpp"
 #include "accounts/strategies/strategies.hpp"
 
 namespace redislock::accounts {
-
-/// `make_client_state` for the options of a client. `change_stream` is false, true, or the name of a stream.
-result<std::shared_ptr<client_state>> to_client_state(key_scheme scheme,
-                                                      const std::variant<bool, std::string>& change_stream,
-                                                      bool recovery, bool is_in_memory);
 
 result<done> check_settings(const settings& settings);
 result<done> check_buyer(std::string_view buyer);

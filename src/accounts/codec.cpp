@@ -30,11 +30,10 @@ bool parse_list(std::string_view text, std::size_t size, std::vector<Number>& nu
 }
 
 // The fields that all results have. False if status or state are not valid.
-bool read_common_fields(std::string_view text, std::string_view id, receipt& receipt) {
+bool read_common_fields(std::string_view text, receipt& receipt) {
     const auto status = parse_status(field(text, "status"));
     receipt.status = status.value_or(status::ok);
     receipt.replayed = !field(text, "replayed").empty();
-    receipt.entry = {std::string(field(text, "entry")), std::string(field(text, "guard")), !id.empty()};
     receipt.is_unstored_refusal = !field(text, "unstored").empty();
     const auto state = parse_enum<request_state>(request_state_names, field(text, "state"));
     receipt.state = state.value_or(request_state::none);
@@ -61,7 +60,7 @@ struct refusal {
     const char* message;
 };
 
-constexpr std::array<refusal, 12> refusals{{
+constexpr std::array<refusal, 10> refusals{{
     {"different_amounts", errc::invalid_argument,
      "the amounts of the budgets differ, so amount must be a dict with one for each, e.g. {tokens: 900}"},
     {"more_than_reserved", errc::invalid_argument,
@@ -89,12 +88,6 @@ constexpr std::array<refusal, 12> refusals{{
     {"added_to_stock", errc::idempotency_mismatch,
      "the request with this id has added to a stock, so it cannot be refunded; correct the level with "
      "Stock.add and a negative qty"},
-    {"no_info", errc::configuration,
-     "recovery=True needs the command INFO in scripts, which this server or its ACL forbids; "
-     "allow it, or use only change_stream=True"},
-    {"other_layout", errc::configuration,
-     "recovery was switched on with another balance_key or stock_key, so this client's keys would not be "
-     "restored; use the same as `redislock recovery enable`"},
 }};
 
 }  // namespace
@@ -111,19 +104,12 @@ error mismatch_error(std::string_view id) {
                                             "idempotency key or reservation id"};
 }
 
-error needs_recovery_error() {
-    return {errc::configuration,
-            "recovery is switched on for these accounts, so this client needs recovery=True and the same "
-            "change_stream as the others; nothing was changed"};
-}
-
 error script_error(const wire::reply& reply, std::string_view id) {
     if (reply.is_failure()) return wire::to_error(reply);
     const auto status = field(reply.text, "status");
     const std::string key = decode_name(field(reply.text, "key")).value_or("");
     if (status == "corrupt") return corrupt(key);
     if (status == "wrong_type") return wrong_type_error(key);
-    if (status == "needs_recovery") return needs_recovery_error();
     if (status == "mismatch") return mismatch_error(key.empty() ? id : key);
     for (const auto& known_refusal : refusals) {
         if (status == known_refusal.status)
@@ -139,7 +125,7 @@ result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& 
     budget_receipt receipt;
     receipt.has_other_period = field(text, "status") == "other_period";
     receipt.server_ms = parse_canonical(field(text, "now")).value_or(0);
-    const bool has_status = read_common_fields(text, request.id, receipt);
+    const bool has_status = read_common_fields(text, receipt);
     const bool names_period = receipt.has_other_period && receipt.server_ms > 0;
     if (!has_status && !names_period) return script_error(reply, request.id);
     const auto stored = field(text, "budgets");
@@ -159,7 +145,7 @@ result<budget_receipt> decode_budgets(const wire::reply& reply, const settings& 
 
 result<receipt> decode_outcome(const wire::reply& reply, std::string_view id) {
     receipt receipt;
-    if (!reply.is_text() || !read_common_fields(reply.text, id, receipt)) return script_error(reply, id);
+    if (!reply.is_text() || !read_common_fields(reply.text, receipt)) return script_error(reply, id);
     const auto balance = field(reply.text, "balances");
     receipt.balance = parse_balance(balance);
     if (!receipt.balance && !balance.empty() && balance != "-") return wire::unexpected_reply(reply);

@@ -25,7 +25,6 @@ result<receipt> decode_outcome(const wire::reply& reply, std::string_view id = {
 error script_error(const wire::reply& reply, std::string_view id = {});
 error wrong_type_error(std::string_view key);
 error mismatch_error(std::string_view id);
-error needs_recovery_error();
 
 /// The record of a successful withdrawal, as change.lua stores it.
 std::string encode_record(const account_keys& keys, amount change, amount balance, const settings& settings);

@@ -12,7 +12,7 @@ namespace redislock::accounts {
 namespace {
 
 using info_fields = std::map<std::string, std::string>;
-using check_names = std::set<std::string>;
+using skipped_checks = std::set<std::string>;
 
 // A replica reports to its master once per second, and the master counts whole seconds.
 constexpr std::int64_t max_lag_seconds = 3;
@@ -61,7 +61,7 @@ public:
                                                       "min-replicas-to-write", "aof-load-truncated",
                                                       "appendfsync"};
 
-    explicit server_config(check_names& not_checked) : not_checked_(not_checked) {}
+    explicit server_config(skipped_checks& not_checked) : not_checked_(not_checked) {}
 
     // `reply` answers CONFIG GET.
     void add(const std::string& name, const wire::reply& reply) {
@@ -77,7 +77,7 @@ public:
 
 private:
     info_fields values_;
-    check_names& not_checked_;
+    skipped_checks& not_checked_;
 };
 
 // `line` is a master's description of a replica: "ip=10.0.0.2,port=6379,state=online,offset=14,lag=0".
@@ -185,7 +185,7 @@ void add_warnings(health_report& report, const info_fields& info, server_config&
 // `nodes` is the reply to CLUSTER NODES. The node's own line ends with "[SLOT->-ID]" for each slot that is
 // migrating, and with "[SLOT-<-ID]" for each that it imports.
 // https://redis.io/docs/latest/commands/cluster-nodes/
-void add_migration_warnings(health_report& report, const wire::reply& nodes, check_names& not_checked) {
+void add_migration_warnings(health_report& report, const wire::reply& nodes, skipped_checks& not_checked) {
     if (nodes.is_failure()) {  // the command is optional
         not_checked.insert("migrating slots");
         return;
@@ -212,7 +212,7 @@ void add_details(health_report& report, const info_fields& info, const std::stri
 }
 
 engine::task<health_report> check_server(engine::context& ctx, engine::backend& server,
-                                         check_names& not_checked, bool may_be_replica = false) {
+                                         skipped_checks& not_checked, bool may_be_replica = false) {
     health_report report;
     const nanos sent_at = ctx.loop().now();
     auto pong = co_await ctx.send(server, ctx.make_request(engine::resend::read, "PING"));
@@ -253,7 +253,7 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
     co_return report;
 }
 
-void add_not_checked(health_report& report, const check_names& not_checked) {
+void add_not_checked(health_report& report, const skipped_checks& not_checked) {
     for (const auto& name : not_checked) {
         auto& names = report.details["not_checked"];
         names.append(names.empty() ? "" : ", ").append(name);
@@ -284,7 +284,7 @@ engine::task<result<health_report>> health(engine::context& ctx) {
         co_return report;
     }
     const auto replicas = ctx.server().replicas();
-    check_names not_checked;
+    skipped_checks not_checked;
     if (masters->size() == 1 && replicas.empty()) {
         auto report = co_await check_server(ctx, *masters->front(), not_checked);
         add_not_checked(report, not_checked);

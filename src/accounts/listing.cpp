@@ -88,10 +88,6 @@ engine::task<result<key_page>> scan(engine::context& ctx, const key_scheme& sche
 
 engine::task<result<removal_step>> remove_limits(engine::context& ctx, const settings& settings,
                                                  const account_keys& stock, const std::string& cursor) {
-    if (settings.client->uses_recovery()) {  // waits during a recovery, when SCAN would miss keys
-        const auto level = co_await balance(ctx, settings, stock);
-        if (!level) co_return level.error();
-    }
     const std::string start = stock.stem + ":limit:";
     const auto page = co_await scan_keys(ctx, quote_pattern(start) + "*", cursor);
     if (!page) co_return page.error();
@@ -109,7 +105,6 @@ engine::task<result<removal_step>> remove_limits(engine::context& ctx, const set
     for (const auto& removal : requests) {
         const auto removed = co_await remove(ctx, settings, removal);
         if (!removed) co_return removed.error();
-        step.entry = removed->entry;
     }
     co_return step;
 }

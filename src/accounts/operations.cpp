@@ -15,25 +15,6 @@ namespace {
 
 constexpr nanos min_creation_ttl = 60 * second;
 
-// Reads the history without a script, unless the guard must be checked.
-engine::task<result<wire::reply>> read_history(engine::context& ctx, const settings& settings,
-                                               const account_keys& keys) {
-    if (settings.client->uses_recovery()) {
-        const call listing{.script = &scripts::history, .action = "history", .policy = engine::resend::read};
-        const request account = request_of(keys);
-        co_return co_await run_call(ctx, settings, account, listing);
-    }
-    const auto foreign = foreign_keys(ctx, settings, keys);
-    auto sent =
-        ctx.make_request(engine::resend::read, "LRANGE", keys.history(), 0, settings.history_limit - 1);
-    if (!foreign.empty()) sent->batch.commands.add("EXISTS", foreign);
-    auto replies = co_await ctx.send(std::move(sent));
-    if (!replies) co_return std::move(replies.error());
-    if (const auto* failure = replies->failure()) co_return wire::to_error(*failure);
-    if (!foreign.empty() && (*replies)[1].integer > 0) co_return needs_recovery_error();
-    co_return std::move((*replies)[0]);
-}
-
 outcome create(engine::context& ctx, const settings& settings, request account, bool if_missing,
                std::int64_t expires_at_ms) {
     call creating{.script = &scripts::init,
@@ -110,19 +91,18 @@ outcome remove(engine::context& ctx, const settings& settings, const request& re
 
 engine::task<result<std::optional<amount>>> balance(engine::context& ctx, const settings& settings,
                                                     const account_keys& keys) {
-    if (!settings.client->uses_recovery()) {  // usually, GET is enough
-        // EXISTS comes first, as in `withdrawal::add_reads`.
-        auto sent = ctx.make_request(engine::resend::read, "EXISTS", keys.reservations(),
-                                     foreign_keys(ctx, settings, keys));
-        sent->batch.commands.add("GET", keys.balance);
-        auto replies = co_await ctx.send(std::move(sent));
-        if (!replies) co_return std::move(replies.error());
-        auto found = decode_balance((*replies)[1], keys);
-        if (!found) co_return found;
-        const auto other_keys = wire::to_count((*replies)[0]);
-        if (!other_keys) co_return other_keys.error();
-        if (*other_keys == 0) co_return found;
-    }
+    // EXISTS comes first, as in `withdrawal::add_reads`.
+    auto sent = ctx.make_request(engine::resend::read, "EXISTS", keys.reservations());
+    sent->batch.commands.add("GET", keys.balance);
+    auto replies = co_await ctx.send(std::move(sent));
+    if (!replies) co_return std::move(replies.error());
+    auto found = decode_balance((*replies)[1], keys);
+    if (!found) co_return found;
+    const auto has_reservations = wire::to_count((*replies)[0]);
+    if (!has_reservations) co_return has_reservations.error();
+    if (*has_reservations == 0) co_return found;
+
+    // Some may have expired. The script returns their money first.
     const call reading{.script = &scripts::balance, .action = "balance", .policy = engine::resend::read};
     const request account = request_of(keys);
     const auto reply = co_await run_call(ctx, settings, account, reading);
@@ -136,9 +116,10 @@ engine::task<result<std::vector<history_entry>>> history(engine::context& ctx, c
                                                          const account_keys& keys) {
     std::vector<history_entry> entries;
     if (settings.history_limit == 0) co_return entries;
-    auto reply = co_await read_history(ctx, settings, keys);
+    auto reply =
+        co_await ctx.execute(engine::resend::read, "LRANGE", keys.history(), 0, settings.history_limit - 1);
     if (!reply) co_return std::move(reply.error());
-    if (reply->type != wire::reply::kind::array) co_return script_error(*reply);
+    if (reply->type != wire::reply::kind::array) co_return wire::unexpected_reply(*reply);
     for (const auto& item : reply->items) {
         auto entry = decode_entry(item.text);
         if (!entry) {

@@ -150,7 +150,7 @@ public:
 
     operation_ptr read_for_rule(const py::object& user, const py::object& idempotency_key,
                                 const py::object& timeout) const {
-        return make(timeout, accounts::read_for_rule, without_acks(), keys_of(user),
+        return make(timeout, accounts::read_for_rule, settings_, keys_of(user),
                     to_idempotency_key(idempotency_key));
     }
 
@@ -169,22 +169,21 @@ public:
     // ---- reads
 
     operation_ptr balance(const py::object& user, const py::object& timeout) const {
-        return make(timeout, accounts::balance, without_acks(), keys_of(user));
+        return make(timeout, accounts::balance, settings_, keys_of(user));
     }
 
     operation_ptr expires_at(const py::object& user, const py::object& timeout) const {
-        return make(timeout, accounts::expiry, without_acks(), keys_of(user));
+        return make(timeout, accounts::expiry, settings_, keys_of(user));
     }
 
     operation_ptr history(const py::object& user, const py::object& limit, const py::object& timeout) const {
-        auto settings = without_acks();
+        auto settings = settings_;
         if (!limit.is_none()) settings.history_limit = to_count(limit, "limit", allowed::history_limit);
         return make<history_as_list>(timeout, accounts::history, std::move(settings), keys_of(user));
     }
 
     operation_ptr reservations(const py::object& user, const py::object& timeout) const {
-        return make<reservations_as_tuples>(timeout, accounts::open_reservations, without_acks(),
-                                            keys_of(user));
+        return make<reservations_as_tuples>(timeout, accounts::open_reservations, settings_, keys_of(user));
     }
 
     operation_ptr health(const py::object& timeout) const {
@@ -205,12 +204,8 @@ public:
                         "once"_a = keys.record(""), "reservations"_a = keys.reservations());
     }
 
-    std::string recovery_key() const {
-        return recovery_key_of(changes().empty() ? scheme().changes() : changes());
-    }
-    std::string layout() const { return unwrap(scheme().layout(changes())); }
-    py::object owner_of(const py::bytes& key) const {
-        const auto found = scheme().owner_of(std::string(key));
+    py::object stream_of(const std::string& key) const {
+        const auto found = scheme().stream_of(key);
         return found ? py::object(decode(*found)) : py::none();
     }
     std::uint32_t max_retries() const noexcept { return settings_.max_retries; }
@@ -220,13 +215,6 @@ public:
 private:
     const key_scheme& scheme() const noexcept { return client().scheme; }
     account_keys keys_of(const py::object& user) const { return to_keys(client(), user); }
-
-    // For reads on which no payment depends.
-    settings without_acks() const {
-        settings settings = settings_;
-        settings.waits_for_database = false;
-        return settings;
-    }
 
     change to_change(const py::object& user, const py::object& value, const py::object& key) const {
         return {keys_of(user), to_amount(value, "amount", allowed::payment), to_idempotency_key(key)};
@@ -325,15 +313,13 @@ void register_accounts(py::module_& m) {
             "call. Its values that are None are ignored.")
             .def(py::init<const client_options&, const py::object&, const py::object&, const py::object&,
                           const py::object&, const py::object&, const py::object&, const py::object&,
-                          const py::object&, const py::object&, const py::object&, const py::object&, bool,
-                          bool>(),
+                          const py::object&, const py::object&, const py::object&, const py::object&>(),
                  "options"_a, "prefix"_a = defaults::prefix, "balance_key"_a = "", "stock_key"_a = "",
                  "history_limit"_a = settings.history_limit,
                  "idempotency_ttl"_a = seconds(settings.idempotency_ttl),
                  "max_retries"_a = settings.max_retries, "lock_wait"_a = seconds(settings.lock_wait),
                  "lock_lease"_a = seconds(settings.lock_lease), "floor"_a = settings.floor,
-                 "change_stream"_a = false, "backlog"_a = none, "recovery"_a = false,
-                 "until_copied"_a = false);
+                 "change_stream"_a = false, "backlog"_a = none);
     define_changes(type);
     type.def("balance", &accounts_factory::balance, "user"_a, "timeout"_a = none,
              "Read the balance. The result is None if the account does not exist.")
@@ -349,10 +335,8 @@ void register_accounts(py::module_& m) {
              "Read the names of the next accounts, and the cursor of the next page, or ''.")
         .def("scan_keys", &accounts_factory::scan_keys, "pattern"_a, "cursor"_a, "The same for any keys.")
         .def_property_readonly("changes", &accounts_factory::changes, "The key of the change stream, or ''.")
-        .def_property_readonly("recovery_key", &accounts_factory::recovery_key, "The hash of this stream.")
-        .def_property_readonly("layout", &accounts_factory::layout, "The patterns of the keys to restore.")
-        .def("owner_of", &accounts_factory::owner_of, "key"_a,
-             "Return the account, stock or quota of a key, or None.")
+        .def("stream_of", &accounts_factory::stream_of, "key"_a,
+             "Return the name of the change stream with this key, or None.")
         .def_property_readonly("max_retries", &accounts_factory::max_retries)
         .def_property_readonly("lock_wait", &accounts_factory::lock_wait)
         .def_property_readonly("lock_lease", &accounts_factory::lock_lease)

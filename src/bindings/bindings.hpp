@@ -81,8 +81,7 @@ protected:
     }
 
 public:
-    accounts::settings* account_settings = nullptr;  ///< null unless it is an operation on accounts
-    py::handle subject;                              ///< belongs to the Python object; null after its end
+    py::handle subject;  ///< belongs to the Python object; null after its end
 };
 
 using operation_ptr = std::shared_ptr<python_operation>;
@@ -216,7 +215,7 @@ void register_memory(py::module_& m);
 void register_guard(py::module_& m);
 void register_held_lock(py::module_& m);
 void register_locks(py::module_& m);
-void register_recovery(py::module_& m);
+void register_relay(py::module_& m);
 void register_probe(py::module_& m);
 
 }  // namespace redislock::bindings

@@ -32,23 +32,20 @@ public:
                     const py::object& stock_key, const py::object& history_limit,
                     const py::object& idempotency_ttl, const py::object& max_retries,
                     const py::object& lock_wait, const py::object& lock_lease, const py::object& floor,
-                    const py::object& change_stream, const py::object& backlog, bool recovery,
-                    bool until_copied)
+                    const py::object& change_stream, const py::object& backlog)
         : operation_factory(options) {
         auto scheme = unwrap(key_scheme::make(to_text(prefix, "prefix"), to_text(balance_key, "balance_key"),
                                               to_text(stock_key, "stock_key")));
         std::variant<bool, std::string> stream;
         if (py::isinstance<py::str>(change_stream)) stream = to_user(change_stream, "change_stream");
-        else stream = recovery || change_stream.cast<bool>();
-        const bool is_in_memory = options.memory_server != nullptr;
-        settings_.client = unwrap(accounts::to_client_state(scheme, stream, recovery, is_in_memory));
+        else stream = change_stream.cast<bool>();
+        settings_.client = accounts::make_client_state(std::move(scheme), stream);
         settings_.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
         override_setting(settings_, "ttl", idempotency_ttl);
         override_setting(settings_, "max_retries", max_retries);
         settings_.lock_wait = to_nanos(lock_wait, "lock_wait", true);
         settings_.lock_lease = to_expiry(lock_lease, "lock_lease");
         override_setting(settings_, "floor", floor);
-        settings_.waits_for_database = until_copied;
         unwrap(accounts::check_settings(settings_));
         if (backlog.is_none()) return;
         if (changes().empty()) throw py::value_error("backlog needs change_stream=True");

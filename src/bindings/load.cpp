@@ -196,7 +196,7 @@ std::unique_ptr<load_generator> make_load_generator(
         settings.count = static_cast<std::uint64_t>(to_amount(count, "count", {1}, "an int"));
     settings.seed = seed;
     settings.timeout = options.server.timeout;
-    settings.rules.client = unwrap(accounts::make_client_state(unwrap(key_scheme::make(prefix))));
+    settings.rules.client = accounts::make_client_state(unwrap(key_scheme::make(prefix)));
     settings.rules.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
     settings.rules.max_retries = to_count(max_retries, "max_retries", allowed::max_retries);
     settings.rules.lock_wait = to_nanos(lock_wait, "lock_wait", true);

@@ -48,6 +48,6 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     register_guard(m);
     register_held_lock(m);
     register_locks(m);
-    register_recovery(m);
+    register_relay(m);
     register_probe(m);
 }

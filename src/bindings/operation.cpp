@@ -111,26 +111,11 @@ void close_coroutine(const py::object& self) {
     wait->driver.attr("abandon")(self);
 }
 
-// Checks a call's argument `acks`, a number or "database". Returns nothing for "database". `settings` is null
-// unless the call is for accounts.
-std::optional<std::uint32_t> to_replicas(const py::object& acks, const accounts::settings* settings) {
-    if (!py::isinstance<py::str>(acks)) return to_count(acks, "acks", {0, wire::max_acks});
-    if (acks.cast<std::string>() != "database")
-        throw py::type_error("acks must be a number of replicas, or 'database'");
-    if (settings == nullptr || !settings->client->has_recovery_option)
-        throw py::value_error(
-            "acks='database' is only for changes of accounts, stocks and quotas, by clients with "
-            "recovery=True");
-    return std::nullopt;
-}
+std::uint32_t to_acks(const py::object& acks) { return to_count(acks, "acks", {0, wire::max_acks}); }
 
 // None: as in the options of the client.
 py::object require_acks(py::object self, const py::object& acks) {
-    if (acks.is_none()) return self;
-    auto& operation = *fields_of(self.ptr()).operation;
-    const auto replicas = to_replicas(acks, operation.account_settings);
-    if (operation.account_settings != nullptr) operation.account_settings->waits_for_database = !replicas;
-    if (replicas) operation.acks = replicas;
+    if (!acks.is_none()) fields_of(self.ptr()).operation->acks = to_acks(acks);
     return self;
 }
 
@@ -192,9 +177,7 @@ py::handle operation_type;  // set during the import, and never destroyed
 void register_operation(py::module_& m) {
     operation_type = make_type();
     m.attr("Operation") = operation_type;
-    m.def(
-        "check_lock_acks", [](const py::object& acks) { to_replicas(acks, nullptr); }, "acks"_a,
-        "Raise the error that `with_acks` would raise for the operation of a lock.");
+    m.def("check_acks", &to_acks, "acks"_a, "Raise the error that `with_acks` would raise.");
 }
 
 py::object wrap_operation(operation_ptr operation) {

@@ -8,7 +8,7 @@
 #include <type_traits>
 #include <utility>
 
-#include "accounts/complete.hpp"
+#include "accounts/call_operation.hpp"
 #include "bindings/bindings.hpp"
 
 namespace redislock::bindings {
@@ -36,10 +36,8 @@ public:
 template <auto Convert = nullptr, class T, class... Parameters, class... Arguments>
 operation_ptr make_operation(nanos timeout, task<result<T>> (*function)(context&, Parameters...),
                              Arguments&&... arguments) {
-    auto made = std::make_shared<python_call<Convert, T, Parameters...>>(
-        timeout, function, std::forward<Arguments>(arguments)...);
-    made->account_settings = made->settings_of_call();
-    return made;
+    return std::make_shared<python_call<Convert, T, Parameters...>>(timeout, function,
+                                                                    std::forward<Arguments>(arguments)...);
 }
 
 /// For operations whose result `false` is an error for the caller: counts this result as `outcome`.

@@ -3,8 +3,8 @@
 
 #include <bit>
 
+#include "accounts/call_operation.hpp"
 #include "accounts/checks.hpp"
-#include "accounts/complete.hpp"
 #include "accounts/operations.hpp"
 #include "client/backend_factory.hpp"
 #include "engine/drivers/thread_driver.hpp"
@@ -94,10 +94,8 @@ result<client> client::open(std::string_view url, const client_settings& setting
     if (!server || !scheme) return server ? scheme.error() : server.error();
     server->library_version = REDISLOCK_VERSION;
     const bool is_in_memory = server->scheme == wire::scheme::memory;
-    auto shared = accounts::to_client_state(*scheme, settings.change_stream, settings.recovery, is_in_memory);
-    if (!shared) return shared.error();
     accounts::settings rules;
-    rules.client = *shared;
+    rules.client = accounts::make_client_state(*scheme, settings.change_stream);
     rules.history_limit = settings.history_limit;
     if (auto checked = accounts::check_settings(rules); !checked) return checked.error();
     auto reactor = engine::reactor::make(

@@ -31,7 +31,6 @@ struct client_settings {
     std::string prefix{defaults::prefix};
     std::uint32_t history_limit = defaults::history_limit;
     std::variant<bool, std::string> change_stream = false;
-    bool recovery = false;
 };
 
 struct change_options {

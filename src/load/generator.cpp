@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "accounts/complete.hpp"
+#include "accounts/settle.hpp"
 #include "accounts/strategies/strategies.hpp"
 
 namespace redislock::load {
@@ -123,12 +123,9 @@ engine::task<result<done>> generator::run_user(engine::context& ctx, generator& 
         }
         if (!run.begin_withdrawal(user)) break;
         user.withdrawal_ctx.begin(run.settings_.timeout, run.reactor_->server().default_acks());
-        const auto withdraw = [&] {
-            return accounts::function_of(run.settings_.strategy)(user.withdrawal_ctx, run.settings_.rules,
-                                                                 user.change);
-        };
-        const auto settled_outcome = co_await accounts::complete<accounts::receipt>(
-            user.withdrawal_ctx, run.settings_.rules, withdraw);
+        const auto withdraw = accounts::function_of(run.settings_.strategy);
+        auto outcome = co_await withdraw(user.withdrawal_ctx, run.settings_.rules, user.change);
+        const auto settled_outcome = accounts::settle(user.withdrawal_ctx, std::move(outcome));
         user.withdrawal_ctx.end();
         const nanos pause = run.end_withdrawal(user, settled_outcome);
         if (pause > 0) {

@@ -1,9 +1,7 @@
 #include "types/keys.hpp"
 
 #include <algorithm>
-#include <array>
 #include <charconv>
-#include <vector>
 
 #include "types/amount.hpp"
 #include "types/defaults.hpp"
@@ -233,16 +231,11 @@ result<account_keys> key_scheme::place(std::string_view name, const key_template
                                        std::string_view suffix) const {
     if (pattern.empty()) {
         std::string stem = stem_of(name);
-        return account_keys{
-            join(stem, suffix), std::move(stem), std::string(name), {}, recovery_of_tag(name)};
+        return account_keys{join(stem, suffix), std::move(stem), std::string(name), {}};
     }
     auto found = pattern.apply(name);
     if (!found) return std::move(found.error());
-    return account_keys{std::move(found->key),
-                        std::move(found->stem),
-                        std::string(name),
-                        {},
-                        recovery_of_tag(pattern.start())};
+    return account_keys{std::move(found->key), std::move(found->stem), std::string(name), {}};
 }
 
 result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view kind,
@@ -265,20 +258,11 @@ result<account_keys> key_scheme::keys_of(std::string_view name, std::string_view
     return keys;
 }
 
-std::string key_scheme::recovery_of_tag(std::string_view text) const {
-    const auto tag = hash_tag(text);
-    return tag.empty() ? std::string{} : recovery_key_of(changes(join("{", tag, "}")));
-}
-
 std::optional<std::string_view> key_scheme::key_template::find_name(std::string_view key) const {
     if (!key.starts_with(before_)) return std::nullopt;
     const std::string_view rest = key.substr(before_.size());
-    // Names contain no braces. So if there is one behind the name, it shows where the name ends.
-    const auto brace = after_.find_first_of("{}");
-    const auto found = brace == std::string::npos ? rest.size() : rest.find_first_of("{}");
-    const auto behind = brace == std::string::npos ? after_.size() : brace;
-    if (found == std::string_view::npos || found < behind) return std::nullopt;
-    return rest.substr(0, found - behind);
+    if (!rest.ends_with(after_)) return std::nullopt;
+    return rest.substr(0, rest.size() - after_.size());
 }
 
 std::string key_scheme::key_template::pattern(std::string_view start) const {
@@ -292,66 +276,9 @@ std::optional<std::string> key_scheme::account_of(std::string_view key) const {
     return keys && keys->balance == key ? name : std::nullopt;
 }
 
-std::optional<std::string> key_scheme::owner_of(std::string_view key) const {
-    // With a template, the other keys contain that of the balance, see `key_template::apply`.
-    const std::string_view in_braces = key.starts_with('{') ? key.substr(1, key.find('}') - 1) : "";
-    const std::string in_brackets = find_delimited(key, "redislock:").value_or("");
-    for (const key_template* custom_template : {&balance_, &stock_}) {
-        for (const std::string_view inner : {key, in_braces, std::string_view(in_brackets)}) {
-            const auto name = custom_template->empty() ? std::nullopt : custom_template->find_name(inner);
-            const auto found = custom_template->apply(name.value_or(""));
-            if (name && found && (key == found->key || key.starts_with(found->stem + ":")))
-                return std::string(*name);
-        }
-    }
-    return find_delimited(key, prefix_.empty() ? "" : prefix_ + ":");
-}
-
-std::string key_scheme::key_template::stem_pattern() const {
-    if (has_hash_tag(before_)) {
-        std::string start;
-        append_encoded(start, before_, "]");
-        return join("redislock:\\[", quote_pattern(start), "*\\]");
-    }
-    return has_hash_tag(join(before_, "name", after_)) ? pattern("") : join("{", pattern(""), "}");
-}
-
-result<std::string> key_scheme::layout(std::string_view stream) const {
-    const std::string start = prefix_.empty() ? "" : quote_pattern(prefix_) + ":";
-    const auto tag = hash_tag(stream);
-    std::vector<std::string> default_stems{start + "{*}", start + "\\[*\\]"};
-    if (!tag.empty()) default_stems = {start + "\\[*{" + quote_pattern(tag) + "}*\\]"};
-    std::string text;
-    const auto add = [&](const std::vector<std::string>& stems, std::initializer_list<const char*> suffixes) {
-        for (const auto& stem : stems) {
-            for (const char* suffix : suffixes)
-                text.append(text.empty() ? "" : ",").append(encode_name(stem + suffix, ", "));
-        }
-    };
-    const auto stems_of = [&](const key_template& custom_template) {
-        return custom_template.empty() ? default_stems : std::vector{custom_template.stem_pattern()};
-    };
-    const std::array<std::string, 5> others{keys_of("name")->lock(), keys_of("name", stock_kind)->lock(),
-                                            std::string(stream), recovery_key_of(stream),
-                                            "other-prefix:{name}:balance"};
-    for (const key_template* custom_template : {&balance_, &stock_}) {
-        if (custom_template->empty()) {
-            add(default_stems, {custom_template == &stock_ ? ":stock" : ":balance"});
-        } else if (std::none_of(others.begin(), others.end(),
-                                [&](auto& key) { return custom_template->matches(key); })) {
-            add({custom_template->pattern("")}, {""});
-        } else {
-            return {errc::configuration,
-                    std::string(custom_template->option()) +
-                        " also matches keys of other kinds or prefixes, so recovery cannot tell them apart; "
-                        "give it a beginning and an end of its own, as in " +
-                        (custom_template == &stock_ ? "'shop:{sku}:stock'" : "'shop:{user}:balance'")};
-        }
-    }
-    add(default_stems, {":quota:*"});
-    add(stems_of(balance_), {":reservations", ":once:*"});
-    add(stems_of(stock_), {":stock:reservations", ":stock:once:*", ":stock:delivery:*", ":stock:limit:*"});
-    return text;
+std::optional<std::string> key_scheme::stream_of(std::string_view key) const {
+    auto name = find_delimited(key, prefix_.empty() ? "" : prefix_ + ":");
+    return name && changes(*name) == key ? name : std::nullopt;
 }
 
 std::string key_scheme::balance_pattern(std::string_view start) const {

@@ -27,8 +27,6 @@ struct account_keys {
     std::string stem;  ///< the names of the other keys begin like this
     std::string name;  ///< of a buyer's limit: that of the stock
     std::string kind;
-    /// If the name or the template gives several accounts a common hash tag: the recovery hash of this tag.
-    std::string recovery;
 
     bool is_stock() const noexcept { return kind == stock_kind; }
     bool is_quota() const noexcept { return !kind.empty() && !is_stock(); }
@@ -49,9 +47,6 @@ std::string quote_pattern(std::string_view text);
 std::string encode_name(std::string_view text, std::string_view special);
 /// Reverses `encode_name`. Empty if the text is invalid.
 std::optional<std::string> decode_name(std::string_view text);
-
-/// The hash that says whether the keys of a change stream are complete, see src/accounts/ledger/guard.lua.
-inline std::string recovery_key_of(std::string_view stream) { return std::string(stream) + ":recovery"; }
 
 /// Builds key names from user names and SKUs.
 ///
@@ -77,12 +72,9 @@ public:
 
     /// The account whose balance this key is, if there is one.
     std::optional<std::string> account_of(std::string_view key) const;
-    /// For messages: the name of the account, stock or quota to which a key seems to belong.
-    std::optional<std::string> owner_of(std::string_view key) const;
+    /// The name of the change stream with this key, if it has one. Reverses `changes`.
+    std::optional<std::string> stream_of(std::string_view key) const;
 
-    /// Patterns for SCAN that match the keys that a relay restores for this change stream, and no locks. They
-    /// are percent-encoded, and separated by commas.
-    result<std::string> layout(std::string_view stream) const;
     /// A pattern for SCAN that matches the balances of all accounts whose name begins with `start`, and
     /// perhaps other keys.
     std::string balance_pattern(std::string_view start) const;
@@ -103,22 +95,13 @@ private:
             : option_(option), variable_(variable) {}
         result<done> parse(std::string_view text);
         bool empty() const noexcept { return !is_set_; }
-        /// The name in a key, or nothing if the key does not match. `key` may continue behind the name's key.
+        /// The name in a key, or nothing if the key does not match.
         std::optional<std::string_view> find_name(std::string_view key) const;
         /// Matches the keys of all names that begin with `start`.
         std::string pattern(std::string_view start) const;
         result<names> apply(std::string_view name) const;
-        /// The text before the name. If it contains a hash tag, all keys share it.
-        const std::string& start() const noexcept { return before_; }
-        /// Whether `pattern("")` matches this key.
-        bool matches(std::string_view key) const noexcept {
-            return key.starts_with(before_) && key.substr(before_.size()).ends_with(after_);
-        }
         /// Whether both templates are set, and one key could match both.
         bool overlaps(const key_template& other) const;
-        std::string_view option() const noexcept { return option_; }
-        /// Matches `names::stem` of all names.
-        std::string stem_pattern() const;
 
     private:
         std::string_view option_;
@@ -129,7 +112,6 @@ private:
     };
 
     std::string stem_of(std::string_view name) const;
-    std::string recovery_of_tag(std::string_view text) const;
     result<account_keys> place(std::string_view name, const key_template& pattern,
                                std::string_view suffix) const;
 

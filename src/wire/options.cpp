@@ -162,8 +162,6 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
         return set_integer(settings.max_connections, value, 1, 10'000,
                            "max_connections must be an integer from 1 to 10000");
     }
-    if (name == "acks" && value == "database")
-        return configuration_error("acks=database cannot be in a URL; pass acks='database' to the client");
     if (name == "acks" && value != "0" && settings.scheme == scheme::memory)
         return configuration_error("acks must be 0 with memory://, which has no replicas");
     if (name == "acks") {

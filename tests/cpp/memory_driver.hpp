@@ -84,7 +84,7 @@ std::string show(const result<Receipt>& receipt) {
 class test_account {
 public:
     explicit test_account(driver& driver, std::string_view user = "ann") : driver_(driver) {
-        rules.client = *accounts::make_client_state(*key_scheme::make("t", ""));
+        rules.client = accounts::make_client_state(*key_scheme::make("t", ""));
         rules.lock_wait = long_limit;
         keys_ = *rules.client->scheme.keys_of(user);
     }

@@ -9,7 +9,7 @@ from shared.clients.balance_changes import count_bytes, warm_up
 from shared.processes import programs
 from shared.timing.waiting import at_most, in_background, wait_until
 
-from redislock import ConfigurationError, OutcomeUnknownError, TimeoutError  # noqa: A004
+from redislock import OutcomeUnknownError, TimeoutError  # noqa: A004
 
 PROGRAM = """
     import sys, redislock
@@ -228,19 +228,6 @@ def test_ledger_decides_if_the_account_is_not_as_it_was_read(
     assert (result.balance, result.replayed) == ((99, True) if interference == "same key" else (104, False))
     assert direct.balance(user) == (100 if interference == "same key" else 104)
     assert not raw.exists(keys["lock"])
-
-
-def test_commit_changes_nothing_if_recovery_was_switched_on_after_the_read(connect, proxy, raw, user):
-    client = connect(proxy.url, prefix=user)
-    client.init("ann", 100)
-    proxy.hold("reply")
-    call = in_background(lambda: client.withdraw_lock("ann", 1, lease=LEASE))
-    wait_until(lambda: raw.exists(client.keys("ann")["lock"]))
-    raw.hset(f"{user}:changes:recovery", "guard", "any")
-    proxy.release()
-    with pytest.raises(ConfigurationError):
-        call.result(10)
-    assert raw.get(client.keys("ann")["balance"]) == "100"
 
 
 def test_repetition_whose_result_has_just_expired_has_lost_no_lock(client, direct, keys, proxy, raw, user):

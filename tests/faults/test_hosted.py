@@ -159,7 +159,7 @@ def test_accounts_work(strict, connect):
 
 @pytest.mark.ci
 def test_features_of_a_server_that_refuses_undeclared_keys(strict):
-    assert set(failing_features(strict)) == {"deadlock detection", "recovery"}
+    assert set(failing_features(strict)) == {"deadlock detection"}
 
 
 # ---- CLIENT
@@ -241,8 +241,6 @@ def test_all_features_work_on_a_cluster(cluster):
         ({"maxmemory": 1}, "withdraw", "OOM"),
         (forbid("@sortedset"), "locks", "lock"),
         ({"user": "default on nopass ~redislock:{* &* +@all"}, "deadlock detection", "declared"),
-        (forbid("info"), "recovery", "scripts may not call INFO"),
-        (forbid("hmget"), "recovery", "HMGET"),
         (remove("WATCH"), "withdraw_watch", "WATCH"),
         (forbid("multi"), "withdraw_watch", "MULTI"),
         (remove("WAIT"), "acks", "WAIT"),
@@ -260,8 +258,8 @@ def test_feature_that_does_not_work_is_named_with_the_cause(start_server, config
 
 
 def test_features_for_people(start_server):
-    output = health(start_server(config=forbid("info")).url, "--features")
-    assert re.search(r"recovery does not work.*INFO", output)
+    output = health(start_server(config=forbid("multi")).url, "--features")
+    assert re.search(r"withdraw_watch does not work.*MULTI", output)
     assert "withdraw works" in output
 
 

@@ -53,7 +53,4 @@ def test_permanent_errors_are_reported_without_a_retry(operation, reply, connect
             change(client, operation, "alice", "order")
         assert type(caught.value) is ERRORS[reply]
         calls = [command for command in peer.commands if command[0] == b"EVALSHA"]
-        if b"CROSSSLOT" in reply and calls:  # the client tries once without the key that is in another slot
-            assert b"redislock:changes:recovery" in calls.pop(0)
-            assert not any(b"redislock:changes:recovery" in each for each in calls)
         assert len(calls) <= 1

@@ -20,7 +20,7 @@ pytest.importorskip("psycopg")
 
 import redislock
 import redislock.testing
-from redislock._recovery.relay import Relay
+from redislock._relay.relay import Relay
 from redislock.testing import TemporaryPostgres
 
 STOCK, ORDERS, RETURNED = 60, 72, 5
@@ -30,7 +30,7 @@ SEEDS = 20 if LONG else 6  # three seeds in a row kill each process once
 PROGRAM = """
 import os, signal, sys, threading
 import redislock
-from redislock._recovery.relay import Relay
+from redislock._relay.relay import Relay
 
 url, database, sku, batch, point, count = sys.argv[1:]
 reached = []
@@ -41,8 +41,8 @@ def kill_at(step):
         os.kill(os.getpid(), signal.SIGKILL)
 
 with redislock.Client(url) as client, Relay(client, database, stream=sku, batch=int(batch)) as relay:
-    append, trim = relay.tables.append, relay.stream.trim
-    relay.tables.append = lambda *given: (kill_at("read"), append(*given), kill_at("committed"))
+    insert, trim = relay.database.insert, relay.stream.trim
+    relay.database.insert = lambda *given: (kill_at("read"), insert(*given), kill_at("committed"))
     relay.stream.trim = lambda *given: (trim(*given), kill_at("cleared"))
     print("ready", flush=True)
     relay.run(threading.Event())

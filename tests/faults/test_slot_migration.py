@@ -15,14 +15,15 @@ import pytest
 import redis
 from redis.crc import key_slot
 from shared.cluster.slot_migration import Migration
-from shared.recovery.relay_steps import agree, before_script, finish, switch_on
+from shared.relay.relay_steps import finish
 from shared.servers.increx import require_increx
 from shared.servers.server_version import require_atomic_migration
+from shared.servers.sql_query import query
 from shared.suite.matrix import LONG, choose_seed
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
-from redislock._recovery.relay import Relay
+from redislock._relay.relay import Relay
 from redislock._servers.cluster import TemporaryCluster
 
 pytestmark = pytest.mark.ci
@@ -89,17 +90,21 @@ def client(cluster, connect):
 
 
 @pytest.fixture
-def with_recovery(cluster, tmp_path):
-    """`with with_recovery() as (client, relay, tag):` switches recovery on for a new hash tag."""
+def database(tmp_path):
+    return f"sqlite:///{tmp_path}/changes.db"
+
+
+@pytest.fixture
+def with_relay(cluster, database):
+    """`with with_relay() as (client, relay, tag):` makes a change stream for a new hash tag."""
 
     @contextlib.contextmanager
     def make():
         tag = f"{{{next(NAMES)}}}"
         with (
-            redislock.Client(cluster.url, change_stream=tag, recovery=True, timeout=60) as client,
-            Relay(client, f"sqlite:///{tmp_path}/copy.db", stream=tag) as relay,
+            redislock.Client(cluster.url, change_stream=tag, timeout=60) as client,
+            Relay(client, database, stream=tag) as relay,
         ):
-            switch_on(relay)
             # Like a running relay. Then all keys of its script exist.
             with connect_to_master(cluster, tag) as raw:
                 raw.hset(f"{relay.stream.key}:status", "ended relay", '{"at": 0}')
@@ -133,6 +138,11 @@ def describe(client, name, result):
     return result, client.balance(name), client.reservations(name).total, client.stock(name).level()
 
 
+def copied_changes(database, name):
+    rows = query(database, "SELECT account, kind, amount FROM redislock_account_changes ORDER BY entry_id, n")
+    return [(kind, amount) for account, kind, amount in rows if account == name]
+
+
 def call_while_moving(cluster, call, client, name, moved):
     """Return the future of a call that has begun during a migration."""
     with migration_of(cluster, name).paused(moved) as migration:
@@ -155,19 +165,18 @@ def test_requests_for_budgets(cluster, client, moved, is_expired):
 
 
 @with_moved_keys
-def test_requests_for_budgets_with_recovery(cluster, with_recovery, moved):
+def test_requests_for_budgets_with_relay(cluster, with_relay, database, moved):
     for label, call in ON_ACCOUNTS.items():
-        with with_recovery() as (client, relay, tag):
+        with with_relay() as (client, relay, tag):
             stable, moving = f"{tag}:stable", f"{tag}:moving"
             for name in (stable, moving):
                 prepare_account(cluster, client, name, is_expired=True)
-            switch_on(relay, force=True)  # copies the changed times of the reservations
             expected = describe(client, stable, call(client, stable))
             finish(relay)
             future = call_while_moving(cluster, call, client, moving, moved)
-            finish(relay)
             assert describe(client, moving, future.result(60)) == expected, label
-            assert agree(relay), label
+            finish(relay)
+            assert copied_changes(database, moving) == copied_changes(database, stable) != [], label
 
 
 @with_moved_keys
@@ -248,59 +257,13 @@ def test_lock_is_renewed_while_its_keys_are_on_one_node(cluster, client, kind):
             each.extend(30)  # raises if the lock was lost
 
 
-@pytest.mark.parametrize("operation", ["close", "restore", "open"])
-@with_moved_keys
-def test_migration_begins_during_a_recovery(cluster, with_recovery, monkeypatch, operation, moved):
-    with with_recovery() as (client, relay, tag):
-        client.init(f"{tag}:ann", 100)
-        finish(relay)
-        earlier = migration_of(cluster, tag).contents()
-        assert client.withdraw(f"{tag}:ann", 10)
-        finish(relay)
-        with connect_to_master(cluster, tag) as raw:
-            for key, value in earlier.items():
-                raw.restore(key, 0, value, replace=True)
-        with contextlib.ExitStack() as stack:
-            migration, has_begun = migration_of(cluster, tag), threading.Event()
-
-            def begin():
-                stack.enter_context(migration.paused(moved))
-                has_begun.set()
-
-            before_script(monkeypatch, relay, operation, begin)
-            recovery = migration.start_call(lambda: finish(relay))
-            assert has_begun.is_set()
-        recovery.result(60)
-        assert agree(relay)
-        assert client.withdraw(f"{tag}:ann", 1).balance == 89
-
-
-def test_relay_copies_and_reports_during_a_migration(cluster, with_recovery):
-    with with_recovery() as (client, relay, tag):
+def test_relay_copies_and_reports_during_a_migration(cluster, with_relay):
+    with with_relay() as (client, relay, tag):
         client.init(f"{tag}:ann", 100)
         with migration_of(cluster, tag).paused():
             finish(relay)
-            relay.stream.call("report", relay="new relay", report={})  # replaces the only other report
+            relay.stream.report("new relay", "")  # replaces the only other report
             assert relay.stream.call("status")["length"] == 0
-
-
-def test_first_copy_does_not_miss_keys_that_have_moved(cluster, with_recovery, monkeypatch):
-    with with_recovery() as (client, relay, tag):
-        client.init(f"{tag}:ann", 100)
-        finish(relay)
-        migration = migration_of(cluster, tag)
-
-        def move_account():
-            migration.begin()
-            migration.move([client.keys(f"{tag}:ann")["balance"]])
-
-        before_script(
-            monkeypatch, relay, "open", lambda: before_script(monkeypatch, relay, "scan", move_account)
-        )
-        copying = migration.start_call(lambda: switch_on(relay, force=True))
-        migration.finish()
-        assert copying.exception(60)
-        assert not relay.tables.state().complete
 
 
 def use_accounts(client, names, rng, stop):
@@ -326,18 +289,16 @@ def use_accounts(client, names, rng, stop):
     return charged
 
 
-@pytest.mark.parametrize("has_recovery", [False, True], ids=["plain", "recovery"])
+@pytest.mark.parametrize("has_relay", [False, True], ids=["plain", "relay"])
 @pytest.mark.parametrize("is_atomic", [False, True], ids=["classic", "atomic"])
-def test_totals_are_right_after_migrations_under_load(
-    cluster, client, with_recovery, has_recovery, is_atomic
-):
+def test_totals_are_right_after_migrations_under_load(cluster, client, with_relay, has_relay, is_atomic):
     if is_atomic:
         require_atomic_migration()
     rng, stop, stop_relay = random.Random(choose_seed()), threading.Event(), threading.Event()
     with contextlib.ExitStack() as stack:
         names = list(itertools.islice(NAMES, 3))
-        if has_recovery:
-            client, relay, tag = stack.enter_context(with_recovery())
+        if has_relay:
+            client, relay, tag = stack.enter_context(with_relay())
             names = [f"{tag}:{each}" for each in names]
             stack.callback(in_background(lambda: relay.run(stop_relay)).result, 60)
             stack.callback(stop_relay.set)
@@ -351,7 +312,7 @@ def test_totals_are_right_after_migrations_under_load(
         end = time.monotonic() + (30 if LONG else 3)
         while time.monotonic() < end:
             name = rng.choice(names)
-            client.balance(name)  # waits for the relay
+            client.balance(name)  # waits until the slot is served again
             time.sleep(0.1)
             if is_atomic:
                 migration_of(cluster, name).run_atomically()

@@ -25,7 +25,7 @@ def error_of_a_call(client):
     return str(caught.value)
 
 
-async def check_repetitions_continue(replies, scheme="redis", **options):
+async def test_repetitions_continue_if_the_last_reply_names_another_node():
     """Send calls together. Their first replies arrive one by one, and each repetition gets "ERR repeated".
 
     After NOSCRIPT, nothing is sent until all replies have arrived. The last one must end this wait, even if
@@ -40,24 +40,12 @@ async def check_repetitions_continue(replies, scheme="redis", **options):
             return remaining.pop(0).encode() + b"\r\n"
         return b"-ERR repeated\r\n"
 
-    remaining = list(replies)
-    with FakeServer(reply) as peer:
-        async with redislock.asyncio.Client(
-            peer.url.replace("redis", scheme), timeout=10, **options
-        ) as client:
-            calls = [client.deposit("alice", 1) for _ in replies]
+    with FakeServer(reply) as peer, FakeServer(lambda _: b"-ERR repeated\r\n") as other:
+        remaining = ["-NOSCRIPT no script", f"-ASK 0 127.0.0.1:{other.port}"]
+        async with redislock.asyncio.Client(peer.url.replace("redis", "redis+cluster"), timeout=10) as client:
+            calls = [client.deposit("alice", 1) for _ in range(2)]
             for error in await asyncio.gather(*calls, return_exceptions=True):
                 assert "repeated" in str(error)
-
-
-async def test_repetitions_continue_if_the_last_reply_asks_to_wait_for_recovery():
-    await check_repetitions_continue(["-NOSCRIPT no script", "+recovering", "+recovering"], recovery=True)
-
-
-async def test_repetitions_continue_if_the_last_reply_names_another_node():
-    with FakeServer(lambda _: b"-ERR repeated\r\n") as other:
-        replies = ["-NOSCRIPT no script", f"-ASK 0 127.0.0.1:{other.port}"]
-        await check_repetitions_continue(replies, "redis+cluster")
 
 
 @pytest.fixture
@@ -80,25 +68,6 @@ def test_repeated_wait_for_replicas_does_not_keep_a_silent_connection_open(fail_
         return fail_twice(b"-ERR arrived\r\n") if command[0] == b"EVALSHA" else b":1\r\n"
 
     with FakeServer(reply) as peer, redislock.Client(peer.url, timeout=0.3, acks=1) as client:
-        wait_until(lambda: "ERR arrived" in error_of_a_call(client), 15)
-
-
-def test_repeated_check_for_recovery_does_not_keep_a_silent_connection_open(fail_twice):
-    def reply(command):
-        if command[0] == b"EVALSHA":
-            return b"-ERR arrived\r\n" if has_recovered.is_set() else b"+recovering\r\n"
-        if command[0] == b"EVAL" and command[1] != b"return 1":  # the check
-            if answer := fail_twice(b":1\r\n"):
-                has_recovered.set()
-            return answer
-        return b":1\r\n"
-
-    has_recovered = threading.Event()
-    without_id = b"%1\r\n$5\r\nproto\r\n:3\r\n"  # then the client checks only after a refusal
-    with (
-        FakeServer(reply, without_id) as peer,
-        redislock.Client(peer.url, timeout=0.3, recovery=True) as client,
-    ):
         wait_until(lambda: "ERR arrived" in error_of_a_call(client), 15)
 
 

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import pytest
 import redis
-from shared.recovery.relay_steps import agree, finish, switch_on
+from shared.relay.relay_steps import finish
 from shared.servers.all_keys import read_all
 from shared.servers.sql_query import query
 from shared.timing.clocks import needs_shims
 
 import redislock
-from redislock._recovery.relay import Relay
+from redislock._relay.relay import Relay
 
 pytestmark = needs_shims
 
@@ -53,7 +53,7 @@ def shop(server_with_clock):
 
 @pytest.fixture
 def bank(server_with_clock):
-    with redislock.Client(server_with_clock.url, prefix="bank", recovery=True, timeout=30) as client:
+    with redislock.Client(server_with_clock.url, prefix="bank", change_stream=True, timeout=30) as client:
         yield client
 
 
@@ -105,13 +105,11 @@ def store_coordination(shop):
     shop.rate_limit("mails", 3, per=24 * HOUR).acquire(2)
 
 
-def store_with_recovery(bank, database):
+def store_with_relay(bank, database):
     with Relay(bank, database) as relay:
-        switch_on(relay)
         bank.init("eve", 500)
         finish(relay)
-    bank.withdraw("eve", 20, idempotency_key="fee")  # these two stay in the stream
-    bank.reserve("eve", 80, "hotel", hold=HOUR)
+    bank.withdraw("eve", 20, idempotency_key="fee")  # stays in the stream
 
 
 def dump(raw):
@@ -143,12 +141,11 @@ def load_key(raw, key, stored):
 
 
 @pytest.fixture
-def sample(server_with_clock, raw, sqlite, go_to):
+def sample(raw, sqlite, go_to):
     go_to(60)
     for key, stored in json.loads(KEYS.read_bytes()).items():
         load_key(raw, key, stored)
-    tables = TABLES.read_text(encoding="utf-8")
-    sqlite.executescript(re.sub(r"127\.0\.0\.1:\d+", f"127.0.0.1:{server_with_clock.port}", tables))
+    sqlite.executescript(TABLES.read_text(encoding="utf-8"))
 
 
 def without_random_ids(keys):
@@ -159,7 +156,7 @@ def test_sample_has_the_keys_that_this_version_writes(raw, shop, bank, database,
     go_to(0)
     store_budgets(shop)
     store_coordination(shop)
-    store_with_recovery(bank, database)
+    store_with_relay(bank, database)
     written = dump(raw)
     if os.environ.get("REDISLOCK_WRITE_SAMPLE"):
         save(written, sqlite)
@@ -223,7 +220,7 @@ def test_once_entities_and_rate_limits(sample, shop):
 
 
 def test_relay_copies_the_stream(sample, shop, tmp_path):
-    database = f"sqlite:///{tmp_path / 'shop.db'}"  # each prefix needs its own
+    database = f"sqlite:///{tmp_path / 'shop.db'}"
     with Relay(shop, database) as relay:
         finish(relay)
     changes = query(database, "SELECT account, amount, balance, request, memo FROM redislock_account_changes")
@@ -233,11 +230,8 @@ def test_relay_copies_the_stream(sample, shop, tmp_path):
     ]
 
 
-def test_relay_copies_the_stream_and_restores_redis(sample, raw, bank, database):
+def test_relay_continues_its_table(sample, bank, database):
     with Relay(bank, database) as relay:
         finish(relay)
-        assert agree(relay)
-        raw.flushall()
-        finish(relay)
-    assert bank.withdraw("eve", 20, idempotency_key="fee").balance == 480
-    assert bank.confirm("eve", "hotel", 50).balance == 430
+    changes = query(database, "SELECT amount, balance FROM redislock_account_changes ORDER BY entry_id")
+    assert changes == [(500, 500), (-20, 480)]

@@ -20,7 +20,7 @@ from shared.examples.doc_snippets import OTHER_PROGRAMS
 from shared.processes.command_line import OK, invoke
 from shared.processes.nested_pytest import run_pytest
 from shared.processes.programs import finish, run, run_python, skip_without, start
-from shared.timing.waiting import in_background, wait_until
+from shared.timing.waiting import wait_until
 
 import redislock
 from redislock import Client, load
@@ -35,7 +35,7 @@ COMMAND_LINE = (TOP / "docs" / "how-to" / "command-line.md").read_text(encoding=
 STOCK = (TOP / "docs" / "how-to" / "stock.md").read_text(encoding="utf-8")
 GUARANTEES = (TOP / "docs" / "reference" / "guarantees.md").read_text(encoding="utf-8")
 SERVERS = (TOP / "docs" / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
-RECOVERY = (TOP / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8")
+CHANGES = (TOP / "docs" / "how-to" / "changes.md").read_text(encoding="utf-8")
 TESTING = (TOP / "docs" / "how-to" / "testing.md").read_text(encoding="utf-8")
 PAGES = [
     TOP / "README.md",
@@ -298,15 +298,14 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 
 
 @pytest.mark.ci
-def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
+def test_documented_acl_suffices_for_the_change_stream(tmp_path, monkeypatch):
     rule = " ".join(["ACL SETUSER shop", *documented_rule("shop")])
     (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", SERVERS)
-    (recovery_commands,) = re.findall(r"with\s+`recovery`\s+also\s+`([^`]+)`", SERVERS)
-    (relay_commands,) = re.findall(r"`reconcile` also\s+need\s+`([^`]+)`", RECOVERY)
-    (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", RECOVERY)
+    (relay_commands,) = re.findall(r"The relay also\s+needs\s+`([^`]+)`", CHANGES)
+    (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", CHANGES)
     database = f"sqlite:///{tmp_path}/bank.db"
     with TemporaryServer(port=0) as server, redis.Redis(port=server.port) as redis_client:
-        commands = f"{rule} {stream_commands} {recovery_commands}"
+        commands = f"{rule} {stream_commands}"
         redis_client.execute_command(*commands.split())
         redis_client.execute_command(*f"{commands} {relay_commands}".replace("shop", "relay").split())
         redis_client.execute_command(*f"{commands} {health_commands}".replace("shop", "monitor").split())
@@ -316,29 +315,32 @@ def test_documented_acl_suffices_for_recovery(tmp_path, monkeypatch):
             result = invoke(*arguments, "--timeout", "10", REDISLOCK_URL=url, code=OK)
             return result.output
 
-        relay = ("relay", "--once", "--database", database)
         assert "unknown" not in invoke_as("monitor", "health")
-        invoke_as("relay", "recovery", "enable", "--new", "--database", database)
         monkeypatch.setenv("REDISLOCK_URL", server.url.replace("://", "://shop:secret@"))
-        with Client(recovery=True) as client:
+        with Client(change_stream=True) as client:
             client.init("ann", 100)
             client.reserve("ann", 5, "open")
             assert client.withdraw("ann", 1, idempotency_key="key")
-            invoke_as("relay", *relay)
-            repeated = in_background(
-                lambda: client.withdraw("ann", 1, idempotency_key="key", acks="database")
-            )
-            wait_until(lambda: invoke_as("relay", *relay) and repeated.done())
-            assert repeated.result()
-            redis_client.flushall()
-            invoke_as("relay", *relay)
-            assert client.balance("ann") == 94
-            redis_client.incrby("redislock:{ann}:balance", 7)
-            for side in ("database", "redis"):
-                invoke_as("relay", "reconcile", "--trust", side, "--yes", "--force", "--database", database)
-            invoke_as("relay", "reconcile", "--database", database)
-            assert client.balance("ann") == 94
-        assert "up to date" in invoke_as("monitor", "health")
+        redis_client.hset("redislock:changes:status", "ended relay", '{"at": 0}')
+        assert json.loads(invoke_as("monitor", "health", "--json", "--all-streams"))["relay"]["behind"] == 2
+        assert "total: 2 moved" in invoke_as("relay", "relay", "--once", "--database", database)
+        assert redis_client.xlen("redislock:changes") == 0
+
+
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
+def test_keys_of_one_account_suffice_for_withdrawals(start_server, strategy):
+    rule = " ".join(documented_rule("shop")).replace("~redislock:*", "~redislock:{ann}:*")
+    server = start_server(config={"user": f"ann {rule}"})
+    with Client(server.url, username="ann", password="secret", prefix="redislock") as client:
+        client.init("ann", 100)
+        assert client.withdraw("ann", 10, strategy=strategy).balance == 90
+        for _ in range(2):
+            assert client.withdraw("ann", 10, strategy=strategy, idempotency_key="order").balance == 80
+        assert client.reserve("ann", 5, "open")
+        assert client.withdraw("ann", 10, strategy=strategy).balance == 65
+        assert client.withdraw("ann", 66, strategy=strategy).status == "insufficient"
+        with pytest.raises(redislock.PermissionDeniedError):
+            client.withdraw("bob", 10, strategy=strategy)
 
 
 def test_documented_acl_suffices_for_locks(server):

@@ -83,7 +83,7 @@ class OutcomeUnknownError(Error):
 
 
 class NotReplicatedError(OutcomeUnknownError):
-    """The master has applied the change, but replicas or a database have not acknowledged it in time.
+    """The master has applied the change, but the replicas have not acknowledged it in time.
 
     A loss of data can undo the change. Calling again with the same ``idempotency_key`` is safe.
     """

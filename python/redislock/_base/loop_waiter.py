@@ -18,7 +18,6 @@ from redislock._base.waiters import Anchor, Closer, closed_error, find_unpatched
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
 
-    from redislock._base.acks import Acks
     from redislock._core import Operation
 
     LoopReference = weakref.ref[asyncio.AbstractEventLoop]
@@ -88,7 +87,7 @@ class AsyncWaiter:
         self._closed = False
         self.credentials: Any = None  # as in `BlockingWaiter`
 
-    def run(self, operation: Operation, acks: Acks | None = None) -> Awaitable[Any]:
+    def run(self, operation: Operation, acks: int | None = None) -> Awaitable[Any]:
         if needs_reset:
             notice_fork()
         if acks is not None:

@@ -21,7 +21,6 @@ from redislock._base.text import enum_value
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from redislock._base.acks import Acks
     from redislock._base.credentials import Credentials
 
 # The environment variables of each option, and its default if none of them is set.
@@ -63,11 +62,9 @@ class ClientOptions(TypedDict, total=False):
     `ConnectionError` at once. Calls that finish something, such as `confirm` and the release of a lock that
     you hold, still wait until their timeout. Default: False."""
 
-    acks: Acks | None
+    acks: int | None
     """Number of replicas that must acknowledge each change. With fewer, the call raises `NotReplicatedError`.
-    Or "database": then a change of a budget waits until a relay has copied it to its database, at most
-    until the timeout of the call. This needs `recovery`, does not affect locks, and cannot be in a URL.
-    The commands `relay`, `reconcile` and `recovery` never wait for replicas. Default: 0."""
+    Default: 0."""
     acks_timeout: Seconds | None
     """How long to wait for the replicas. Default: 1 second."""
 
@@ -100,9 +97,6 @@ class ClientOptions(TypedDict, total=False):
     """Append each change of a balance to the stream ``{prefix}:changes``. If this is a name, the stream is
     ``{prefix}:[NAME]:changes``: on a cluster, use the hash tag of the accounts, such as ``"{eu}"``.
     Default: False."""
-    recovery: bool | None
-    """After Redis has lost data, wait until a relay has restored the accounts. Includes `change_stream`,
-    which must then be True or exactly a hash tag. See ``docs/how-to/recovery.md``. Default: False."""
     backlog: int | None
     """Maximum number of entries in the change stream. Further changes return ``retry_later``, except
     `confirm`, `init` and `delete`, which are always applied. Default: 1,000,000."""
@@ -219,9 +213,6 @@ def split_options(options: ClientOptions) -> tuple[dict[str, Any], dict[str, Any
     """Return connection options and account options, without those that are None."""
     given = {name: value for name, value in options.items() if value is not None}
     account_options = {name: given.pop(name) for name in _ACCOUNT_OPTIONS if name in given}
-    if given.get("acks") == "database":
-        del given["acks"]
-        account_options["until_copied"] = True
     for name in ("balance_key", "stock_key"):
         if account_options.get(name) == "":  # for example from a variable that is not set
             raise ConfigurationError(f"{name} must not be empty")

@@ -20,7 +20,6 @@ from redislock._base.fork import needs_reset, notice_fork
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
 
 WaiterKind: TypeAlias = Literal["thread", "gevent"]
@@ -106,16 +105,16 @@ def give_back(result: object) -> None:
         result.give_back()
 
 
-def check_replicas(acks: Acks, options: _core.Options) -> None:
+def check_replicas(acks: int, options: _core.Options) -> None:
     """Raise ValueError if `acks` asks for replicas of a server that cannot have any."""
-    if isinstance(acks, int) and acks and options.scheme == "memory":
+    if acks and options.scheme == "memory":
         raise ValueError("acks must be 0 with memory://, which has no replicas")
 
 
-def require_acks(operation: _core.Operation, acks: Acks, options: _core.Options) -> None:
-    """Set who must acknowledge the changes of an operation, instead of the option `acks`."""
-    check_replicas(acks, options)
+def require_acks(operation: _core.Operation, acks: int, options: _core.Options) -> None:
+    """Set how many replicas must acknowledge the changes of an operation, instead of the option `acks`."""
     operation.with_acks(acks)
+    check_replicas(acks, options)
 
 
 class Anchor:
@@ -302,7 +301,7 @@ class BlockingWaiter:
             waiter = self._hubs[id(hub)] = GeventWaiter(self._options, hub)
             return waiter
 
-    def run(self, operation: _core.Operation, acks: Acks | None = None) -> Any:
+    def run(self, operation: _core.Operation, acks: int | None = None) -> Any:
         if needs_reset:
             notice_fork()
         if acks is not None:

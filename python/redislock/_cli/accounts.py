@@ -31,7 +31,7 @@ from redislock._cli._common import (
     with_client,
 )
 from redislock._cli._group import OK, REFUSED, AmountCommand, print_text
-from redislock._recovery.status import read_status
+from redislock._relay.status import read_status
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -76,13 +76,12 @@ def _open_account_client(
     """Return a client whose changes `redislock relay` copies to its database, if this server has a relay."""
     with open_client(url, prefix, timeout, **options) as client:
         try:
-            status = read_status(client, stream)
-            has_relay, recovery = status is not None, status is not None and status.recovery
+            has_relay = read_status(client, stream) is not None
         except redislock.Error:
-            # Assume both, so that no change bypasses the relay. The command checks its arguments,
+            # Assume a relay, so that no change bypasses it. The command checks its arguments,
             # and only then gets this error from its own request.
-            has_relay = recovery = True
-    return open_client(url, prefix, timeout, change_stream=stream or has_relay, recovery=recovery, **options)
+            has_relay = True
+    return open_client(url, prefix, timeout, change_stream=stream or has_relay, **options)
 
 
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:

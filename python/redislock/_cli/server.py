@@ -25,8 +25,8 @@ from redislock._cli._common import (
 )
 from redislock._cli._group import FAULT, OK, REFUSED, end_on_signals, print_error, with_advice
 from redislock._probe import Probe
-from redislock._recovery.status import read_status
-from redislock._recovery.stream import find_streams
+from redislock._relay.status import read_status
+from redislock._relay.stream import find_streams
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -232,7 +232,7 @@ def _add_relay(
         warnings += relay.warnings(stream)
     elif stream is not None:
         warnings.append(
-            f"the stream {stream!r} has neither a relay nor recovery; check --stream and --prefix"
+            f"the stream {stream!r} has no running relay; start one, or check --stream and --prefix"
         )
 
 

@@ -21,7 +21,6 @@ from redislock._client.account_types import Account
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from redislock._base.acks import Acks
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
     from redislock._client.budgets import AccountOrStock
@@ -45,7 +44,7 @@ class RuleCall:
         strategy: Literal["watch", "lock"],
         idempotency_key: str | int | None,
         overrides: dict[str, Any],
-        acks: Acks | None,
+        acks: int | None,
         timeout: Seconds | None,
     ) -> None:
         self._client = client

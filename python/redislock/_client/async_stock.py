@@ -18,7 +18,6 @@ from redislock._client.async_quota import Quota
 if TYPE_CHECKING:
     from datetime import date
 
-    from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
@@ -57,7 +56,7 @@ class Stock(OnlyCopyable, BudgetName):
         *,
         if_missing: bool = False,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Set the number of units, like `Client.init`. With `if_missing`, leave an existing stock as it is.
@@ -82,7 +81,7 @@ class Stock(OnlyCopyable, BudgetName):
         *,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Add the units of a delivery, once for each `delivery_id`.
@@ -134,7 +133,7 @@ class Stock(OnlyCopyable, BudgetName):
         lease: Seconds | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Take units permanently.
@@ -197,7 +196,7 @@ class Stock(OnlyCopyable, BudgetName):
         limit: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> ReservationCall[Reservation]:
         """Take units until the order is confirmed or cancelled, or expires after `hold` seconds.
@@ -215,7 +214,7 @@ class Stock(OnlyCopyable, BudgetName):
             budgets, None, order_id, overrides, hold=hold, acks=acks, timeout=timeout
         )
 
-    async def delete(self, *, acks: Acks | None = None, timeout: Seconds | None = None) -> Result:
+    async def delete(self, *, acks: int | None = None, timeout: Seconds | None = None) -> Result:
         """Delete the stock like `Client.delete`, and then the limits of its buyers.
 
         To find these, it reads all keys of the server in small steps. `timeout` applies to each step. After
@@ -240,7 +239,7 @@ class Stock(OnlyCopyable, BudgetName):
             ) from error
         return result
 
-    async def _delete_limits(self, acks: Acks | None, timeout: Seconds | None) -> None:
+    async def _delete_limits(self, acks: int | None, timeout: Seconds | None) -> None:
         cursor = ""
         while cursor := await self._client._run(
             self._client._accounts.delete_limits(self, cursor, timeout).continuing(), acks

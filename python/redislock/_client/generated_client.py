@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from redislock import _core
-    from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
     from redislock._base.strategies import Strategy
@@ -58,7 +57,7 @@ if TYPE_CHECKING:
     from redislock._core import Health, HistoryEntry
 
     # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
-    ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], Acks | None, Seconds | None]
+    ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], int | None, Seconds | None]
 
 _ATTEMPTS = 5  # to find the periods of quotas
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
@@ -119,7 +118,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         if_missing: bool = False,
         expires_at: datetime | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Set the balance of an account, clear its history, and discard its reservations.
@@ -159,7 +158,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Add to the balance.
@@ -201,7 +200,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         wait: Seconds | None = None,
         lease: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance.
@@ -257,7 +256,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`.
@@ -281,7 +280,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         wait: Seconds | None = None,
         lease: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance under the account's lock, in two round trips.
@@ -322,7 +321,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         max_retries: int | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance by WATCH and EXEC, two round trips per attempt.
@@ -357,7 +356,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         amount: int,
         *,
         floor: int | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Subtract from the balance by the command INCREX of Redis 8.8, without a script.
@@ -417,7 +416,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         at: datetime | None,
         *,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Change when an account expires. Its balance, history and reservations stay as they are.
@@ -450,7 +449,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         *,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Delete an account with its history and open reservations, but not the stored results of requests.
@@ -498,7 +497,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         lease: Seconds | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Change a balance by what a function of your program returns.
@@ -575,7 +574,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Reservation: ...
     @overload
@@ -589,7 +588,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Reservation: ...
     def reserve(
@@ -602,7 +601,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Reservation:
         """Reserve money whose final amount is known later. Until then, nobody else can spend it.
@@ -671,7 +670,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         overrides: dict[str, Any],
         *,
         hold: Seconds,
-        acks: Acks | None,
+        acks: int | None,
         timeout: Seconds | None,
     ) -> Reservation:
         token = os.urandom(8).hex()
@@ -696,7 +695,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         first: tuple[_core.Operation, list[Any]],
         make: Callable[[float], tuple[_core.Operation, list[Any]]],
-        acks: Acks | None,
+        acks: int | None,
         timeout: Seconds | None,
     ) -> Result:
         """Run a request. If a quota has another period now, `make` it again with the time that is left."""
@@ -717,7 +716,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Change several budgets: all or none.
@@ -772,7 +771,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         idempotency_key: str | int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Move an amount from one account to another. The same as `move` with two changes.
@@ -805,7 +804,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Charge all budgets of a request. What is left of the reserved money goes back to them.
@@ -909,7 +908,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         budget: Budget | Mapping[Any, int],
         reservation_id: str | int,
         *,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Return the money of a reservation to all its budgets.
@@ -935,7 +934,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         reservation_id: str | int,
         hold: Seconds,
         *,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Let a reservation last for at least `hold` seconds from now.
@@ -960,7 +959,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
-        acks: Acks | None = None,
+        acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
         """Give back what a request has charged, or reverse a deposit or a transfer, in one step.

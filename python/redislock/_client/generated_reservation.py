@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from typing import Self
 
     from redislock import _core
-    from redislock._base.acks import Acks
     from redislock._base.durations import Seconds
     from redislock._base.guard import GuardedCall
     from redislock._base.result import Result
@@ -77,7 +76,7 @@ class Reservation(OnlyCopyable):
         result: Result,
         *,
         undo: Undo,
-        acks: Acks | None,
+        acks: int | None,
     ) -> None:
         self._client = client
         self._requested = budget

@@ -53,7 +53,7 @@ class QuotaResult(NamedTuple):
     """The usage in this period, with what is reserved. It exceeds the limit if `confirm` has charged more, or
     if the limit was lowered."""
     status: Status
-    """``ok``, ``insufficient``, ``retry_later`` (see the client's `backlog`), or with ``create=False``
+    """``ok``, ``insufficient``, or with ``create=False``
     ``missing``: call `Quota.load`. Then `remaining` and `used` are 0."""
 
     def __bool__(self) -> bool:

@@ -157,8 +157,8 @@ class Target:
         self.waiter = client._waiter
         self._client_name = client._client_name
         if options.acks is not None:
+            _core.check_acks(options.acks)
             check_replicas(options.acks, client._options)
-            _core.check_lock_acks(options.acks)
 
     @property
     def label(self) -> Any:

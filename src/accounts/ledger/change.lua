@@ -42,7 +42,7 @@ end
 
 local function change_in_ledger()
   local reply, request = run({from_record = answer_repetition, from_balances = change})
-  local comes_again = reply.ok == 'more' or reply.ok == 'recovering'  -- then it still needs the lock
+  local comes_again = reply.ok == 'more'  -- then it still needs the lock
   -- If an ACL forbids DEL, the lock ends with its lease.
   if request.holds_lock and not request.options.expected and not comes_again then redis.pcall('DEL', request.lock_key) end
   return reply

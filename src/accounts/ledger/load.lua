@@ -1,15 +1,13 @@
 -- The first phase: reads the request, and then its data from Redis. Writes nothing.
 --
 -- ARGV  see `read_request`. Empty arguments at the end are omitted.
--- KEYS  for each account: balance, history, reservations, and its record if the request has an id. Then the recovery hashes
---       that must not exist, because this client's writes would not be restored; if there are none, a key that never exists
---       (see "Slot migration" in protocols.md). Then, if they are needed: the unused key for trials, the client's own recovery
---       hash (see guard.lua), the change stream, the lock. call.cpp writes both lists.
+-- KEYS  for each account: balance, history, reservations, and its record if the request has an id. Then a key that never
+--       exists (see "Slot migration" in protocols.md). Then, if they are needed: the unused key for trials, the change stream,
+--       the lock. call.cpp writes both lists.
 --
 -- Each script describes its own options. These apply to all:
 --   stream     append an entry to the change stream
 --   backlog    the request is refused if the change stream has this many entries
---   acks       the caller will wait until a relay has copied the entry
 --   trials     KEYS contain the unused key; `init`, `delete` and `expire` need it for `write_last`
 --   replaces   for `init` and `delete`: the old balance is not read, only whether the account `existed`
 --   buyer      the `user` of a method of `Stock`, percent-encoded, or empty; a repetition must have the same one
@@ -83,7 +81,7 @@ local function read_budgets(request)
 end
 
 local function read_request()
-  local action, names, amounts, floors, history_limit, id, ttl, memo, lock_token, options, check = unpack(ARGV)
+  local action, names, amounts, floors, history_limit, id, ttl, memo, lock_token, options = unpack(ARGV)
   local request = {
     action = action,    -- for history and change stream: 'lua', 'deposit', 'confirm', ...
     names = names, budgets = {}, accounts = {},
@@ -95,36 +93,17 @@ local function read_request()
     memo = memo ~= '' and memo,  -- percent-encoded
     lock_token = lock_token ~= '' and lock_token, holds_lock = nil,  -- only for change.lua
     options = options and decode(options) or {},
-    check = check and decode(check),  -- only with recovery, see `load_guard`
     record = nil, new_record = nil,   -- before and after the request, with named fields
     is_replayed = nil,                -- the result is that of an earlier request
-    used_keys = 0, has_stock = nil, may_return = MAX_EXPIRED, writes = {}, undo = {},
+    used_keys = 0, has_stock = nil, may_return = MAX_EXPIRED, undo = {},
   }
   request.buyer = request.options.buyer ~= '' and request.options.buyer
   read_budgets(request)
   local last = #KEYS
   if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
   if request.options.stream then request.stream_key, last = KEYS[last], last - 1 end
-  if request.check then request.recovery_key, last = KEYS[last], last - 1 end
-  if request.options.trials then request.unused_key, last = KEYS[last], last - 1 end
-  request.last_key = last
+  if request.options.trials then request.unused_key = KEYS[last] end
   return request
-end
-
--- Stops unless this client may use the accounts now. A client with recovery sends the guard that its connection has
--- compared with the server. If the connection has none, it sends its layout, and this call compares.
-local function load_guard(request)
-  local first, last = request.used_keys + 1, request.last_key  -- the recovery hashes that must not exist
-  if first <= last and call('EXISTS', unpack(KEYS, first, last)) > 0 then stop('status=needs_recovery') end
-  if not request.check then return end
-  local guard, failure = request.check.guard, nil
-  if not guard then
-    guard, failure = compare_guard(request.recovery_key, request.check.layout)
-  elseif call('HGET', request.recovery_key, 'guard') ~= guard then
-    failure = {ok = 'recovering'}
-  end
-  if failure then stop(failure) end
-  request.guard = guard
 end
 
 local function load_time(request)

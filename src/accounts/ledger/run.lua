@@ -3,10 +3,9 @@
 --   load           reads further data
 --   from_record    decides with the record alone; returns the result, or nil if the balances are needed
 --   from_balances  decides otherwise; returns the result
---   only_reads     true: do not save; history.lua then replies with the field `items` of its result
+--   only_reads     true: do not save
 -- The functions that decide never call Redis. They change the accounts, and set `request.new_record`.
 -- include ledger/fields
--- include ledger/guard
 -- include ledger/load
 -- include ledger/budgets
 -- include ledger/stream
@@ -24,7 +23,6 @@ end
 
 local function load_decide_save(request, operation)
   request.holds_lock = request.lock_key and redis.pcall('GET', request.lock_key) == request.lock_token
-  load_guard(request)
   load_time(request)
   if request.id then load_record(request) end
   if operation.load then operation.load(request) end
@@ -38,7 +36,7 @@ local function load_decide_save(request, operation)
     result = operation.from_balances(request)
     check_overflow(request)
   end
-  return operation.only_reads and (result.items or encode(result)) or save(request, result)
+  return operation.only_reads and encode(result) or save(request, result)
 end
 
 -- The error reply if writes could not be undone. wire/server_error.cpp makes a message from it.

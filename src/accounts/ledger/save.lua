@@ -6,7 +6,7 @@
 -- `undo` is nil if undoing an earlier write of the same key also undoes this one.
 local function write(request, command, undo)
   local reply = call(unpack(command))
-  request.writes[#request.writes + 1], request.undo[#request.undo + 1] = command, undo
+  request.undo[#request.undo + 1] = undo
   return reply
 end
 
@@ -140,9 +140,6 @@ local function save_history(request, account)
   local key, limit = account.history_key, request.history_limit
   local length = write(request, {'LPUSH', key, history_entry(request, account.added, account.balance)}, {'LTRIM', key, 1, -1})
   if length > 1.1 * limit then write_last(request, {'LTRIM', key, '0', digits(limit - 1)}, {'LTRIM', key, '0', '-1'}) end
-  -- A relay restores no history. The new one must expire with its account, like the one that `init` has created.
-  local left = request.guard and length == 1 and call('PTTL', account.balance_key) or -1
-  if left > 0 then write_last(request, {'PEXPIREAT', key, digits(request.now + left)}, {'PTTL', key}) end
 end
 
 local function save_removals(request, account)
@@ -173,20 +170,17 @@ local function save_record(request, text)
   end
 end
 
--- Returns the reply. With acks="database", each result gets an entry, even a refusal. The caller waits until a relay has copied
--- it, and no relay copies from a master that was replaced. But `retry_later` gets none, because the stream is full.
+-- Returns the reply.
 local function save(request, result)
   for _, account in ipairs(request.accounts) do save_account(request, account) end
   local record = request.new_record and encode(request.new_record)
   if record then save_record(request, record) end
-  local needs_entry = request.options.acks and result.status ~= 'retry_later'
-  local entry = request.stream_key and append_entry(request, needs_entry)
+  if request.stream_key then append_entry(request) end
   if request.last_writes then
     request.is_irreversible = true
     for _, command in ipairs(request.last_writes) do call(unpack(command)) end
   end
 
   local reply = result == request.new_record and record or encode(result)
-  if request.is_replayed then reply = reply .. ' replayed=yes' end
-  return needs_entry and reply .. ' guard=' .. request.guard .. ' entry=' .. entry or reply
+  return request.is_replayed and reply .. ' replayed=yes' or reply
 end

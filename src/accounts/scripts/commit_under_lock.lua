@@ -1,7 +1,7 @@
 -- The commit of the strategy `lock`: applies the writes that the client has listed, and releases the lock. The client has
 -- decided already. This script only checks that what the client has read is still true.
 --
--- KEYS  1 balance, 2 history, 3 lock, then the keys that did not exist: reservations, the record, the hashes of recovery
+-- KEYS  1 balance, 2 history, 3 lock, then the keys that did not exist: the reservations, and the record
 -- ARGV  1 the lock's token, 2 the balance that the client has read, then for each write: the number of its words, and the words
 -- reply 'ok' | the error of `undo_write` | otherwise nothing was changed, the lock was not released, and the client asks the
 --       ledger: 'lock_lost' | 'changed' | 'refused': Redis has refused a write

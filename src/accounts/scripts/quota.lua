@@ -7,7 +7,7 @@ local function use_briefly()
   local _, name, amount, floor, _, _, ttl, _, _, options = unpack(ARGV)
   local balance_key, _, _, record_key = unpack(KEYS)
   local begins_at, ends_at = string.match(name, '~(%d+)~(%d+)$')
-  -- reservations, the record, and the hashes of recovery
+  -- Neither reservations nor the record may exist.
   if options or not ends_at or redis.pcall('EXISTS', unpack(KEYS, 3)) ~= 0 then return nil end
   local stored = redis.pcall('GET', balance_key)
   if type(stored) ~= 'string' or #stored > 15 or not string.find(stored, '^%-[1-9]%d*$') then return nil end
@@ -35,7 +35,6 @@ local function decide(request)
   if request.has_other_period then return 'other_period' end
   if not quota.balance then return 'missing' end
   if available(quota) < -amount then return 'insufficient' end
-  if request.is_stream_full then return 'retry_later' end
   if request.options.peek then return 'ok' end
   add(quota, amount)
   request.new_record = {status = 'ok', operation = 'quota'}

@@ -1,8 +1,8 @@
 // The increx strategy for withdrawals: INCREX, a command of Redis 8.8, withdraws without a script.
 // https://redis.io/docs/latest/commands/increx/
 #include "accounts/call.hpp"
-#include "accounts/complete.hpp"
 #include "accounts/operations.hpp"
+#include "accounts/settle.hpp"
 #include "accounts/strategies/strategies.hpp"
 #include "wire/server_error.hpp"
 
@@ -21,18 +21,12 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     // Waiting for replicas takes much longer than a script, and they need not acknowledge an attempt that has
     // withdrawn nothing.
     if (ctx.acks() > 0) co_return co_await withdraw_lua(ctx, settings, change);
-    if (settings.client->was_refused) {
-        auto decided = co_await withdraw_lua(ctx, settings, change);
-        if (decided) settings.client->was_refused = false;
-        co_return decided;
-    }
     // LBOUND is always 0: a missing key counts as 0, and a lower bound would create it. UBOUND refuses a
     // stored number that is too large for a balance.
     // INCREX must precede EXISTS: if a cluster refuses the first command, the client sends both again.
     auto request = ctx.make_request(engine::resend::never, "INCREX", change.keys.balance, "BYINT",
                                     -change.amount, "LBOUND", 0, "UBOUND", max_balance - change.amount);
-    request->batch.commands.add("EXISTS", change.keys.reservations(),
-                                foreign_keys(ctx, settings, change.keys));
+    request->batch.commands.add("EXISTS", change.keys.reservations());
     const auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return replies.error();
     const wire::reply& reply = (*replies)[0];
@@ -49,10 +43,8 @@ outcome withdraw_increx(engine::context& ctx, const settings& settings, const ch
     receipt receipt{.balance = reply.items[0].integer, .amount = -change.amount};
     const wire::reply& other_keys = (*replies)[1];
     if (other_keys.is_failure() || other_keys.integer != 0) {  // expired reservations may have to return
-        const auto read = [&] { return accounts::balance(ctx, settings, change.keys); };
-        const auto balance = co_await in_one_slot<std::optional<amount>>(ctx, settings, read);
+        const auto balance = co_await accounts::balance(ctx, settings, change.keys);
         if (!balance && balance.error().code == errc::partly_applied) co_return balance.error();
-        if (!balance && balance.error().code == errc::configuration) settings.client->was_refused = true;
         receipt.balance = balance ? *balance : std::nullopt;  // an error would say that nothing was withdrawn
     }
     co_return receipt;

@@ -23,7 +23,7 @@ end
 -- The request. KEYS are the balance, the history, and then keys that usually do not exist:
 -- - the account's reservations,
 -- - the stored result, if the request has an idempotency key,
--- - keys that show that recovery is on: then each change must also be logged, which only the ledger does.
+-- - a key that never exists, so that a cluster refuses the script while it moves the account to another server.
 -- In ARGV, `negative_amount` is '-3' to withdraw 3, and `label` is the word 'lua', which appears in the history.
 local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is unused without an idempotency key
 local label, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)

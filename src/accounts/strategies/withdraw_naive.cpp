@@ -1,6 +1,5 @@
 // A deliberate race condition: read, compute, write. If two callers read the same balance, both write their
 // own result, and one update is lost. For comparison only.
-#include "accounts/call.hpp"
 #include "accounts/codec.hpp"
 #include "accounts/operations.hpp"
 #include "accounts/strategies/strategies.hpp"
@@ -17,8 +16,7 @@ struct snapshot {
 
 engine::task<result<snapshot>> read(engine::context& ctx, const settings& settings, const change& change) {
     // EXISTS comes first, as in `withdrawal::add_reads`.
-    auto request = ctx.make_request(engine::resend::read, "EXISTS", change.keys.reservations(),
-                                    foreign_keys(ctx, settings, change.keys));
+    auto request = ctx.make_request(engine::resend::read, "EXISTS", change.keys.reservations());
     request->batch.commands.add("GET", change.keys.balance);
     request->batch.commands.add("TIME");
     auto replies = co_await ctx.send(std::move(request));
@@ -27,9 +25,9 @@ engine::task<result<snapshot>> read(engine::context& ctx, const settings& settin
     if (!balance) co_return std::move(balance.error());
     auto time_ms = wire::to_time_ms((*replies)[2]);
     if (!time_ms) co_return std::move(time_ms.error());
-    const auto other_keys = wire::to_count((*replies)[0]);
-    if (!other_keys) co_return other_keys.error();
-    if (*other_keys > 0) {  // reservations may have expired, or the account needs recovery
+    const auto has_reservations = wire::to_count((*replies)[0]);
+    if (!has_reservations) co_return has_reservations.error();
+    if (*has_reservations > 0) {  // some may have expired
         balance = co_await accounts::balance(ctx, settings, change.keys);
         if (!balance) co_return std::move(balance.error());
     }

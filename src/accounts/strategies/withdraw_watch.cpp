@@ -34,7 +34,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     // `resend_policy` says what a lost reply leads to: a new attempt, or an error. See `run` below.
     auto transaction = ctx.make_request(plan.resend_policy(), "MULTI");
     if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
-        plan.add_ledger_call(ctx, transaction->batch);
+        plan.add_ledger_call(transaction->batch);
     } else {
         plan.add_writes(transaction->batch.commands, *decision);
     }

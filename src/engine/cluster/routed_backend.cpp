@@ -37,7 +37,7 @@ result<std::unique_ptr<backend>> routed_backend::make(engine::loop& loop, wire::
     loop.reads_before_sending = !made->sentinels_.empty();
     if (made->common_.settings.deployment == wire::deployment::cluster)
         made->slots_.assign(slot_count, nullptr);
-    else if (!made->can_fail_over()) made->master_ = &made->nodes_[0];
+    else if (!made->has_others()) made->master_ = &made->nodes_[0];
     return std::unique_ptr<backend>(std::move(made));
 }
 
@@ -194,7 +194,7 @@ bool routed_backend::is_refused(const pending_request& request) const {
 std::string_view routed_backend::connect_failure(const pending_request& request) {
     if (request.routing.channel != nullptr) return request.routing.channel->connect_failure(request);
     if (master_ != nullptr) return {};
-    std::vector<server_backend*> sources = sentinels();
+    std::vector<server_backend*> sources = sentinels_.servers();
     if (sources.empty()) {
         for (node& known_node : nodes_) sources.push_back(&known_node.server);
     }
@@ -208,7 +208,7 @@ std::string_view routed_backend::connect_failure(const pending_request& request)
 // ---- Refusals
 
 void routed_backend::on_cluster_detected() {
-    if (can_fail_over()) return;
+    if (has_others()) return;
     slots_.assign(slot_count, nullptr);
     for (auto& request : std::exchange(master_, nullptr)->server.take_queued()) send(std::move(request));
     discovery_.start();
@@ -224,11 +224,11 @@ void routed_backend::on_refusal(endpoint& server, const wire::refusal& refusal) 
         node* const old_master = nodes_.find(server);
         if (contains(old_master->replicas, &target)) replace_master(*old_master, target);
     }
-    if (can_fail_over() && refusal.kind != wire::refusal::kind::ask) discovery_.start();
+    if (has_others() && refusal.kind != wire::refusal::kind::ask) discovery_.start();
 }
 
 bool routed_backend::resend(endpoint& server, request_ptr& request, const wire::refusal& refusal) {
-    if (!can_fail_over()) return false;
+    if (!has_others()) return false;
     request->routing.channel = nullptr;
     if (request->routing.refusals < 20) ++request->routing.refusals;
     // If two servers name each other, the slot is being moved.
@@ -298,7 +298,7 @@ void routed_backend::apply_failovers() {
     std::vector<const failover*> added;
     for (const auto* recorded = newest; recorded != known_failover_; recorded = recorded->previous)
         added.push_back(recorded);
-    for (; can_fail_over() && !added.empty(); added.pop_back()) {
+    for (; has_others() && !added.empty(); added.pop_back()) {
         const auto replaced = std::find_if(nodes_.begin(), nodes_.end(), [&](const node& known_node) {
             return (known_node.is_master || &known_node == master_) &&
                    known_node.address == added.back()->old_master;
@@ -342,7 +342,7 @@ void routed_backend::end_check() {
 }
 
 void routed_backend::on_unavailable(endpoint& server) {
-    if (!can_fail_over()) return;
+    if (!has_others()) return;
     node* failed = nodes_.find(server);
     failed->failed_at = loop_.now();
     discovery_.start();
@@ -354,7 +354,7 @@ void routed_backend::on_unavailable(endpoint& server) {
 // ---- Learning the topology from the nodes of a cluster, or from Sentinels
 
 std::vector<server_backend*> routed_backend::start_round() {
-    std::vector<server_backend*> found = sentinels();
+    std::vector<server_backend*> found = sentinels_.servers();
     if (!found.empty()) {
         sentinels_.subscribe();
         return found;

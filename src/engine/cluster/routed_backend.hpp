@@ -39,7 +39,6 @@ public:
     std::vector<backend*> masters() override;
     std::vector<backend*> replicas() override;
     bool has_slots() const noexcept override { return !slots_.empty(); }
-    bool can_fail_over() const noexcept override { return !slots_.empty() || !sentinels_.empty(); }
     std::uint32_t failovers() const noexcept override { return failovers_; }
     std::unique_ptr<channel> make_exclusive(std::string_view key) override;
     std::unique_ptr<subscription> subscribe(std::string topic, engine::subscriber& receiver) override;
@@ -50,14 +49,6 @@ public:
 
     /// Only for a cluster, see `discovery::read_topology`.
     std::shared_ptr<const topology_reading> read_topology() { return discovery_.read_topology(); }
-
-    // For callers that ask the Sentinels or the nodes themselves.
-    std::vector<server_backend*> sentinels() const { return sentinels_.servers(); }
-    const std::string& service() const noexcept { return common_.settings.service; }
-    /// The server that `source` calls by this address.
-    const backend* named_by(server_backend& source, const wire::server_address& address) {
-        return &nodes_.named_by(source.endpoint(), address).server;
-    }
 
 private:
     struct delayed_request {
@@ -80,7 +71,7 @@ private:
     bool resend(endpoint& server, request_ptr& request, const wire::refusal& refusal) override;
     void on_unavailable(endpoint& server) override;
     void on_cluster_detected() override;
-    bool has_others() const noexcept override { return can_fail_over(); }
+    bool has_others() const noexcept override { return !slots_.empty() || !sentinels_.empty(); }
     bool failed_over_recently() const noexcept override;
     // discovery_listener
     std::vector<server_backend*> start_round() override;

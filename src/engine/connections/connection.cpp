@@ -16,8 +16,6 @@ constexpr nanos idle_before_probe = 10 * millisecond;
 constexpr nanos min_silence_before_check = 250 * millisecond;
 constexpr nanos max_silence_before_check = 5 * second;
 constexpr nanos liveness_check_interval = 1 * second;
-// How long the reply of a `precondition` is used. After half of this time, the check runs again.
-constexpr nanos precondition_lifetime = 1 * second;
 // How long to wait for the refusals of a server that is no longer the master.
 constexpr nanos max_refusal_delay = 100 * millisecond;
 
@@ -128,14 +126,7 @@ void connection::handle_reply(wire::reply& reply) {
     request_ptr request = std::move(in_flight_.front());
     in_flight_.pop_front();
     request->delivery.in_flight = false;
-    if (request.get() == precondition_.running) {
-        on_precondition(*request);
-    } else {
-        const auto& required = request->batch.required;
-        if (required && (request->replies.back().is_failure() || request->is_refused_by(*required)))
-            precondition_.argument.clear();
-        owner_->on_replies(*this, std::move(request));
-    }
+    owner_->on_replies(*this, std::move(request));
     if (state_ == state::ready && retired_ && in_flight_.empty()) {
         fail({errc::connection_failed, "retired"});
     }
@@ -150,43 +141,13 @@ void connection::append(request_ptr request, nanos now) {
     request->delivery.in_flight = true;
     request->delivery.sent_at = now;
     request->delivery.sent_on = id_;
-    if (request->batch.required) append_with_precondition(request->batch, now);
-    else transport_->append(request->batch.commands.bytes());
+    transport_->append(request->batch.commands.bytes());
     const bool has_others = endpoint_.router != nullptr && endpoint_.router->has_others();
     const nanos check_at =
         now + (has_others && !request->is_wait() ? min_silence_before_check : silence_before_check(*request));
     if (!reply_timer_.timer_is_armed() || reply_timer_.timer_due_at() > check_at)
         loop_.timers().arm(reply_timer_, check_at);
     in_flight_.push_back(std::move(request));
-}
-
-// Starts the check if necessary, and writes the batch with the last reply of the check, if there is one.
-void connection::append_with_precondition(const batch& batch, nanos now) {
-    const nanos age = now - precondition_.sent_at;
-    const bool has_passed =
-        precondition_.required == batch.required && !precondition_.argument.bytes().empty();
-    // Without an id, this may be a proxy that sends each request to another connection or server.
-    if ((!has_passed || age >= precondition_lifetime / 2) && precondition_.running == nullptr &&
-        client_id_ != 0) {
-        if (!has_passed) precondition_.argument.clear();
-        auto request = loop_.requests().take();
-        request->batch.add_check_of(*batch.required);
-        precondition_.required = batch.required;
-        precondition_.running = request.get();
-        append(std::move(request), now);
-    }
-    const std::string_view bytes = batch.commands.bytes();
-    const bool is_valid = has_passed && age < precondition_lifetime;
-    transport_->append(bytes.substr(0, bytes.size() - (is_valid ? batch.last_argument_size : 0)));
-    if (is_valid) transport_->append(precondition_.argument.bytes());
-}
-
-void connection::on_precondition(const pending_request& request) {
-    const wire::reply& reply = request.replies.back();
-    precondition_.running = nullptr;
-    precondition_.sent_at = request.delivery.sent_at;
-    precondition_.argument.clear();
-    if (reply.type == wire::reply::kind::text) precondition_.argument.argument(std::string_view(reply.text));
 }
 
 void connection::flush() {
@@ -315,8 +276,6 @@ void connection::fail(const error& reason) {
         loop_.poller().remove(token_, transport_->fd());
         transport_.reset();
     }
-    std::erase_if(in_flight_,
-                  [&](const request_ptr& request) { return request.get() == precondition_.running; });
     for (const auto& request : in_flight_) request->replies.clear();
     owner_->on_lost(*this, reason, std::exchange(in_flight_, {}));
 }

@@ -149,8 +149,6 @@ private:
     void read_replies();
     void handle_reply(wire::reply& reply);
     void append(request_ptr request, nanos now);
-    void append_with_precondition(const batch& batch, nanos now);
-    void on_precondition(const pending_request& request);
     void update_poller();
     void fail(const error& reason);
     void time_out(std::string message);
@@ -196,12 +194,6 @@ private:
     std::int64_t client_id_ = 0;
     std::string client_address_;
     std::deque<request_ptr> in_flight_;
-    struct {
-        std::shared_ptr<const precondition> required;
-        const pending_request* running = nullptr;  // the call of its script, while it is in flight
-        wire::commands argument;                   // its last reply; empty if the check has not passed
-        nanos sent_at = 0;                         // of the call that had this reply
-    } precondition_;
     nanos last_reply_at_ = 0;
     nanos last_active_at_ = 0;
     nanos grace_ = 0;

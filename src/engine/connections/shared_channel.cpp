@@ -26,7 +26,7 @@ bool shows_master(const pending_request& answered, bool failed) {
 }  // namespace
 
 shared_channel::shared_channel(engine::loop& loop, endpoint& endpoint, bool needs_wait)
-    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait), postponed_(loop, *this) {}
+    : loop_(loop), endpoint_(endpoint), needs_wait_(needs_wait) {}
 
 shared_channel::~shared_channel() { loop_.forget(*this); }
 
@@ -198,11 +198,6 @@ void shared_channel::on_replies(connection& connection, request_ptr request) {
         repeat(std::move(request));
         return;
     }
-    if (request->batch.required && request->is_refused_by(*request->batch.required) &&
-        !request->delivery.abandoned) {
-        postponed_.add(std::move(request));
-        return;
-    }
     if (!connection.trusted() && !request->delivery.abandoned) {
         std::deque<request_ptr> unanswered;
         request->replies.clear();
@@ -342,7 +337,7 @@ void shared_channel::handle_unanswered(std::deque<request_ptr> unanswered, const
 }
 
 std::deque<request_ptr> shared_channel::take_queued() {
-    std::deque<request_ptr> taken = postponed_.take();
+    std::deque<request_ptr> taken;
     for (auto* queue : {&resend_queue_, &pending_}) {
         for (auto& request : std::exchange(*queue, {})) {
             auto& target = request->options.stays_on_server ? *queue : taken;
@@ -379,7 +374,6 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
             std::erase_if(
                 *queue, [&](const request_ptr& queued_request) { return queued_request.get() == &request; });
         }
-        postponed_.remove(request);
     }
     replace_if_unresponsive(timed_out);
 }
@@ -400,12 +394,7 @@ void shared_channel::replace_if_unresponsive(bool timed_out) {
     replace(*connection_);
 }
 
-std::string shared_channel::condition(const pending_request& request) const {
-    if (postponed_.contains(request)) {
-        const std::string_view effect = request.delivery.in_doubt ? "" : "; nothing was applied";
-        return "waiting at " + endpoint_.settings.redacted() + " for " + request.batch.required->waits_for +
-               std::string(effect);
-    }
+std::string shared_channel::condition(const pending_request& /*request*/) const {
     const bool ready = is_ready();
     const bool reached = ready || failovers_ > 0;  // a server that is loading its data is reached, too
     std::string text = (reached ? "waiting for " : "not connected to ") + endpoint_.settings.redacted();

@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "engine/connections/connection.hpp"
-#include "engine/connections/postponed_requests.hpp"
 #include "engine/loop/loop.hpp"
 #include "engine/operations/channel.hpp"
 #include "wire/topology.hpp"
@@ -81,7 +80,6 @@ private:
     std::deque<request_ptr> resend_queue_;       // to be sent again, before `pending_`
     std::deque<request_ptr> pending_;            // not sent yet
     std::vector<request_ptr> refused_cleanups_;  // refused by a busy server; sent again by the timer
-    postponed_requests postponed_;               // refused until a check passes
     std::unique_ptr<connection> connection_;
     std::vector<std::unique_ptr<connection>> retired_;
     std::uint32_t losses_ = 0;     // connections lost in a row

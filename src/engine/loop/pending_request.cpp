@@ -15,18 +15,6 @@ constexpr std::string_view asking_command = "*1\r\n$6\r\nASKING\r\n";
 
 }  // namespace
 
-void batch::require(std::shared_ptr<const precondition> condition, std::string_view last_argument) {
-    wire::commands encoded;
-    encoded.argument(last_argument);
-    last_argument_size = encoded.bytes().size();
-    required = std::move(condition);
-}
-
-void batch::add_check_of(const precondition& called) {
-    policy = resend::read;
-    commands.add("EVAL", called.script->body, 1, called.key, called.argument);
-}
-
 void batch::use_eval() {
     wire::commands eval;
     eval.argument(std::string_view("EVAL"));
@@ -53,7 +41,6 @@ void batch::clear() noexcept {
     policy = resend::never;
     fallback = nullptr;
     script_at = 0;
-    required.reset();
     shows_no_change = nullptr;
 }
 

@@ -10,7 +10,6 @@
 #include <utility>
 #include <vector>
 
-#include "engine/loop/precondition.hpp"
 #include "engine/loop/script.hpp"
 #include "types/clock.hpp"
 #include "types/error.hpp"
@@ -32,10 +31,8 @@ enum class resend : std::uint8_t {
 struct batch {
     wire::commands commands;
     resend policy = resend::never;
-    const script* fallback = nullptr;              ///< the script that the batch calls by EVALSHA, if any
-    std::size_t script_at = 0;                     ///< where the call begins in `commands`
-    std::shared_ptr<const precondition> required;  ///< see `require`
-    std::size_t last_argument_size = 0;            ///< of its encoded form
+    const script* fallback = nullptr;  ///< the script that the batch calls by EVALSHA, if any
+    std::size_t script_at = 0;         ///< where the call begins in `commands`
     /// Optional: whether this reply shows that nothing was applied, so that the batch may be sent again.
     bool (*shows_no_change)(const wire::reply&) = nullptr;
 
@@ -48,10 +45,6 @@ struct batch {
         script_at = commands.bytes().size();
         commands.add("EVALSHA", script.sha1, keys.size(), keys, arguments...);
     }
-    /// Lets the connection check a precondition of this batch, whose last argument is `last_argument`.
-    void require(std::shared_ptr<const precondition> condition, std::string_view last_argument);
-    /// Makes this batch the call of the precondition's script.
-    void add_check_of(const precondition& called);
 
     /// Replaces the EVALSHA with an EVAL that contains the script.
     void use_eval();
@@ -149,11 +142,6 @@ public:
     bool is_unfinished() const noexcept {
         return !replies.empty() && replies.back().type == wire::reply::kind::status &&
                replies.back().text == "more";
-    }
-    /// Whether the server is not ready for it, see `precondition::refusal`.
-    bool is_refused_by(const precondition& condition) const noexcept {
-        return !replies.empty() && replies.back().type == wire::reply::kind::status &&
-               replies.back().text == condition.refusal;
     }
     /// Notifies the listener, if any.
     void finish();

@@ -85,8 +85,6 @@ public:
     virtual std::vector<backend*> replicas() { return {}; }
     /// Whether keys are distributed by hash slot, so that a script can only use keys of one slot.
     virtual bool has_slots() const noexcept { return false; }
-    /// Whether another server can become the master, so that messages of the old one may be outdated.
-    virtual bool can_fail_over() const noexcept { return false; }
     /// How often a replica has replaced a master since the start.
     virtual std::uint32_t failovers() const noexcept { return 0; }
     /// A channel for one operation at a time, for WATCH. It reaches the server that has `key`.

@@ -7,8 +7,8 @@
 #include <string>
 #include <utility>
 
-#include "accounts/complete.hpp"
 #include "accounts/operations.hpp"
+#include "accounts/settle.hpp"
 #include "accounts/strategies/strategies.hpp"
 #include "fake_engine.hpp"
 #include "receipt_text.hpp"
@@ -38,7 +38,7 @@ public:
 
 private:
     engine::task<result<receipt>> body(engine::context& ctx) override {
-        return complete<receipt>(ctx, settings_, [this, &ctx] { return function_(ctx, settings_, change_); });
+        co_return settle(ctx, co_await function_(ctx, settings_, change_));
     }
 
     strategy_function function_;

@@ -1,8 +1,8 @@
 // The rules that the C++ client cannot reach. tests/cpp/client has the others.
 #include <gtest/gtest.h>
 
+#include "accounts/call_operation.hpp"
 #include "accounts/checks.hpp"
-#include "accounts/complete.hpp"
 #include "accounts/rule.hpp"
 
 namespace redislock::accounts {
@@ -46,7 +46,7 @@ TEST(checks, naive_and_increx_refuse_what_they_cannot_store) {
     rules.history_limit = 0;
     for (const auto each : {strategy::naive, strategy::increx})
         EXPECT_FALSE(prepare_withdrawal(rules, change_of(1, "id"), each));
-    rules.client = *to_client_state(*key_scheme::make("p"), true, false, false);
+    rules.client = make_client_state(*key_scheme::make("p"), true);
     for (const auto each : {strategy::naive, strategy::increx})
         EXPECT_FALSE(prepare_withdrawal(rules, change_of(1), each));
 }

@@ -51,8 +51,6 @@ TEST(codec, reads_every_error) {
           "status=other_amounts", "status=floor_for_order", "status=different_sizes",
           "status=unbalanced_request", "status=unbalanced_refund"})
         EXPECT_EQ(code_of(reply), errc::invalid_argument) << reply;
-    for (const auto* reply : {"status=needs_recovery", "status=no_info", "status=other_layout"})
-        EXPECT_EQ(code_of(reply), errc::configuration) << reply;
     for (const auto& [reply, key] :
          {std::pair{"status=corrupt key=p:{alice}:balance", "'p:{alice}:balance'"},
           std::pair{"status=wrong_type key=p:{alice}:history", "'p:{alice}:history'"},
@@ -67,9 +65,6 @@ TEST(codec, reads_every_error) {
 TEST(codec, reads_what_follows_the_balance) {
     EXPECT_EQ(to_text(*decode("status=ok balances=-97 created=yes")), "ok -97 created");
     EXPECT_EQ(to_text(*decode("status=missing balances=- refused_by=1")), "missing");
-    const auto entry = decode("status=ok balances=97 guard=open:a:b entry=1-2")->entry;
-    EXPECT_EQ(entry.guard + " " + entry.id, "open:a:b 1-2");
-    EXPECT_TRUE(entry.is_repeatable);
 }
 
 TEST(codec, unexpected_replies_are_protocol_errors) {

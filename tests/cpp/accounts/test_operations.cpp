@@ -177,16 +177,6 @@ TEST_F(ledger_test, interrupted_reservation_is_cancelled_only_if_it_was_sent) {
     EXPECT_TRUE(words.ends_with(" cancel a 3 0 1000 id 86400000   hold=30000 token=t1")) << words;
 }
 
-TEST_F(ledger_test, default_recovery_hash_is_omitted_if_it_is_in_another_slot) {
-    config.client = *make_client_state(*key_scheme::make("p", ""));
-    auto call = run(&deposit);
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(":reservations p:changes:recovery deposit a 3 0 1000"));
-    answer({wire::error_reply("CROSSSLOT Keys in request don't hash to the same slot")});
-    ASSERT_TRUE(reactor.shared().oldest().ends_with(":reservations p:{a}:absent deposit a 3 0 1000"));
-    answer({bulk("status=ok balances=103")});
-    EXPECT_EQ(call->text(), "ok 103");
-}
-
 // ---- settle
 
 class settle_call final : public engine::operation_of<receipt> {

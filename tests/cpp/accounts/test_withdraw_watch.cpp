@@ -167,8 +167,8 @@ TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
 
 // EXEC also succeeds if the script has applied nothing.
 TEST_F(watch_strategy, with_a_change_stream_commits_with_the_script) {
-    config.client = *make_client_state(*key_scheme::make("p", ""), "stream");
-    const std::string arguments = " stream watch a -3 0 1000  86400000   stream=yes backlog=1000000";
+    config.client = make_client_state(*key_scheme::make("p", ""), true);
+    const std::string arguments = " p:changes watch a -3 0 1000  86400000   stream=yes backlog=1000000";
     auto call = start();
     answer_exclusive(read_replies(bulk("100")));
     EXPECT_TRUE(exclusive_connection().oldest().starts_with("MULTI | EVALSHA "));

@@ -178,7 +178,6 @@ TEST(open, refuses_invalid_settings) {
     const std::pair<client_settings, const char*> cases[] = {
         {{.prefix = "{a}"}, "prefix"},
         {{.history_limit = 1'000'001}, "history_limit"},
-        {{.change_stream = "eu", .recovery = true}, "hash tag"},
     };
     for (const auto& [settings, words] : cases)
         EXPECT_TRUE(refuses(client::open(url, settings), words)) << words;

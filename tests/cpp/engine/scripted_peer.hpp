@@ -248,18 +248,9 @@ inline std::string to_text(const batch_replies& replies) {
 
 constexpr script sample_script{"sample", "0123456789abcdef0123456789abcdef01234567", "return 1"};
 
-constexpr script check_script{"check", "cccccccccccccccccccccccccccccccccccccccc", "return 2"};
-
-inline std::shared_ptr<const precondition> sample_precondition() {
-    static const auto check = std::make_shared<const precondition>(
-        precondition{&check_script, "g", "layout", "recovering", "the relay"});
-    return check;
-}
-
 using command_list = std::vector<std::string>;
 
-/// Sends commands of one word each on the shared connection. "script" calls the sample script, "checked" does
-/// so with the sample check.
+/// Sends commands of one word each on the shared connection. "script" calls the sample script.
 class request final : public operation_of<std::string> {
 public:
     request(command_list commands, resend policy, nanos timeout = 5 * second)
@@ -273,9 +264,6 @@ private:
             const std::vector<std::string> keys{"k"};
             if (each == "script") {
                 pending->batch.evalsha(sample_script, keys, std::vector<std::string>{});
-            } else if (each == "checked") {
-                pending->batch.evalsha(sample_script, keys, "unchecked");
-                pending->batch.require(sample_precondition(), "unchecked");
             } else {
                 pending->batch.commands.add(each);
             }

@@ -1,8 +1,6 @@
 // Key names: no two accounts share a key, and all keys of an account are in one cluster slot.
 #include "types/keys.hpp"
 
-#include <fnmatch.h>
-
 #include <gtest/gtest.h>
 
 #include <initializer_list>
@@ -224,16 +222,10 @@ TEST(keys, names_are_found_by_their_keys) {
                                           {"p", "{NAME}:c"},
                                           {"p", "NAME:{shop}"}}) {
         const auto of_accounts = make_scheme(prefix, with_variable(pattern, "{user}"));
-        const auto of_stocks = make_scheme(prefix, "", with_variable(pattern, "{sku}"));
         for (const auto* name :
              {"ann", "a:once:b", "a:balance", "100%", "a%25", "]", "[a]", "{ann}:gold", "x]y{t}"}) {
             if (!of_accounts.keys_of(name)) continue;  // names with braces do not fit into a template
-            for (const auto* scheme : {&of_accounts, &of_stocks}) {
-                for (const auto* kind : {"", "stock", "quota:day", "limit:ever:{bob}"}) {
-                    for (const auto& key : all_keys(*scheme->keys_of(name, kind)))
-                        EXPECT_EQ(scheme->owner_of(key), name) << pattern << " " << key;
-                }
-            }
+            EXPECT_EQ(of_accounts.stream_of(of_accounts.changes(name)), name);
             const auto balance = of_accounts.keys_of(name)->balance;
             for (const auto& key : keys_of_all_kinds(of_accounts, name))
                 EXPECT_EQ(of_accounts.account_of(key).value_or(""), key == balance ? name : "")
@@ -241,72 +233,7 @@ TEST(keys, names_are_found_by_their_keys) {
         }
     }
     for (const auto* other : {"", "p", "p:", "p:{", "p:{a", "p:changes", "p:{%4}:balance", "q:{a}:balance"})
-        EXPECT_FALSE(make_scheme("p").owner_of(other) || make_scheme("p").account_of(other)) << other;
-}
-
-// Whether a pattern of the layout matches the key. SCAN and fnmatch have the same syntax.
-bool is_in_layout(std::string_view layout, const std::string& key) {
-    while (!layout.empty()) {
-        if (fnmatch(decode_name(take_until(',', layout)).value().c_str(), key.c_str(), 0) == 0) return true;
-    }
-    return false;
-}
-
-void expect_layout_of(const key_scheme& scheme, const char* tag, const char* name) {
-    const auto stream = scheme.changes(tag);
-    const auto layout = scheme.layout(stream);
-    ASSERT_TRUE(layout.has_value()) << layout.error().message;
-    EXPECT_EQ(layout->find(' '), std::string::npos) << "it is the value of a field";
-    const auto account = *scheme.keys_of(name);
-    const auto stock = *scheme.keys_of(name, stock_kind);
-    for (const auto* kind : {"", "stock", "quota:day", "limit:ever:ann", "limit:day:{a}:*"}) {
-        for (const auto* period : {"", "1-2"}) {
-            const auto keys = *scheme.keys_of(name, kind, period);
-            for (const auto& key : {keys.balance, keys.record("a"), keys.reservations(), stock.delivery("a")})
-                EXPECT_TRUE(is_in_layout(*layout, key)) << *layout << " " << key;
-        }
-    }
-    for (const auto& key : {account.lock(), account.history(), stock.lock(), stock.history(), stream,
-                            recovery_key_of(stream), "other:{ann}:balance"s, "other:{ann}:stock"s})
-        EXPECT_FALSE(is_in_layout(*layout, key)) << *layout << " " << key;
-}
-
-TEST(keys, layout_matches_only_what_a_relay_restores) {
-    for (const auto* prefix : {"p", "", "a*, [b]"}) {
-        for (const auto* name : {"ann", "a}:once:", "a}:stock:limit:", "{t}:ann", "{t}]:quota:"})
-            expect_layout_of(make_scheme(prefix), "", name);
-        expect_layout_of(make_scheme(prefix), "{t}", "{t}:ann");
-    }
-    for (const auto* balance_key :
-         {"", "acct:{user}", "acct:{{user}}:bal", "acct:{user}:{t}", "{t}:[x]:{user}"}) {
-        for (const auto* stock_key : {"", "s:{sku}", "s:{{sku}}", "s:{sku}:{t}", "{t}:[y]:{sku}"}) {
-            for (const auto* name : {"ann", "a:once:", "a:stock:limit:", "a]:stock:once:"})
-                expect_layout_of(make_scheme("p", balance_key, stock_key), "", name);
-        }
-    }
-}
-
-TEST(keys, layout_of_a_stream_with_a_hash_tag_matches_only_this_tag) {
-    const auto scheme = make_scheme("p");
-    const auto layout = *scheme.layout(scheme.changes("{t}"));
-    for (const auto* name : {"ann", "{u}:ann"}) {
-        for (const auto& key : keys_of_all_kinds(scheme, name))
-            EXPECT_FALSE(is_in_layout(layout, key)) << key;
-    }
-}
-
-TEST(keys, layout_refuses_a_template_that_matches_other_keys) {
-    for (const auto* text : {"NAME", "p:NAME", "NAME:lock", "NAME:recovery"}) {
-        const auto of_accounts = make_scheme("p", with_variable(text, "{user}")).layout("p:changes");
-        const auto of_stocks = make_scheme("p", "", with_variable(text, "{sku}")).layout("p:changes");
-        ASSERT_FALSE(of_accounts.has_value() || of_stocks.has_value()) << text;
-        EXPECT_EQ(of_accounts.error().code, errc::configuration);
-        EXPECT_TRUE(of_accounts.error().message.starts_with("balance_key"));
-        EXPECT_TRUE(of_stocks.error().message.starts_with("stock_key"));
-        EXPECT_NE(of_stocks.error().message.find("{sku}"), std::string::npos) << "the advice must be valid";
-    }
-    EXPECT_FALSE(make_scheme("p", "shop:{user}", "shop:{{sku}}").layout("p:changes").has_value())
-        << "a stock's lock";
+        EXPECT_FALSE(make_scheme("p").stream_of(other) || make_scheme("p").account_of(other)) << other;
 }
 
 TEST(keys, side_key_is_in_the_slot_of_its_key) {

@@ -14,7 +14,7 @@ import redislock
 
 DOCS = Path(__file__).parents[3] / "docs"
 SERVERS = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
-RECOVERY = (DOCS / "how-to" / "recovery.md").read_text(encoding="utf-8")
+GUIDE = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
 READS = [
     "balance ann",
     "history ann",
@@ -49,13 +49,10 @@ class Shop:
     def allow(self, *rules):
         self.admin.execute_command("ACL", "SETUSER", "shop", *rules)
 
-    def allow_recovery(self):
-        [for_clients] = re.findall(r"accounts also need `\+xadd.*?`\.", SERVERS, re.DOTALL)
-        [for_relays] = re.findall(r"`reconcile` also need `(.*?)`", RECOVERY)
-        known = self.admin.command()  # older servers reject unknown commands
-        self.allow(
-            *(f"+{name}" for name in re.findall(r"\+(\w+)", for_clients + for_relays) if name in known)
-        )
+    def allow_relay(self):
+        [for_clients] = re.findall(r"accounts also need `(.*?)`", SERVERS)
+        [for_relays] = re.findall(r"The relay also needs `(.*?)`", GUIDE)
+        self.allow(*for_clients.split(), *for_relays.split())
 
     def run(self, command, code=OK):
         return invoke(*command.split(), code=code, REDISLOCK_URL=self.url).output
@@ -106,22 +103,18 @@ def test_unlock(shop, has_replica):
 
 
 @pytest.mark.parametrize("has_replica", [True, False])
-def test_commands_of_recovery_never_wait_for_replicas(shop, has_replica, tmp_path):
+def test_relay_never_waits_for_replicas(shop, has_replica, tmp_path):
     database = f"--database sqlite:///{tmp_path}/copy.db"
-    shop.allow_recovery()
+    shop.allow_relay()
     if not has_replica:
         shop.stop_replica()
-    shop.run(f"recovery enable {database}")
+    shop.admin.hset("redislock:changes:status", "relay", '{"at": 0}')  # the commands then use the stream
     shop.run("deposit ann 5", OK if has_replica else FAULT)
     for command in READS:
         assert "relay is unknown" not in shop.run(command)
     assert json.loads(shop.run("health --json"))["relay"]["behind"] == 1
     assert "total: 1 moved" in shop.run(f"relay --once --timeout 30 {database}")
-    assert "all accounts agree" in shop.run(f"reconcile {database}")
-    for side in ("redis", "database"):
-        shop.run(f"reconcile --trust {side} --yes {database}")
     assert shop.run("balance ann").split()[-1] == "75"
-    shop.run(f"recovery disable {database}")
 
 
 @pytest.mark.ci
@@ -139,12 +132,7 @@ def test_commands_of_recovery_never_wait_for_replicas(shop, has_replica, tmp_pat
     ],
 )
 def test_demonstrations(shop, command):
-    shop.allow_recovery()  # the flash sale has a relay
+    shop.allow_relay()  # the flash sale has a relay
     shop.run(command)
     shop.stop_replica()
     assert "replicas" in shop.run(command, FAULT)
-
-
-def test_url_cannot_ask_for_the_database():
-    with pytest.raises(redislock.ConfigurationError, match="pass acks='database'"):
-        redislock.Client("redis://localhost?acks=database", recovery=True)

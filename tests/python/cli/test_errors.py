@@ -376,5 +376,4 @@ def test_ctrl_c_ends_a_running_command(server, user, tmp_path, command, ready, c
     program.send_signal(signal.SIGINT)
     result = finish(program, code)
     assert re.fullmatch(rest, result.stdout, re.DOTALL), result.stdout
-    warning = "redislock: recovery is off .* will restore nothing\n" if arguments[0] == "relay" else ""
-    assert re.fullmatch(warning, result.stderr), result.stderr
+    assert not result.stderr

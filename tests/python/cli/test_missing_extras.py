@@ -24,10 +24,7 @@ DATABASE = "--database sqlite:///orders.db"
             (f"flash-sale {each}", "sql")
             for each in (DATABASE, "--delivery outbox", "--crash 1", "--backlog 5")
         ),
-        *(
-            (f"{each} {DATABASE}", "sql")
-            for each in ("relay", "reconcile", "recovery enable", "recovery disable")
-        ),
+        (f"relay {DATABASE}", "sql"),
         ("compare --html out.html", "plots"),
         ("compare --plot out.png", "plots"),
     ],

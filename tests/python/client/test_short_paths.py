@@ -136,7 +136,7 @@ def test_client_refuses_by_itself_only_in_the_usual_case(own_server, own_raw, st
         assert client.reserve("reserved", 1, "id", hold=600)
         for name in ("poor", "missing"):
             assert not asks_ledger(client, name)
-            assert asks_ledger(with_stream, name)
+            assert asks_ledger(with_stream, name) == (strategy == "lock")  # which must also release
             assert asks_ledger(client, name, idempotency_key="key")
         assert asks_ledger(client, "reserved")
         assert asks_ledger(client, "stock")

@@ -304,8 +304,3 @@ def test_invalid_arguments(shop, mugs):
     with pytest.raises(ValueError, match="tuple cannot contain a stock"):
         shop.reserve(("ann", mugs), 1, "o")
     assert mugs.level() == 10
-
-
-def test_naive_orders_cannot_be_recovered():
-    with redislock.Client("memory://", recovery=True) as client, pytest.raises(ValueError, match="recovery"):
-        client.stock("mug").order(1, "o1", strategy="naive")

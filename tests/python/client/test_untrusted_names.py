@@ -94,7 +94,7 @@ BUDGETS = {
 @pytest.mark.parametrize("call", NAMED_OBJECTS.values(), ids=NAMED_OBJECTS)
 def test_reserved_names_are_refused_before_anything_is_sent(shop, call, prefix):
     with redislock.Client("redis://127.0.0.1:1", prefix=prefix) as unreachable:
-        for name in ("redislock:changes:recovery", "{a}:redislock:fence"):
+        for name in ("redislock:changes:status", "{a}:redislock:fence"):
             with pytest.raises(ValueError, match="must not begin with 'redislock:'"):
                 call(unreachable, name)
     for name in ("redislock", "my-redislock:a", "a:redislock"):

@@ -41,11 +41,10 @@ CLOSED_LOOPS = [
     "order-limit",
     "locust",
 ]
-CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-64", "server-recovery"]
-CLOSED_LOOPS += ["safe-64", "database-idle"]
+CLOSED_LOOPS += ["lock-sync", "lock-asyncio", "cluster-asyncio", "acks-64", "server-stream", "safe-64"]
 
 
-@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts", "recovery-copy"])
+@pytest.mark.parametrize("name", [*CLOSED_LOOPS, "lock-turns", "open", "databases-accounts"])
 def test_benchmarks_run(bench, name, monkeypatch):
     monkeypatch.setenv("PGHOSTADDR", "127.0.0.9")  # must not redirect the benchmarks of PostgreSQL
     row = bench("rows").ROWS[name]
@@ -86,17 +85,6 @@ def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
         task = job.Job("", "", url, [], None, 0, 0, users=1, accounts=1, cluster=False, options=each.options)
         keys.append(memory.run_memory(task)["keys"])
     assert keys == [1, 2, 1, 1, 3, 5, 0]
-
-
-def test_restore_is_measured(bench, start_server):
-    assert min(bench("restore").measure(start_server(port=0).url, keys=10)) > 0
-
-
-def test_guide_quotes_the_saved_time_of_a_restore(bench):
-    saved = json.loads(bench("restore").RESULT.read_text(encoding="utf-8"))
-    guide = " ".join((TOP / "docs" / "how-to" / "recovery.md").read_text(encoding="utf-8").split())
-    assert f"about {saved['cpu_seconds_per_million_keys']} s of CPU time per million keys" in guide
-    assert f"extrapolated from {saved['keys']:,} keys" in guide
 
 
 def test_two_builds_are_compared():
@@ -151,12 +139,6 @@ def test_variation_is_that_of_the_timings(report):
     assert re.findall(r"\d+", report.table(["variation"], [])) == ["10", "18"]
 
 
-@pytest.mark.parametrize(("backlog", "is_behind"), [(60, False), (60_000, True)])
-def test_table_says_if_the_relay_did_not_keep_up(report, backlog, is_behind):
-    report.save("safe-64", "abc", "today", {"recovery": [{"rate": 30_000, "backlog": backlog}]})
-    assert ("did not keep up" in report.table(["rate", "mean"], ["safe-64"])) is is_behind
-
-
 def test_readme_gets_the_rate_of_the_recommended_settings(bench, report):
     runs = {"no persistence": [{"rate": 9000}], bench("rows").RECOMMENDED: [{"rate": 1234}]}
     report.save("safe-64", "abc", "today", runs)
@@ -197,11 +179,9 @@ def test_saved_timings_have_five_rounds_of_three_seconds(bench):
     assert list(results) == list(bench("rows").ROWS)
     del results["memory"]
     assert [name for name, each in results.items() if "5 rounds of 3 s" not in each["conditions"]] == []
-    growth, restore, turns = (
-        json.loads(bench(each).RESULT.read_bytes()) for each in ("growth", "restore", "turns")
-    )
-    assert growth["rounds"] == len(restore["cpu_seconds"]) == len(turns["rates"][0]["alone"]) == 5
-    assert min(growth["seconds"], *restore["cpu_seconds"]) >= 3
+    growth, turns = (json.loads(bench(each).RESULT.read_bytes()) for each in ("growth", "turns"))
+    assert growth["rounds"] == len(turns["rates"][0]["alone"]) == 5
+    assert growth["seconds"] >= 3
 
 
 @pytest.mark.parametrize("figure", ["cpu", "server_cpu"])

@@ -48,9 +48,9 @@ def server():
 
 
 def test_every_example_is_tested():
-    # test_concurrent_examples.py tests the gateway, recovery/test_tutorial.py tests crash.py, and
-    # client/test_otel.py tests prometheus_metrics.py. test_deploy_commands.py tests bank_app.py.
-    others = {"demo_app.py", "fastapi_app.py", "metering_gateway.py", "crash.py", "prometheus_metrics.py"}
+    # test_concurrent_examples.py tests the gateway, and client/test_otel.py tests prometheus_metrics.py.
+    # test_deploy_commands.py tests bank_app.py.
+    others = {"demo_app.py", "fastapi_app.py", "metering_gateway.py", "prometheus_metrics.py"}
     others |= {"bank_app.py"}
     assert {each.name for each in EXAMPLES.glob("*.py")} == {*PROGRAMS, *SUITES, *others}
 

@@ -14,7 +14,7 @@ LAYERS = [
     ["types"],
     ["wire"],
     ["engine"],
-    ["accounts", "coordination", "locks", "memory", "probe", "recovery"],
+    ["accounts", "coordination", "locks", "memory", "probe", "relay"],
     ["client", "load"],
     ["bindings"],
 ]

@@ -144,7 +144,6 @@ def test_only_the_first_phase_reads_keys_and_arguments():
         assert "'EXISTS'" in lines[-1], name
         assert code.index(lines[-1]) - code.index(lines[0]) <= 6, name
     assert {name for name, lines in found.items() if lines} == {
-        "accounts/scripts/check.lua",
         "accounts/scripts/commit_under_lock.lua",
         "accounts/ledger/load.lua",
         "accounts/scripts/unlock.lua",

@@ -107,11 +107,9 @@ class StepDescriber:
         return to_text(reply)
 
     def _name_keys(self, arguments: list[str]) -> list[str]:
-        """Return short names for the account's keys. Omit the key of recovery, which a race does not use."""
+        """Return short names for the account's keys. Omit the key that only matters to a cluster."""
         return [
-            self._names.get(argument, argument)
-            for argument in arguments
-            if not argument.endswith("changes:recovery")
+            self._names.get(argument, argument) for argument in arguments if not argument.endswith(":absent")
         ]
 
     def _keys_of_script(self, command: list[str]) -> list[str]:

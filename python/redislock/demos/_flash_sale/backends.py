@@ -13,7 +13,7 @@ from redislock import Client, ConfigurationError, Error
 from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_RETRIES
 from redislock._base.strategies import UNSAFE
-from redislock._recovery.status import read_status
+from redislock._relay.status import read_status
 from redislock.demos._backends import InvalidOptionError
 from redislock.demos._flash_sale.model import OrderResult
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from redislock import Result
     from redislock._base.strategies import Strategy
-    from redislock._recovery.relay import Relay
+    from redislock._relay.relay import Relay
     from redislock.demos._flash_sale.database import OrderTable
     from redislock.demos._flash_sale.model import Sale
 
@@ -69,7 +69,7 @@ class RelayThread:
 
     def __exit__(self, *_: object) -> None:
         self.finish(0)
-        self._run(lambda it: it.tables.database.close())
+        self._run(lambda it: it.database.close())
 
     def finish(self, timeout: float) -> None:
         """Stop the thread, and move the remaining orders for at most `timeout` seconds."""
@@ -139,10 +139,10 @@ class RedisBackend:
         """Return the relay that moves the orders from the change stream to the database."""
         sale = self._sale
         if sale.delivery == "outbox" and sale.database is not None:
-            from redislock._recovery.relay import Relay
+            from redislock._relay.relay import Relay
 
             self._relay = Relay(self.client, sale.database, stream=sale.stream, timeout=_DATABASE_TIMEOUT)
-            self._relay.read_state()  # creates the tables, or fails before the sale begins
+            self._relay.database.check()  # creates the table, or fails before the sale begins
         return RelayThread(self._relay)
 
     def count_orders(self, counts: Counts, sale_id: str) -> None:
@@ -154,8 +154,8 @@ class RedisBackend:
             from redislock.demos._flash_sale.database import count_relayed
 
             status = read_status(self.client, self._sale.stream)
-            counts.backlog, counts.database = status.behind if status else 0, self._relay.tables.url
-            counts.in_database = count_relayed(self._relay.tables.database, self._sale.sku, f"{sale_id}-")
+            counts.backlog, counts.database = status.behind if status else 0, self._relay.database.url
+            counts.in_database = count_relayed(self._relay.database, self._sale.sku, f"{sale_id}-")
 
 
 class SqlBackend:

@@ -7,14 +7,13 @@ from typing import Final
 import sqlalchemy as sa
 
 from redislock import sql
-from redislock._recovery.database import Database
+from redislock._relay.database import Database
 
 __all__ = ["OrderTable", "count_relayed"]
 
-_metadata: Final = sa.MetaData()
 _inserted: Final = sa.Table(
     "redislock_flash_sale_orders",
-    _metadata,
+    sa.MetaData(),
     sa.Column("order_id", sa.Text, primary_key=True),
     sa.Column("sku", sa.Text, primary_key=True),
 )
@@ -25,12 +24,11 @@ class OrderTable(Database):
     """The table for orders that no relay copies. Each order is for one unit. Thread-safe."""
 
     def __init__(self, url: str, timeout: float) -> None:
-        super().__init__(url, timeout, _metadata)
+        super().__init__(url, timeout, _inserted)
 
     def add(self, sku: str, order_id: str) -> None:
         """Insert an order, unless it exists."""
-        with self.transaction() as connection:
-            self.upsert(connection, _inserted, [(order_id, sku)])
+        self.insert([(order_id, sku)])
 
     def add_withdrawals(self, sku: str, id_prefix: str) -> None:
         """Insert an order for each withdrawal of a SQL strategy whose idempotency key has this prefix."""

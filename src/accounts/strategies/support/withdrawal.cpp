@@ -38,11 +38,9 @@ withdrawal::withdrawal(const engine::context& ctx, const settings& settings, con
       strategy_(strategy),
       has_acks_(ctx.acks() > 0),
       history_key_(change.keys.history()) {
-    const auto foreign = foreign_keys(ctx, settings, keys());
-    unusual_keys_.reserve(2 + foreign.size());
+    unusual_keys_.reserve(2);
     unusual_keys_.push_back(keys().reservations());
     if (has_idempotency_key()) unusual_keys_.push_back(keys().record(change.idempotency_key));
-    unusual_keys_.insert(unusual_keys_.end(), foreign.begin(), foreign.end());
 }
 
 engine::resend withdrawal::resend_policy() const noexcept { return policy_of(change_.idempotency_key); }
@@ -75,11 +73,10 @@ result<decision> withdrawal::decide(const engine::batch_replies& replies) const 
     return accept(**balance, *time_ms, *length);
 }
 
-// The ledger has more to do for other refusals: it stores them, marks those of orders, and checks for
-// recovery. With `acks`, its reply also waits until the replicas have the balance that it has read.
+// The ledger has more to do for other refusals: it stores them, and marks those of orders. With `acks`, its
+// reply also waits until the replicas have the balance that it has read.
 decision withdrawal::refuse(receipt refusal) const {
-    if (has_idempotency_key() || has_change_stream() || has_acks_ || keys().is_stock())
-        return {next_step::ask_ledger};
+    if (has_idempotency_key() || has_acks_ || keys().is_stock()) return {next_step::ask_ledger};
     return {next_step::refuse, std::move(refusal)};
 }
 
@@ -105,11 +102,10 @@ outcome withdrawal::ask_ledger(engine::context& ctx, std::string_view lock_token
     return change_by_script(ctx, settings_, change_, -change_.amount, std::move(changing));
 }
 
-void withdrawal::add_ledger_call(const engine::context& ctx, engine::batch& transaction) const {
+void withdrawal::add_ledger_call(engine::batch& transaction) const {
     const std::string& id = change_.idempotency_key;
-    call changing = change_call(settings_, strategy_, id);
-    changing.is_in_transaction = true;
-    add_call(ctx, transaction, settings_, request_of(keys(), -change_.amount, id, settings_.floor), changing);
+    const call changing = change_call(settings_, strategy_, id);
+    add_call(transaction, settings_, request_of(keys(), -change_.amount, id, settings_.floor), changing);
 }
 
 result<std::optional<receipt>> withdrawal::result_of(const decision& decision,

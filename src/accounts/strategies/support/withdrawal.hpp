@@ -38,10 +38,9 @@ public:
     const account_keys& keys() const noexcept { return change_.keys; }
     const std::string& history_key() const noexcept { return history_key_; }
     bool has_idempotency_key() const noexcept { return !change_.idempotency_key.empty(); }
-    /// Also true with recovery. Only the ledger writes the entries of the change stream.
+    /// Only the ledger writes the entries of the change stream.
     bool has_change_stream() const noexcept { return !settings_.client->stream.empty(); }
-    /// Keys that do not exist in the usual case: the reservations, the stored result of the idempotency key,
-    /// and the hashes which show that other clients use recovery.
+    /// Keys that do not exist in the usual case: the reservations, and the idempotency key's stored result.
     const std::vector<std::string>& unusual_keys() const noexcept { return unusual_keys_; }
     /// Whether the writes may be sent again after a lost connection: only with an idempotency key.
     engine::resend resend_policy() const noexcept;
@@ -65,7 +64,7 @@ public:
     /// token holds the account's lock, and then releases the lock.
     outcome ask_ledger(engine::context& ctx, std::string_view lock_token = {}) const;
     /// Appends the same call to a transaction.
-    void add_ledger_call(const engine::context& ctx, engine::batch& transaction) const;
+    void add_ledger_call(engine::batch& transaction) const;
     /// The result of a transaction, from the reply to its first write or to this call. Empty if the ledger
     /// has not decided, for example after NOSCRIPT.
     result<std::optional<receipt>> result_of(const decision& decision, const wire::reply& reply) const;

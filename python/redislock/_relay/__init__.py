@@ -1,0 +1,1 @@
+"""The relay: moves the entries of a change stream to a SQL table. Begin with `relay.py`."""

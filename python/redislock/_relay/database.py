@@ -1,0 +1,263 @@
+"""Connections to the relay's database: everything that differs between PostgreSQL and SQLite."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sqlite3
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import psycopg
+import sqlalchemy as sa
+from sqlalchemy.dialects import sqlite
+
+import redislock
+from redislock.sql._urls import postgres_parameters, show_postgres, sqlite_path
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Iterator, Sequence
+
+_ROWS_FOR_COPY: Final = 200  # for fewer rows, one statement with JSON is faster than a temporary table
+_COPY_TYPES: Final = {str: "text", int: "int8"}
+_SETTINGS: Final = """
+SET application_name = 'redislock relay';
+SET default_transaction_isolation = 'read committed';
+SET lock_timeout = '1s';
+SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
+"""
+# A relay that freezes before its commit blocks the others, which insert the same rows.
+_END_FROZEN_RELAYS: Final = """
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE application_name = 'redislock relay' AND datname = current_database() AND usename = session_user
+  AND state = 'idle in transaction' AND state_change < now() - interval '2 s'
+"""
+# Not true while it waits for its client, or for a standby.
+_IS_WORKING: Final = """
+SELECT 1 FROM pg_stat_activity
+WHERE pid = %s AND state = 'active' AND coalesce(wait_event_type, '') NOT IN ('Client', 'IPC')
+"""
+
+
+class _Connection(psycopg.Connection[Any]):
+    """Closes itself if the server is silent, unless another connection shows that a statement is running.
+
+    TCP does not notice a frozen server or proxy, and psycopg has no timeout for statements.
+    """
+
+    seconds = 0.0
+    """How long the server may be silent."""
+    open_another: Callable[[], _Connection] | None = None
+
+    def wait(self, gen: Any, *arguments: Any, **options: Any) -> Any:
+        """Run one exchange with the server. psycopg calls this for each of them."""
+        try:
+            return super().wait(self._until_silence(gen), *arguments, **options)
+        except TimeoutError:
+            self.close()
+            raise psycopg.OperationalError(f"no answer for {self.seconds:g} s") from None
+
+    def _until_silence(self, exchange: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+        ready, heard_at = None, time.monotonic()
+        while True:
+            try:
+                ready = yield exchange.send(ready)  # 0 after each 0.1 s without an event
+            except StopIteration as end:
+                return end.value
+            is_silent = not ready and time.monotonic() > heard_at + self.seconds
+            if is_silent and not self._is_working():
+                raise TimeoutError
+            if ready or is_silent:
+                heard_at = time.monotonic()
+
+    def _is_working(self) -> bool:
+        if self.open_another is not None:
+            with contextlib.suppress(psycopg.Error), self.open_another() as other:
+                return other.execute(_IS_WORKING, [self.info.backend_pid]).fetchone() is not None
+        return False
+
+
+class Database:
+    """Writes to one table. Connects when it is used, and then creates the table if it is missing.
+
+    Args:
+        url: ``postgresql://...`` or ``sqlite:///file``.
+        timeout: seconds to wait for a connection, for a silent server, or for SQLite's lock.
+        table: its definition. The real table may have further columns.
+    """
+
+    def __init__(self, url: str, timeout: float, table: sa.Table) -> None:
+        self._table = table
+        self._is_sqlite = url.startswith("sqlite:")
+        self._engine, self.url = (_open_sqlite if self._is_sqlite else _open_postgres)(url, timeout)
+        self._has_table = False
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._engine.dispose()
+
+    def check(self) -> None:
+        """Raise `redislock.Error` unless the database answers."""
+        with self._connect() as connection:
+            connection.exec_driver_sql("SELECT 1")
+
+    def read(self, query: sa.Select[Any]) -> Sequence[sa.Row[Any]]:
+        """Return the rows of a query. It blocks no other relay."""
+        with self._connect() as connection:
+            return connection.execute(query).all()
+
+    @contextlib.contextmanager
+    def transaction(self) -> Iterator[sa.Connection]:
+        """Commit what the `with` block writes, unless it raises an exception."""
+        with self._connect() as connection:
+            connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else "BEGIN")
+            yield connection
+            connection.commit()
+
+    def insert(self, rows: Sequence[Sequence[Any]]) -> None:
+        """Insert rows with all columns in one transaction. Skip those that exist."""
+        if not rows:
+            return
+        table = self._table
+        with self.transaction() as connection:
+            if self._is_sqlite:
+                connection.execute(sqlite.insert(table).on_conflict_do_nothing(), _to_dicts(table, rows))
+            elif len(rows) < _ROWS_FOR_COPY:
+                source = f"json_populate_recordset(CAST(NULL AS {table.name}), %s)"
+                as_json = json.dumps(_to_dicts(table, rows), ensure_ascii=False)
+                connection.exec_driver_sql(_insert_from(source, table), (as_json,))
+            else:
+                connection.exec_driver_sql(_insert_from(_copy(connection, table, rows), table))
+
+    @contextlib.contextmanager
+    def _connect(self) -> Iterator[sa.Connection]:
+        try:
+            with self._engine.connect() as connection:
+                if not self._has_table:
+                    self._prepare_table(connection)
+                yield connection
+        except (sa.exc.DBAPIError, psycopg.Error) as error:
+            self._has_table = False  # somebody may have replaced the database
+            self.close()  # after a switchover, only a new connection reaches the new primary
+            raise self._explain(getattr(error, "orig", error)) from None
+
+    def _prepare_table(self, connection: sa.Connection) -> None:
+        """Create the table if it is missing. Refuse one that lacks a column."""
+        table = self._table
+        if not sa.inspect(connection).has_table(table.name):
+            lock = "BEGIN; SELECT pg_advisory_xact_lock(hashtext('redislock relay'))"
+            connection.exec_driver_sql("BEGIN IMMEDIATE" if self._is_sqlite else lock)
+            table.create(connection, checkfirst=True)
+            connection.commit()
+        existing = {column["name"] for column in sa.inspect(connection).get_columns(table.name)}
+        if missing := [column.name for column in table.c if column.name not in existing]:
+            raise redislock.ServerError(
+                f"{table.name} in {self.url} lacks these columns: {', '.join(missing)}; add them, or use the "
+                "version of redislock that has created the table"
+            )
+        self._has_table = True
+
+    def _explain(self, error: Exception) -> redislock.Error:
+        reason, _, _ = str(error).strip().partition("\n")  # further lines can contain the data of rows
+        if isinstance(error, psycopg.errors.LockNotAvailable):
+            with contextlib.suppress(sa.exc.DBAPIError), self._engine.connect() as connection:
+                connection.exec_driver_sql(_END_FROZEN_RELAYS)
+        elif "database is locked" not in reason:
+            if isinstance(error, psycopg.OperationalError | sqlite3.OperationalError):
+                return redislock.ConnectionError(f"the database {self.url} is not available: {reason}")
+            return redislock.ServerError(f"the database {self.url} has refused a statement: {reason}")
+        return redislock.Error(f"another transaction holds a lock in the database {self.url}")
+
+
+def _insert_from(source: str, table: sa.Table) -> str:
+    """Return a statement for PostgreSQL. `source` is a table or function with the columns of `table`."""
+    columns = ", ".join(table.c.keys())
+    return f"INSERT INTO {table.name} ({columns}) SELECT {columns} FROM {source} ON CONFLICT DO NOTHING"  # noqa: S608 - our names
+
+
+def _to_dicts(table: sa.Table, rows: Sequence[Sequence[Any]]) -> list[dict[str, Any]]:
+    names = table.c.keys()
+    return [dict(zip(names, row, strict=True)) for row in rows]
+
+
+def _copy(connection: sa.Connection, table: sa.Table, rows: Sequence[Sequence[Any]]) -> str:
+    """Copy rows to an empty temporary table, and return its name. COPY itself cannot skip existing rows.
+
+    It has only the relay's columns, because a column that the user has added may refuse NULL.
+    """
+    name, columns = f"{table.name}_batch", ", ".join(table.c.keys())
+    connection.exec_driver_sql(
+        f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} AS SELECT {columns} FROM {table.name} WITH NO DATA; "  # noqa: S608 - our names
+        f"TRUNCATE pg_temp.{name}"
+    )
+    driver: Any = connection.connection.driver_connection
+    statement = f"COPY pg_temp.{name} FROM STDIN (FORMAT binary)"
+    with driver.cursor() as cursor, cursor.copy(statement) as copy:
+        copy.set_types([_COPY_TYPES[column.type.python_type] for column in table.c])
+        for row in rows:
+            copy.write_row(row)
+    return f"pg_temp.{name}"
+
+
+def _open_sqlite(url: str, timeout: float) -> tuple[sa.Engine, str]:
+    """Return an engine and the URL for messages."""
+    path = Path(sqlite_path(url))
+
+    def connect() -> sqlite3.Connection:
+        connection = sqlite3.connect(path, timeout=timeout, isolation_level=None, check_same_thread=False)
+        try:  # in this mode, readers and the writer do not block each other
+            connection.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL")
+        except sqlite3.Error:
+            connection.close()
+            raise
+        return connection
+
+    def check_file(_connection: object, pooled: sa.pool.ConnectionPoolEntry, _proxy: object) -> None:
+        """Connect again if the file was deleted or replaced. SQLite would keep writing to the old one."""
+        inode = path.stat().st_ino if path.exists() else None
+        if pooled.info.setdefault("inode", inode) != inode:
+            raise sa.exc.DisconnectionError
+
+    engine = sa.create_engine("sqlite://", creator=connect, poolclass=sa.QueuePool)
+    sa.event.listen(engine, "checkout", check_file)
+    return engine, url
+
+
+def _check_encoding(connection: _Connection, url: str) -> None:
+    """Refuse a database that cannot store every text. One such memo would stop all copying."""
+    encoding = connection.info.parameter_status("server_encoding")
+    if encoding not in ("UTF8", "SQL_ASCII"):
+        raise redislock.ConfigurationError(
+            f"the database {url} has the encoding {encoding}, which cannot store all names and memos; "
+            "use one that was created with ENCODING 'UTF8'"
+        )
+
+
+def _open_postgres(url: str, timeout: float) -> tuple[sa.Engine, str]:
+    """Return an engine and the URL for messages, which has no password."""
+    given = postgres_parameters(url)
+    seconds = max(2, int(timeout))
+    limits = {"connect_timeout": seconds, "keepalives_idle": seconds, "tcp_user_timeout": 1000 * seconds}
+    has_several_hosts = "," in given.get("host", "") + given.get("hostaddr", "")
+    primary = {"target_session_attrs": "read-write"} if has_several_hosts else {}
+
+    def open_connection() -> _Connection:
+        # Prepared statements would keep plans that were made while the tables were small.
+        parameters = {**limits, **primary, **given, "client_encoding": "UTF8"}
+        connection = _Connection.connect(**parameters, autocommit=True, prepare_threshold=None)
+        connection.seconds = seconds
+        return connection
+
+    def connect() -> _Connection:
+        connection = open_connection()
+        connection.open_another = open_connection
+        try:
+            _check_encoding(connection, show_postgres(given))
+            connection.execute(_SETTINGS)
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    return sa.create_engine("postgresql+psycopg://", creator=connect), show_postgres(given)

@@ -1,0 +1,66 @@
+"""The relay's access to Redis. It calls the operations of `src/relay/scripts/relay.lua`."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+import redislock
+from redislock import _core
+from redislock._relay.entries import Entry, parse_entry
+
+
+class Stream:
+    """A change stream, and the reports of its relays.
+
+    Args:
+        client: its options say how to connect, and contain the prefix.
+        name: what the clients pass as `change_stream`.
+    """
+
+    def __init__(self, client: redislock.Client, name: str | None = None) -> None:
+        self.client = client
+        self.key = _core.Accounts(client._options, prefix=client._prefix, change_stream=name or True).changes
+        self._make = _core.Relay(client._options)
+
+    def read(self, count: int) -> list[Entry]:
+        """Return the oldest entries, at most `count`."""
+        return [parse_entry(*entry) for entry in self.call("read", count=count)]
+
+    def trim(self, last: Entry) -> bool:
+        """Delete the entries up to this one. If it is gone, delete nothing, and return False."""
+        return bool(self.call("trim", id=last.id, digest=last.digest))
+
+    def report(self, relay: str, problem: str) -> None:
+        """Tell `redislock health` that this relay runs. `problem` says why it cannot work, or is empty."""
+        # As JSON text, the message can contain any character.
+        self.call("report", relay=relay, problem=json.dumps(problem))
+
+    def call(self, operation: str, **fields: object) -> Any:
+        """Call an operation of the script, and return its result. This does not wait for replicas."""
+        request = json.dumps({"operation": operation, **fields})
+        call = self._make.call([self.key, f"{self.key}:status"], request)
+        try:
+            reply = self.client._run(call, acks=0)
+        except ValueError:  # the keys are in different slots
+            raise redislock.ConfigurationError(
+                "on a cluster, each stream has a hash tag; pass it with --stream, e.g. --stream '{eu}'"
+            ) from None
+        return json.loads(reply.decode("latin-1"))
+
+
+def find_streams(client: redislock.Client) -> list[str]:
+    """Return the names of the streams that have a running relay. This reads all keys."""
+    pattern = _quote_pattern(Stream(client).key.removesuffix("changes")) + "*:changes:status"
+    names, cursor = set(), ""
+    while True:
+        keys, cursor = client._run(client._accounts.scan_keys(pattern, cursor))
+        names |= {client._accounts.stream_of(key.removesuffix(":status")) for key in keys}
+        if not cursor:
+            return sorted(name for name in names if name)
+
+
+def _quote_pattern(text: str) -> str:
+    """Return a pattern for SCAN that matches only this text."""
+    return re.sub(r"[][*?\\]", r"\\\g<0>", text)

@@ -1,0 +1,89 @@
+-- All that the relay does on Redis. It never reads or writes an account.
+--
+-- KEYS  1 change stream, 2 status of the relays
+-- ARGV  1 the request as JSON: `operation`, and the fields that stand above its function
+-- reply JSON
+local stream, status = KEYS[1], KEYS[2]
+local request = cjson.decode(ARGV[1])
+
+local MAX_BYTES = 2000000  -- of the entries in one reply
+local STATUS_TTL = 5000    -- ms
+
+local function integer(number) return string.format('%.0f', number) end
+
+local function now()
+  local seconds, microseconds = unpack(redis.call('TIME'))
+  return seconds * 1000 + math.floor(microseconds / 1000)
+end
+
+-- Returns the SHA-1 of an entry, or '' if it does not exist. entries.py computes the same.
+local function digest_of(id)
+  local entry = unpack(redis.call('XRANGE', stream, id, id))
+  if not entry then return '' end
+  local _, fields = unpack(entry)
+  return redis.sha1hex(table.concat(fields, '\0'))
+end
+
+-- Returns the oldest entries: at most `count`, and about MAX_BYTES.
+local function read_entries(count)
+  local entries, bytes, start = {}, 0, '-'
+  while #entries < count do
+    local found = redis.call('XRANGE', stream, start, '+', 'COUNT', integer(math.min(100, count - #entries)))
+    if #found == 0 then break end
+    for _, entry in ipairs(found) do
+      local id, fields = unpack(entry)
+      for i = 2, #fields, 2 do bytes = bytes + #fields[i] end
+      entries[#entries + 1], start = entry, '(' .. id
+      if bytes >= MAX_BYTES then return entries end
+    end
+  end
+  return entries
+end
+
+-- The reports of the relays that have sent one within STATUS_TTL, and the names of the other relays.
+local function read_reports()
+  local found, reports, ended = redis.call('HGETALL', status), {}, {}
+  for i = 1, #found, 2 do
+    local report = cjson.decode(found[i + 1])
+    if report.at > now() - STATUS_TTL then table.insert(reports, report) else table.insert(ended, found[i]) end
+  end
+  return reports, ended
+end
+
+local operations = {}
+
+-- ---- Copying
+
+-- Returns the oldest entries, at most `count`.
+function operations.read()
+  return read_entries(request.count)
+end
+
+-- Deletes the entries up to `id`, if this entry has the `digest`. Returns whether it has. After a failover, the same id can
+-- belong to an entry that was not copied.
+function operations.trim()
+  if digest_of(request.id) ~= request.digest then return false end
+  redis.call('XTRIM', stream, 'MINID', request.id)
+  redis.call('XDEL', stream, request.id)
+  return true
+end
+
+-- ---- For `redislock health`
+
+-- Stores the report that the `relay` runs, with its `problem`.
+function operations.report()
+  redis.call('HSET', status, request.relay, cjson.encode({at = now(), problem = request.problem}))
+  local _, ended = read_reports()  -- after HSET, so that HDEL never deletes the key
+  for _, relay in ipairs(ended) do redis.call('HDEL', status, relay) end
+  return redis.call('PEXPIRE', status, integer(STATUS_TTL))
+end
+
+-- Returns false if no relay runs.
+function operations.status()
+  if redis.call('EXISTS', status) == 0 then return false end
+  return {now = now(), reports = (read_reports()), length = redis.call('XLEN', stream), oldest = read_entries(1)}
+end
+
+-- This write changes nothing. A replica refuses it. A full server allows it, and then all later writes of the script.
+if request.operation ~= 'status' then redis.call('XDEL', stream, '0-0') end
+return cjson.encode(operations[request.operation]())

@@ -1,0 +1,103 @@
+"""A server, a database, and relays between them."""
+
+import contextlib
+import threading
+
+import pytest
+import redis
+from shared.processes.command_line import OK, invoke
+
+import redislock
+from redislock._relay.relay import Relay
+from redislock._servers.redis import TemporaryServer
+
+
+@pytest.fixture(scope="session")
+def reused_server():
+    with TemporaryServer() as server:
+        yield server
+
+
+@pytest.fixture
+def own_server(reused_server):
+    """A server without other data, whose users and `maxmemory` the test may change."""
+    with redis.Redis(unix_socket_path=str(reused_server.socket)) as raw:
+        raw.execute_command("ACL", "SETUSER", "default", "+@all")
+        for name in set(raw.acl_users()) - {"default"}:
+            raw.acl_deluser(name)
+        raw.config_set("maxmemory", 0)
+        raw.flushall()
+    return reused_server
+
+
+@pytest.fixture
+def raw(own_server):
+    with redis.Redis(unix_socket_path=str(own_server.socket), decode_responses=True) as client:
+        yield client
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def make_relay(request, stack, database):
+    """Make a relay that works only when the test calls it."""
+
+    def make(url=None, database=database, *, prefix=None, stream=None, **options):
+        url = url or request.getfixturevalue("own_server").url
+        client = redislock.Client(url, prefix=prefix, change_stream=stream or True, timeout=30)
+        stack.enter_context(client)
+        return stack.enter_context(Relay(client, database, stream=stream, **options))
+
+    return make
+
+
+@pytest.fixture
+def relay(own_server, make_relay):
+    """A relay that works only when the test calls it. Its table exists."""
+    relay = make_relay()
+    relay.database.check()
+    return relay
+
+
+@pytest.fixture
+def bank(own_server):
+    with redislock.Client(own_server.url, change_stream=True, timeout=30) as client:
+        yield client
+
+
+@pytest.fixture
+def ann_has_100(bank):
+    bank.init("ann", 100)
+
+
+@pytest.fixture
+def running():
+    """`with running(relay):` lets a relay work in a thread."""
+
+    @contextlib.contextmanager
+    def run(relay):
+        stop = threading.Event()
+        thread = threading.Thread(target=relay.run, args=[stop])
+        thread.start()
+        try:
+            yield relay
+        finally:
+            stop.set()
+            thread.join()
+
+    return run
+
+
+@pytest.fixture
+def cli(own_server):
+    """Run a command on the server of the test. Return its output, with errors, in one line."""
+
+    def run(*arguments, code=OK):
+        result = invoke(*arguments, REDISLOCK_URL=own_server.url, code=code)
+        return " ".join(result.output.split())
+
+    return run

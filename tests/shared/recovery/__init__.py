@@ -1,1 +1,0 @@
-"""Relays, servers that lose data, and load during these losses."""

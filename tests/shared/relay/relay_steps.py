@@ -1,0 +1,55 @@
+"""Drive a relay step by step."""
+
+import contextlib
+import sqlite3
+
+import pytest
+from shared.servers.sql_query import query
+
+STREAM = "redislock:changes"
+
+on_both_databases = pytest.mark.parametrize(
+    "database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.ci)], indirect=True
+)
+
+
+def on_postgres(test):
+    return pytest.mark.ci(pytest.mark.parametrize("database", ["postgresql"], indirect=True)(test))
+
+
+def finish(relay):
+    """Let a relay work until it has nothing to do."""
+    for _ in range(1000):
+        if not relay.step():
+            return
+    pytest.fail("the relay makes no progress")
+
+
+def execute(url, *statements):
+    """Run statements on PostgreSQL or SQLite, and commit each of them."""
+    if url.startswith("sqlite:///"):
+        connection = sqlite3.connect(url.removeprefix("sqlite:///"), isolation_level=None)
+    else:
+        import psycopg
+
+        connection = psycopg.connect(url, autocommit=True)
+    with contextlib.closing(connection):
+        for each in statements:
+            connection.execute(each)
+
+
+def before_next(monkeypatch, owner, method, action):
+    """Call `action` before the next call of a method, as if the caller froze there."""
+    original = getattr(owner, method)
+
+    def delayed(*arguments, **options):
+        monkeypatch.setattr(owner, method, original)
+        action()
+        return original(*arguments, **options)
+
+    monkeypatch.setattr(owner, method, delayed)
+
+
+def changes(database, columns):
+    """Return these columns of the table of changes, in the order of the stream."""
+    return query(database, f"SELECT {columns} FROM redislock_account_changes ORDER BY entry_id, n")
