@@ -8,8 +8,8 @@
     python -m bench --render                     write the saved results into README and docs
 
 The benchmarks of a group take turns. If a group fails, the others still run, and the exit code is 1.
-The group `increx` needs Redis 8.8 or newer as the first `redis-server` on the PATH. The group `hardening`
-is skipped unless --without-hardening names the interpreter of a build without the hardening flags.
+The group `hardening` is skipped unless --without-hardening names the interpreter of a build without the
+hardening flags.
 
 Compare two builds, for example before and after a change:
 

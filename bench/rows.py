@@ -158,25 +158,6 @@ def _hardening(title: str, client: Client, users: int) -> Row:
     return Row(title, builds, users, check_balance=client.module == "redislock_client")
 
 
-def _increx() -> Row:
-    def withdraw(name: str, strategy: str, **client: int) -> Client:
-        return Client(name, "server_cost", "client", {"strategy": strategy, "client": client, "keyed": False})
-
-    clients = (
-        withdraw("`withdraw_lua` with a history", "lua"),
-        _command("short script with a history", "script with history"),
-        withdraw("`withdraw_lua` without a history", "lua", history_limit=0),
-        _command("short script without a history", "script"),
-        withdraw("`withdraw_increx`", "increx", history_limit=0),
-        _command("`INCREX` alone", "increx"),
-    )
-    return Row("a withdrawal", clients, users=1)
-
-
-def _command(name: str, command: str) -> Client:
-    return Client(name, "server_cost", "command", {"command": command}, ("hiredis",))
-
-
 def _batches(title: str, kind: str, **options: Any) -> Row:
     """Return a benchmark of the server's CPU time. It has only one client, so `--old-build` compares it."""
     client = Client("redislock", "server_cost", kind, options)
@@ -228,20 +209,14 @@ _SERVER: Final = {
     "server": Row(
         "a withdrawal",
         (
-            Client("redislock", "server_cost", "client", {"strategy": "lua", "client": {}, "keyed": False}),
-            _command("short script", "script with history"),
+            Client("redislock", "server_cost", "client", {"client": {}, "keyed": False}),
+            Client("short script", "server_cost", "withdrawals", needs=("hiredis",)),
         ),
         users=1,
     ),
-    "server-key": _batches(
-        "a withdrawal with an idempotency key", "client", strategy="lua", client={}, keyed=True
-    ),
+    "server-key": _batches("a withdrawal with an idempotency key", "client", client={}, keyed=True),
     "server-stream": _batches(
-        "a withdrawal with a change stream",
-        "client",
-        strategy="lua",
-        client={"change_stream": True},
-        keyed=False,
+        "a withdrawal with a change stream", "client", client={"change_stream": True}, keyed=False
     ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
@@ -313,7 +288,6 @@ GROUPS: Final = {
         "hardening-threads": _hardening("a withdrawal, 8 threads", _clients("threads")[0], 8),
         "hardening-asyncio": _hardening("a withdrawal, 32 asyncio tasks", _clients("asyncio")[0], 32),
     },
-    "increx": {"server-cost": _increx()},
 }
 """The benchmarks that a reader compares. Those of a group take turns, and are saved together."""
 ROWS: Final = {name: row for group in GROUPS.values() for name, row in group.items()}

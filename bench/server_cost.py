@@ -1,4 +1,4 @@
-"""What a request costs the server: redislock, beside short scripts and the command INCREX.
+"""What a request costs the server: redislock, beside short scripts.
 
 All of them send 64 requests together and wait for all replies, so the server needs equally many system calls.
 """
@@ -26,15 +26,15 @@ if TYPE_CHECKING:
 
 BATCH: Final = 64
 USER: Final = user_name(0)
-SCRIPT: Final = """
+# It writes the same history entry as redislock: amount, balance, time and strategy.
+# KEYS: the balance and the history. ARGV: the amount.
+WITHDRAW: Final = f"""
 if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end
 local balance = redis.call('DECRBY', KEYS[1], ARGV[1])
-"""
-# It writes the same entry as redislock: amount, balance, time and strategy.
-WITH_HISTORY: Final = f"""{SCRIPT}
 local now = redis.call('TIME')
 redis.call('LPUSH', KEYS[2], string.format('-%s %d %s%03d lua', ARGV[1], balance, now[1], now[2] / 1000))
 redis.call('LTRIM', KEYS[2], 0, {HISTORY - 1})
+return balance
 """
 # What somebody would write by hand. KEYS: the balance, the open reservations, the state of this request,
 # and the history. ARGV: the amount, and the request's id.
@@ -56,27 +56,18 @@ redis.call('LTRIM', KEYS[4], 0, {HISTORY - 1})
 redis.call('SET', KEYS[3], 'confirmed', 'EX', 86400)
 return 'ok'
 """
-COMMANDS: Final = {
-    "script": ["EVAL", SCRIPT + "return balance", 1, keys_of(USER).balance, AMOUNT],
-    "script with history": [
-        *("EVAL", WITH_HISTORY + "return balance", 2),
-        *(keys_of(USER).balance, keys_of(USER).history, AMOUNT),
-    ],
-    "increx": ["INCREX", keys_of(USER).balance, "BYINT", -AMOUNT, "LBOUND", 0, "UBOUND", 2**53 - 1 - AMOUNT],
-}
 
 
-def run_command(job: Job) -> Sample:
-    """Send a command of COMMANDS in batches with redis-py."""
+def run_withdrawals(job: Job) -> Sample:
+    """Withdraw in batches with the short script."""
+    keys = keys_of(USER)
     with redis.Redis.from_url(job.url) as client:
-        name, *arguments = COMMANDS[job.options["command"]]
-        if name == "EVAL":
-            name, arguments[0] = "EVALSHA", client.script_load(arguments[0])
+        script = client.script_load(WITHDRAW)
 
         def send_batch() -> list[Any]:
             with client.pipeline(transaction=False) as pipeline:
                 for _ in range(BATCH):
-                    pipeline.execute_command(name, *arguments)
+                    pipeline.evalsha(script, 2, keys.balance, keys.history, AMOUNT)
                 return pipeline.execute()
 
         return _per_request(loops.run_sync(lambda _: send_batch, bool, job))
@@ -111,7 +102,7 @@ def run_client(job: Job) -> Sample:
     async def connect(_: Job) -> AsyncIterator[Callable[[int], Callable[[], Any]]]:
         options = {"history_limit": HISTORY, **job.options["client"]}
         async with redislock.asyncio.Client(job.url, prefix=PREFIX, timeout=60, **options) as client:
-            withdraw = functools.partial(client.withdraw, USER, AMOUNT, strategy=job.options["strategy"])
+            withdraw = functools.partial(client.withdraw, USER, AMOUNT)
 
             async def send_batch() -> bool:
                 keys = itertools.islice(numbers, BATCH) if job.options["keyed"] else [None] * BATCH

@@ -10,18 +10,6 @@ namespace {
 
 error invalid(std::string message) { return {errc::invalid_argument, std::move(message)}; }
 
-result<done> check_increx(const settings& settings, const change& change) {
-    if (!settings.memo.empty()) return invalid("the strategy increx stores no memo; use lua");
-    if (settings.history_limit > 0)
-        return invalid("the strategy increx writes no history; use Client(history_limit=0)");
-    if (!settings.client->stream.empty())
-        return invalid(
-            "the strategy increx writes no change stream; use lua, or a client without change_stream and "
-            "recovery");
-    if (change.idempotency_key.empty()) return done{};
-    return invalid("the strategy increx stores no idempotency_key; use lua");
-}
-
 }  // namespace
 
 result<done> check_settings(const settings& settings) {
@@ -91,7 +79,6 @@ result<withdraw_function> prepare_withdrawal(settings& settings, const change& c
     auto checked = prepare_change(settings, change, "amount", allowed::payment);
     if (checked && chosen == strategy::naive)
         checked = check_naive(*settings.client, change, change.keys.is_stock());
-    if (checked && chosen == strategy::increx) checked = check_increx(settings, change);
     if (!checked) return checked.error();
     return function_of(chosen);
 }

@@ -12,7 +12,7 @@ namespace {
 
 // The commands that redislock sends, and a few with which tests look at the server. Sorted by name, for the
 // binary search.
-constexpr std::array<command, 49> command_table{{
+constexpr std::array<command, 48> command_table{{
     {"CLIENT", -2, run_client, restriction::not_in_scripts},
     {"CONFIG", -2, run_config, restriction::not_in_scripts},
     {"DBSIZE", 1, run_dbsize},
@@ -29,7 +29,6 @@ constexpr std::array<command, 49> command_table{{
     {"HMGET", -3, with_value<hash_table, run_hmget>},
     {"HSET", -4, run_hset},
     {"INCRBY", 3, run_incrby},
-    {"INCREX", -2, run_increx},
     {"INFO", -1, run_info},
     {"LLEN", 2, with_value<string_ring, count_elements>},
     {"LPUSH", -3, with_value<string_ring, run_lpush>},

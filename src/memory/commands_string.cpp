@@ -34,20 +34,16 @@ bool parse_options(const call& call, set_options& options) {
     return true;
 }
 
-// The number in an entry, 0 without an entry, or an error.
-wire::reply read_number(entry* found) {
-    if (found == nullptr) return make_integer(0);
-    if (found->as_string() == nullptr) return make_error(wrong_type);
-    const auto stored = parse_number(*found->as_string());
-    return stored ? make_integer(*stored) : make_error(not_an_integer);
-}
-
 wire::reply add(call& call, std::int64_t increment) {
     const auto key = call.argument(1);
     entry* found = call.server.keys.find(key);
-    auto stored = read_number(found);
-    if (stored.is_failure()) return stored;
-    std::int64_t value = stored.integer;
+    std::int64_t value = 0;
+    if (found != nullptr) {
+        if (found->as_string() == nullptr) return make_error(wrong_type);
+        const auto stored = parse_number(*found->as_string());
+        if (!stored) return make_error(not_an_integer);
+        value = *stored;
+    }
     if (__builtin_add_overflow(value, increment, &value)) {
         return make_error("ERR increment or decrement would overflow");
     }
@@ -97,30 +93,6 @@ wire::reply run_decrby(call& call) {
     if (!increment) return make_error(not_an_integer);
     if (*increment == min_integer) return make_error("ERR decrement would overflow");
     return add(call, -*increment);
-}
-
-// Supports the options for integers, but not those for an expiry.
-wire::reply run_increx(call& call) {
-    std::int64_t increment = 1;
-    std::int64_t lower = min_integer;
-    std::int64_t upper = std::numeric_limits<std::int64_t>::max();
-    for (std::size_t i = 2; i < call.arguments.size(); i += 2) {
-        const auto option = call.argument(i);
-        std::int64_t* target = nullptr;
-        if (is_keyword(option, "BYINT")) target = &increment;
-        if (is_keyword(option, "LBOUND")) target = &lower;
-        if (is_keyword(option, "UBOUND")) target = &upper;
-        if (target == nullptr || i + 1 == call.arguments.size()) return make_error(syntax_error);
-        const auto number = parse_number(call.argument(i + 1));
-        if (!number) return make_error(not_an_integer);
-        *target = *number;
-    }
-    auto stored = read_number(call.server.keys.find(call.argument(1)));
-    if (stored.is_failure()) return stored;
-    std::int64_t sum = 0;
-    if (__builtin_add_overflow(stored.integer, increment, &sum) || sum < lower || sum > upper)
-        return make_pair(std::move(stored), make_integer(0));
-    return make_pair(add(call, increment), make_integer(increment));
 }
 
 }  // namespace redislock::memory

@@ -68,7 +68,7 @@ wire::reply count_elements(call& /*call*/, Value* value) {
 // The handlers of the other commands. `handler run_get` declares `wire::reply run_get(call& call)`.
 
 // commands_string.cpp
-handler run_get, run_set, run_incrby, run_decrby, run_increx;
+handler run_get, run_set, run_incrby, run_decrby;
 
 // commands_list.cpp
 handler run_ltrim, run_lrange;

@@ -25,13 +25,12 @@ enum class status : std::uint8_t {
 inline constexpr std::size_t status_count = 10;
 
 /// How a balance or a stock is changed.
-enum class strategy : std::uint8_t { lua, lock, watch, increx, naive };
+enum class strategy : std::uint8_t { lua, lock, watch, naive };
 
-inline constexpr std::array all_strategies{strategy::lua, strategy::lock, strategy::watch, strategy::increx,
-                                           strategy::naive};
+inline constexpr std::array all_strategies{strategy::lua, strategy::lock, strategy::watch, strategy::naive};
 /// Their names, in the same order.
 inline constexpr std::array<std::string_view, all_strategies.size()> strategy_names{"lua", "lock", "watch",
-                                                                                    "increx", "naive"};
+                                                                                    "naive"};
 
 /// Returns the enumerator with this name. `names` is in the order of the enumerators.
 template <class Enum, std::size_t N>

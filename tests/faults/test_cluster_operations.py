@@ -4,13 +4,10 @@ import itertools
 
 import pytest
 from shared.clients.adapters import ADAPTERS, call
-from shared.cluster.server_changes import find_pair
 from shared.cluster.topology_load import SLOTS, slot_of
-from shared.servers.increx import require_increx
 
 import redislock
 from redislock._servers.cluster import TemporaryCluster
-from redislock._servers.redis import send_command
 
 NAMES = [f"name-{number}" for number in range(12)]
 STRATEGIES = ["lua", "lock", "watch", "naive"]
@@ -190,25 +187,3 @@ def test_coordination(client, names):
         assert [bool(quota.acquire()) for _ in range(3)] == [True, True, False]
         quota.reset()
         assert quota.peek().allowed
-
-
-@pytest.mark.ci
-def test_increx_withdraws_once_while_a_slot_moves(server):
-    """The server applies INCREX, and refuses EXISTS for a key that it no longer has."""
-    require_increx(server.url)
-    with (
-        TemporaryCluster(replicas=1) as cluster,
-        redislock.Client(cluster.url, history_limit=0) as client,
-    ):
-        client.init("ann", 10)
-        slot = slot_of(client, "ann")
-        source, _, (target, *_) = find_pair(cluster, slot)
-        ids = {each: send_command(each.socket, "CLUSTER MYID") for each in (source, target)}
-        send_command(target.socket, f"CLUSTER SETSLOT {slot} IMPORTING {ids[source]}")
-        send_command(source.socket, f"CLUSTER SETSLOT {slot} MIGRATING {ids[target]}")
-        try:
-            assert client.withdraw_increx("ann", 3, timeout=2).status == "ok"
-        finally:
-            for each in (source, target):
-                send_command(each.socket, f"CLUSTER SETSLOT {slot} STABLE")
-        assert client.balance("ann") == 7

@@ -15,7 +15,6 @@ from shared.clients.balance_changes import (
     receiver,
     warm_up,
 )
-from shared.servers.increx import require_increx
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
@@ -31,25 +30,17 @@ unique = itertools.count()
 MORE_CHANGES = [*CHANGES, "move", "rule watch"]
 
 
-def options_for(operation, url):
-    """Return the client's options for an operation. Skips the test if the server lacks INCREX."""
-    if operation != "increx":
-        return {}
-    require_increx(url)
-    return {"history_limit": 0}
-
-
 @pytest.mark.ci
 @pytest.mark.parametrize("direction", ["request", "reply"])
 @pytest.mark.parametrize(
     ("operation", "keyed"),
     [
-        *(pytest.param(each, False, id=f"{each}-once") for each in [*MORE_CHANGES, "increx"]),
+        *(pytest.param(each, False, id=f"{each}-once") for each in MORE_CHANGES),
         *(pytest.param(each, True, id=f"{each}-keyed") for each in [*MORE_CHANGES, *RESERVATIONS]),
     ],
 )
 def test_outcome_is_correct_after_any_cut(operation, keyed, direction, proxy, connect, raw, user):
-    client = connect(proxy.url, **options_for(operation, proxy.url))
+    client = connect(proxy.url)
     for each in (user, receiver(user)):
         client.init(each, INITIAL_BALANCE)
     keys = client.keys(user)
@@ -186,20 +177,6 @@ def test_reservation_is_not_cancelled_after_a_lost_confirmation(lost, proxy, con
     assert (result.status, result.balance, result.replayed) == ("ok", 80, lost == "reply")
 
 
-@pytest.mark.ci
-def test_increx_has_withdrawn_even_if_the_balance_cannot_be_read(proxy, connect, raw, user):
-    client = connect(proxy.url, **options_for("increx", proxy.url))
-    for name in (user, f"{user}-2"):
-        client.init(name, 70)
-    first_reply = proxy.count_bytes(lambda: client.withdraw_increx(f"{user}-2", 5))["reply"]
-    client.reserve(user, 20, "r")
-    proxy.hold_after("reply", first_reply)
-    proxy.refuse()  # otherwise the client would read the balance on a new connection
-    result = client.withdraw_increx(user, 5, timeout=SHORT_TIMEOUT)
-    assert (result.status, result.balance) == ("ok", None)
-    assert raw.get(client.keys(user)["balance"]) == "45"
-
-
 def test_lost_exec_reply_is_unknown_and_not_repeated(proxy, raw, user, proxied):
     proxied.init(user, 1000)
     size = count_bytes(proxied, proxy, "watch", user, None)["reply"]
@@ -241,3 +218,19 @@ def commands_until_done(monitor):
         if line["command"].startswith("ECHO done"):
             return
         yield line
+
+
+def test_applied_write_is_not_repeated_if_the_next_command_is_refused(proxy, raw, user, proxied):
+    """The server applies SET, becomes a replica, and refuses the entry of the history."""
+    proxied.init(user, 10)
+    proxy.count_bytes(lambda: proxied.withdraw_naive(user, 1))
+    proxy.hold_after("request", proxy.last_requests.index(b"LPUSH"))
+    withdrawal = in_background(lambda: proxied.withdraw_naive(user, 3, timeout=10))
+    wait_until(lambda: raw.get(proxied.keys(user)["balance"]) == "6")
+    raw.replicaof("127.0.0.1", 1)
+    try:
+        proxy.release()
+        assert withdrawal.result(30).balance == 6
+    finally:
+        raw.replicaof("NO", "ONE")
+    assert -3 not in [entry.amount for entry in proxied.history(user)]

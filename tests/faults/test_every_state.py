@@ -17,7 +17,6 @@ from shared.clients.every_call import CALLS
 from shared.cluster.server_changes import pause, resume
 from shared.servers.all_keys import read_all
 from shared.servers.busy_server import busy_server, connect_redis
-from shared.servers.increx import has_increx
 from shared.servers.passwords import EVERYTHING, SECRET
 from shared.timing.waiting import in_background, wait_until
 
@@ -219,11 +218,9 @@ class Case:
 
 
 def prepare_cases(servers, connect):
-    calls = [call for call in CALLS if "increx" not in call or has_increx(servers.master.url)]
     cases = []
-    for call, acks, is_repetition in itertools.product(calls, (0, 1), (False, True)):
-        options = {"history_limit": 0} if "increx" in call else {}
-        client = connect(servers.url, acks=acks, timeout=TIMEOUT, **options)
+    for call, acks, is_repetition in itertools.product(CALLS, (0, 1), (False, True)):
+        client = connect(servers.url, acks=acks, timeout=TIMEOUT)
         cases.append(Case(client, f"case-{len(cases)}-", call, acks, is_repetition))
     return cases
 

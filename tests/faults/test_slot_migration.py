@@ -16,7 +16,6 @@ import redis
 from redis.crc import key_slot
 from shared.cluster.slot_migration import Migration
 from shared.relay.relay_steps import finish
-from shared.servers.increx import require_increx
 from shared.servers.server_version import require_atomic_migration
 from shared.servers.sql_query import query
 from shared.suite.matrix import LONG, choose_seed
@@ -180,15 +179,11 @@ def test_requests_for_budgets_with_relay(cluster, with_relay, database, moved):
 
 
 @with_moved_keys
-@pytest.mark.parametrize("strategy", ["naive", "increx"])
-def test_withdrawals_without_a_script(cluster, connect, strategy, moved):
-    """`increx` can withdraw at once, and then wait for the balance."""
-    if strategy == "increx":
-        require_increx(cluster.nodes[0].url)
+def test_withdrawal_without_a_script(cluster, connect, moved):
     name, client = next(NAMES), connect(cluster.url, timeout=60, history_limit=0)
     prepare_account(cluster, client, name, is_expired=True)
     with migration_of(cluster, name).paused(moved) as migration:
-        withdrawal = migration.start_call(lambda: client.withdraw(name, 1, strategy=strategy))
+        withdrawal = migration.start_call(lambda: client.withdraw_naive(name, 1))
     assert withdrawal.result(60).balance == client.balance(name) == 999
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 import redis
 from shared.processes.command_line import invoke
-from shared.servers.increx import require_increx
 
 from redislock import Client
 from redislock.demos._explain import redis as redis_race
@@ -104,14 +103,14 @@ def idle_server(start_server):
         yield url, raw
 
 
-def monitored_commands(raw, call, *, by_scripts):
-    """Return the commands that clients send, or scripts call, during a call."""
+def monitored_commands(raw, call):
+    """Return the commands that scripts call during a call."""
     commands = []
     with raw.monitor() as monitor:
         call()
         raw.echo("the end")
         while (each := monitor.next_command())["command"] != "ECHO the end":
-            if (each["client_type"] == "lua") == by_scripts:
+            if each["client_type"] == "lua":
                 commands.append(each["command"].split()[0])
     return commands
 
@@ -126,7 +125,7 @@ def test_diagram_of_lua_shows_the_commands_of_the_script(idle_server):
     url, raw = idle_server
     with Client(url) as client:
         client.init("alice", 5)
-        sent = monitored_commands(raw, lambda: client.withdraw_lua("alice", 3), by_scripts=True)
+        sent = monitored_commands(raw, lambda: client.withdraw_lua("alice", 3))
     # LTRIM is called only if the history is full.
     drawn = [each for each in commands_in_note(DIAGRAMS / "lua.puml") if each != "LTRIM"]
     assert drawn == sent
@@ -136,23 +135,8 @@ def test_diagram_of_lock_shows_the_commands_of_the_commit(idle_server):
     url, raw = idle_server
     with Client(url) as client:
         client.init("alice", 5)
-        sent = monitored_commands(raw, lambda: client.withdraw_lock("alice", 3, lease=60), by_scripts=True)
+        sent = monitored_commands(raw, lambda: client.withdraw_lock("alice", 3, lease=60))
     assert commands_in_note(DIAGRAMS / "lock.puml") == sent
-
-
-@pytest.mark.ci
-def test_diagram_of_increx_shows_the_commands(idle_server):
-    url, raw = idle_server
-    require_increx(url)
-    with Client(url, history_limit=0) as client:
-        client.init("alice", 5)
-        calls = [lambda: client.withdraw_increx("alice", 3)] * 2
-        sent = [monitored_commands(raw, each, by_scripts=False) for each in calls]
-    drawn = {"A": [], "B": []}
-    for caller, names in commands_drawn(DIAGRAMS / "increx.puml"):
-        drawn[caller] += names
-    assert [name for names in drawn.values() for name in names].count("INCREX") == 2
-    assert all(map(is_subsequence, drawn.values(), sent))
 
 
 def test_diagram_of_the_sale_shows_the_commands_of_the_script(idle_server):
@@ -160,7 +144,7 @@ def test_diagram_of_the_sale_shows_the_commands_of_the_script(idle_server):
     with Client(url, change_stream=True) as client:
         stock = client.stock("lamp")
         stock.set(2)
-        sent = monitored_commands(raw, lambda: stock.order(1, "a"), by_scripts=True)
+        sent = monitored_commands(raw, lambda: stock.order(1, "a"))
     drawn = commands_in_note(DIAGRAMS / "flash_sale.puml")
     assert drawn
     assert is_subsequence(drawn, sent)
@@ -173,7 +157,7 @@ def test_diagram_of_the_outbox_shows_the_commands_of_the_relay(idle_server, tmp_
         stock.set(1)
         stock.order(1, "a")
     relay = ["relay", "--once", "--url", url, "--database", f"sqlite:///{tmp_path}/orders.db"]
-    sent = monitored_commands(raw, lambda: invoke(*relay), by_scripts=True)
+    sent = monitored_commands(raw, lambda: invoke(*relay))
     text = (DIAGRAMS / "outbox.puml").read_text(encoding="utf-8")
     drawn = re.findall(r'^W -> R: .*""(X[A-Z]+) ', text, re.MULTILINE)
     assert drawn == ["XRANGE", "XTRIM"]

@@ -9,11 +9,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 Backend: TypeAlias = Literal["redis", "memory", "postgresql", "sqlite"]
-Strategy: TypeAlias = Literal["lua", "lock", "watch", "increx", "naive"]
+Strategy: TypeAlias = Literal["lua", "lock", "watch", "naive"]
 """A strategy of the Redis clients."""
 SqlStrategy: TypeAlias = Literal["for_update", "version", "atomic", "serializable", "naive"]
 """A strategy of the SQL clients."""
-AnyStrategy: TypeAlias = Strategy | SqlStrategy | Literal["lua_no_history"]
+AnyStrategy: TypeAlias = Strategy | SqlStrategy
 """A strategy of `load.run`."""
 
 _REDIS: Final[tuple[Backend, ...]] = ("redis", "memory")
@@ -28,8 +28,6 @@ class StrategyInfo:
     backends: tuple[Backend, ...]
     can_lose: str = ""
     """What can be lost under contention. Empty for correct strategies."""
-    writes_history: bool = True
-    """Whether it can write a history. If not, it is only for withdrawals."""
 
 
 _POSTGRESQL: Final[tuple[Backend, ...]] = ("postgresql",)
@@ -38,8 +36,6 @@ _ALL: Final = (
     StrategyInfo("lua", _REDIS),
     StrategyInfo("lock", _REDIS),
     StrategyInfo("watch", _REDIS),
-    StrategyInfo("lua_no_history", _REDIS, writes_history=False),
-    StrategyInfo("increx", _REDIS, writes_history=False),
     StrategyInfo("for_update", _POSTGRESQL),
     StrategyInfo("version", _SQL),
     StrategyInfo("atomic", _SQL),
@@ -54,22 +50,17 @@ STRATEGIES: Final = {strategy.name: strategy for strategy in _ALL}
 
 
 def names_on(*backends: Backend) -> tuple[str, ...]:
-    """Return the strategies for all changes on any of these backends; those that can lose money come last."""
-    return tuple(
-        strategy.name
-        for strategy in _ALL
-        if strategy.writes_history and set(backends) & set(strategy.backends)
-    )
+    """Return the strategies on any of these backends; those that can lose money come last."""
+    return tuple(strategy.name for strategy in _ALL if set(backends) & set(strategy.backends))
 
 
-FOR_ALL_CHANGES: Final = names_on(*_REDIS, *_SQL)
 ON_REDIS: Final = names_on("redis")
 ON_SQL_ONLY: Final = tuple(name for name in names_on(*_SQL) if name not in ON_REDIS)
 UNSAFE: Final = frozenset(strategy.name for strategy in _ALL if strategy.can_lose)
 """The strategies that are expected to lose money under contention."""
 
 
-def or_list(names: tuple[str, ...] = FOR_ALL_CHANGES) -> str:
+def or_list(names: tuple[str, ...] = tuple(STRATEGIES)) -> str:
     """Return the names as text, e.g. ``lua, lock or naive``."""
     return f"{', '.join(names[:-1])} or {names[-1]}"
 

@@ -210,10 +210,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         Args:
             user: the account.
             amount: in the smallest unit of the currency, from 1 to 10^15-1.
-            strategy: "lua", "lock", "watch", "increx" or "naive". Each also has its own method, e.g.
-                `withdraw_lock`, which describes its further arguments. Arguments that a strategy does not use
-                are ignored, but an idempotency key with "increx" or "naive" raises an error. Default: "lua",
-                the fastest with a history.
+            strategy: "lua", "lock", "watch" or "naive". Each also has its own method, e.g. `withdraw_lock`,
+                which describes its further arguments. Arguments that a strategy does not use are ignored,
+                but an idempotency key with "naive" raises an error. Default: "lua", the fastest correct one.
             idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
                 nothing and returns the first result, with ``replayed=True``. Except for a stock, the refusal
                 ``insufficient`` is stored, too. To try again with the same id after a top-up, use `reserve`.
@@ -350,30 +349,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "max_retries": max_retries, "memo": memo}
         operation = self._accounts.withdraw("watch", user, amount, idempotency_key, timeout, overrides)
-        return await self._run(operation, acks)
-
-    async def withdraw_increx(
-        self,
-        user: AccountOrStock,
-        amount: int,
-        *,
-        floor: int | None = None,
-        acks: int | None = None,
-        timeout: Seconds | None = None,
-    ) -> Result:
-        """Subtract from the balance by the command INCREX of Redis 8.8, without a script.
-
-        This needs the least time of the server, but writes no history and no change stream. So the client
-        needs ``history_limit=0``. Arguments and result: see `withdraw`. If the account has reservations and
-        the connection is lost after the withdrawal, the `balance` of the result is None.
-
-        Raises:
-            OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
-                the call; this error's docstring says why.
-            ConfigurationError: the server lacks INCREX; nothing was withdrawn.
-            ValueError: the client writes a history or a change stream.
-        """
-        operation = self._accounts.withdraw("increx", user, amount, None, timeout, {"floor": floor})
         return await self._run(operation, acks)
 
     async def withdraw_naive(

@@ -3,7 +3,6 @@
 from redislock import ConfigurationError
 from redislock._base.strategies import (
     BACKEND_TITLES,
-    FOR_ALL_CHANGES,
     ON_SQL_ONLY,
     SCHEMES,
     STRATEGIES,
@@ -30,7 +29,7 @@ def is_sql(strategy: str, url: str | None) -> bool:
 
 def check_strategy(strategy: str, url: str | None) -> None:
     """Raise InvalidOptionError if the strategy is unknown or does not run on this kind of server."""
-    if strategy not in FOR_ALL_CHANGES:
+    if strategy not in STRATEGIES:
         raise InvalidOptionError("strategy", f"must be {or_list()}, not {strategy!r}")
     if url is None:
         return

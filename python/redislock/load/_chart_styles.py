@@ -27,8 +27,6 @@ _PATHS: Final = {
     "D": "M0-5.5L5.5 0 0 5.5-5.5 0z",
     "P": "M-2-5h4v3h3v4h-3v3h-4v-3h-3v-4h3z",
     "h": "M0-5L4.5-2.5v5L0 5-4.5 2.5v-5z",
-    "p": "M0-5L4.8-1.5 2.9 4h-5.8L-4.8-1.5z",
-    "d": "M0-5.5L3.3 0 0 5.5-3.3 0z",
     "X": "M-5-3l2-2 3 3 3-3 2 2-3 3 3 3-2 2-3-3-3 3-2-2 3-3z",
 }
 
@@ -36,8 +34,6 @@ STYLES: Final = {
     "lua": ChartStyle("#1b66b0", "#6db3f2", "o"),
     "lock": ChartStyle("#b8500a", "#f39a55", "s"),
     "watch": ChartStyle("#1f8a50", "#63cf92", "^"),
-    "lua_no_history": ChartStyle("#4b8fa8", "#8fd0e6", "d"),
-    "increx": ChartStyle("#c0392b", "#f0877b", "p"),
     "for_update": ChartStyle("#7a3db8", "#c79bf2", "D"),
     "version": ChartStyle("#a8326e", "#f08fbd", "v"),
     "atomic": ChartStyle("#0b7a83", "#5cc9d1", "P"),

@@ -16,6 +16,7 @@ from redislock import CorruptBalanceError, Error, WrongTypeError
 from redislock.load._consistency import AccountRecord, check_account, combine
 from redislock.load._multi_process import MultiProcessGenerator
 from redislock.load._report import COUNTERS, Latency, Progress, Report
+from redislock.load._settings import HISTORY_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -176,7 +177,7 @@ class Session:
             ok=money["taken"],
             unknown=money["unknown"],
             unknown_count=money["unknown_count"],
-            history_limit=self._settings.history_limit,
+            history_limit=HISTORY_LIMIT,
         )
         try:
             end, entries = self._read_until_stable(name, settled=not money["unknown_count"])

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix, environment_retries, read_default
-from redislock._base.strategies import STRATEGIES
 
 if TYPE_CHECKING:
     from redislock._base.strategies import AnyStrategy
@@ -114,26 +113,19 @@ class LoadSettings:
         """The users whose accounts the run withdraws from."""
         return [str(number) for number in range(1, self.accounts + 1)]
 
-    @property
-    def history_limit(self) -> int:
-        """The number of changes to keep in the history of each account."""
-        info = STRATEGIES.get(self.strategy)  # the load generator refuses unknown ones
-        return HISTORY_LIMIT if info is None or info.writes_history else 0
-
     def limits_connections(self, url: str | None) -> bool:
         """Return whether the settings or the URL have `max_connections`. None is the URL of `Client`."""
         return self.max_connections is not None or "max_connections=" in str(url or read_default("url")[1])
 
     def for_generator(self) -> dict[str, Any]:
         """Return the arguments of `_core.LoadGenerator`, except for the server."""
-        names = ["users", "keys", "amount", "jitter", "duration", "warmup", "count", "rate"]
+        names = ["strategy", "users", "keys", "amount", "jitter", "duration", "warmup", "count", "rate"]
         names += ["rtt", "max_retries", "lock_wait", "lock_lease", "prefix"]
         return {
             **{name: getattr(self, name) for name in names},
             "accounts": self.account_names,
             "seed": (self.seed or 0) % 2**64,
-            "strategy": "lua" if self.strategy == "lua_no_history" else self.strategy,
-            "history_limit": self.history_limit,
+            "history_limit": HISTORY_LIMIT,
         }
 
     def split(self) -> list[LoadSettings]:

@@ -99,7 +99,6 @@ class MeasuredClient:
     withdraw_lua = _measured(redislock.Client.withdraw_lua, _withdrawal)
     withdraw_lock = _measured(redislock.Client.withdraw_lock, _withdrawal)
     withdraw_watch = _measured(redislock.Client.withdraw_watch, _withdrawal)
-    withdraw_increx = _measured(redislock.Client.withdraw_increx, _withdrawal)
     withdraw_naive = _measured(redislock.Client.withdraw_naive, _withdrawal)
     transfer = _measured(redislock.Client.transfer, _transfer)
     move = _measured(redislock.Client.move, _move)

@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import dataclasses
 import random
-from typing import TYPE_CHECKING, Any, Final, get_args
+from typing import TYPE_CHECKING, Any, Final
 
 from redislock import ConfigurationError
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE, MAX_RETRIES
 from redislock._base.options import VARIABLES, read_default
-from redislock._base.strategies import Strategy
+from redislock._base.strategies import ON_REDIS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from locust.argument_parser import LocustArgumentParser
     from locust.env import Environment
+
+    from redislock._base.strategies import Strategy
 
 
 DEFAULT_BALANCE: Final = 1_000_000_000
@@ -158,10 +160,9 @@ class Workload:
 
 def _parse_strategies(text: str) -> tuple[Any, ...]:
     names = tuple(name.strip() for name in text.split(","))
-    known = [name for name in get_args(Strategy) if name != "increx"]  # it needs a client without a history
-    if len(set(names) & set(known)) < len(names):
+    if len(set(names) & set(ON_REDIS)) < len(names):
         raise ConfigurationError(
-            f"{STRATEGIES.shown} must be some of {','.join(known)}, each at most once, not {text!r}"
+            f"{STRATEGIES.shown} must be some of {','.join(ON_REDIS)}, each at most once, not {text!r}"
         )
     return names
 

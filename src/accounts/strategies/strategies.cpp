@@ -17,7 +17,6 @@ withdraw_function function_of(strategy value) noexcept {
     switch (value) {
         case strategy::lock: return &withdraw_lock;
         case strategy::watch: return &withdraw_watch;
-        case strategy::increx: return &withdraw_increx;
         case strategy::naive: return &withdraw_naive;
         case strategy::lua: break;
     }

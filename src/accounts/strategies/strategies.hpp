@@ -19,10 +19,6 @@ outcome withdraw_lock(engine::context& ctx, const settings& settings, const chan
 /// attempt.
 outcome withdraw_watch(engine::context& ctx, const settings& settings, const change& change);
 
-/// One command, which writes no history. If it does not withdraw, the script decides. One round trip, or two
-/// if the account has reservations. Needs Redis 8.8.
-outcome withdraw_increx(engine::context& ctx, const settings& settings, const change& change);
-
 /// Reads, computes and writes: loses updates under contention. For comparison only.
 outcome withdraw_naive(engine::context& ctx, const settings& settings, const change& change);
 outcome deposit_naive(engine::context& ctx, const settings& settings, const change& change);

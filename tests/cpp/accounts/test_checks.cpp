@@ -14,7 +14,6 @@ change change_of(amount value, std::string id = {}, std::string_view kind = {}) 
 
 TEST(checks, no_strategy_withdraws_a_negative_amount) {
     settings rules;
-    rules.history_limit = 0;
     for (const auto each : all_strategies) {
         EXPECT_TRUE(prepare_withdrawal(rules, change_of(50), each));
         EXPECT_EQ(prepare_withdrawal(rules, change_of(-50), each).error().message,
@@ -40,15 +39,11 @@ TEST(checks, a_stock_has_no_credit_limit) {
     EXPECT_EQ(rules.floor, 0);
 }
 
-TEST(checks, naive_and_increx_refuse_what_they_cannot_store) {
+TEST(checks, naive_refuses_what_it_cannot_store) {
     settings rules;
-    EXPECT_FALSE(prepare_withdrawal(rules, change_of(1), strategy::increx));  // the history
-    rules.history_limit = 0;
-    for (const auto each : {strategy::naive, strategy::increx})
-        EXPECT_FALSE(prepare_withdrawal(rules, change_of(1, "id"), each));
+    EXPECT_FALSE(prepare_withdrawal(rules, change_of(1, "id"), strategy::naive));
     rules.client = make_client_state(*key_scheme::make("p"), true);
-    for (const auto each : {strategy::naive, strategy::increx})
-        EXPECT_FALSE(prepare_withdrawal(rules, change_of(1), each));
+    EXPECT_FALSE(prepare_withdrawal(rules, change_of(1), strategy::naive));
 }
 
 }  // namespace

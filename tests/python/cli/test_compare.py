@@ -13,14 +13,12 @@ import pytest
 import redis
 from shared.processes.command_line import FAULT, INTERRUPTED, REFUSED, USAGE, error_message, invoke
 from shared.processes.programs import finish, redislock_command, start
-from shared.servers.increx import has_increx
 from shared.timing.waiting import wait_until
 
 from redislock import load
 from redislock._cli._target import server_from_environment
 
 STRATEGIES = ["lua", "lock", "watch", "naive"]
-WITHOUT_HISTORY = ["lua_no_history", "increx"]
 
 
 @pytest.fixture
@@ -43,43 +41,10 @@ def test_default_is_a_private_server(compare):
     assert "no persistence" not in result.output  # no warning for a temporary server
 
 
-def test_increx_is_not_mentioned_on_memory(compare):
-    assert "increx" not in compare("--url", "memory://").output.lower()
-
-
-def test_increx_is_only_mentioned_by_default(compare, out, monkeypatch):
-    with monkeypatch.context() as patch:  # few installed servers have the command
-        patch.setattr("redislock._cli.compare.command._why_not_increx", lambda *_: "")
-        result = compare("--json", out)
-    assert list(read(out)["strategies"]) == STRATEGIES
-    *others, last = result.stdout.splitlines()
-    assert "INCREX" in last
-    assert "increx" not in "".join(others).lower()
-
-    advised = last[last.index("--strategies") :].split()
-    result = compare("--url", "memory://", *advised, "--json", out)
-    assert "increx: writes no history" in result.stdout
-    assert "--strategies" not in result.output
-    report = read(out)["strategies"]
-    assert all(report[name]["consistency"]["summary"] == "passed" for name in WITHOUT_HISTORY)
-
-
-def test_server_without_increx_is_named_only_on_request(compare, server, out):
-    if has_increx(server.url):
-        pytest.skip("needs a server without INCREX")
-    result = compare()
-    assert "increx" not in result.output.lower()
-
-    result = compare("--strategies", "lua,increx", "--json", out)
-    assert re.search("without increx: .*INCREX", result.stderr)
-    assert list(read(out)["strategies"]) == ["lua"]
-    compare("--strategies", "increx", code=USAGE)
-
-
-def test_naive_loses_money_as_expected_and_the_others_do_not(compare, server, raw, user, out):
+def test_naive_loses_money_as_expected_and_the_others_do_not(compare, raw, user, out):
     result = compare("--accounts", "5", "--keys", "uniform", "--json", out)
     assert "(expected)" in result.stdout
-    last_line = result.stdout.splitlines()[-2 if has_increx(server.url) else -1]
+    last_line = result.stdout.splitlines()[-1]
     assert re.fullmatch(r"Do not use naive: .* [\d,]+ .*", last_line)
     report = read(out)["strategies"]
     assert list(report) == STRATEGIES

@@ -43,15 +43,6 @@ def test_fastest_strategy_is_compared_with_each_other_one():
     )
 
 
-def test_strategies_without_a_history_are_recommended_separately():
-    lua, light = cell(*LUA), cell("lua_no_history", 90)
-    assert advise(lua, light, cell("increx", 180), cell(*LOCK)) == (
-        "Use lua: it is 6.5 times as fast as lock. If you need no history of changes, use increx: it is 2.8 "
-        "times as fast as lua and 2.0 times as fast as lua_no_history. No money was lost."
-    )
-    assert "increx" not in advise(lua, cell("increx", 30), cell(*LOCK))
-
-
 def test_another_strategy_is_recommended_only_if_it_is_clearly_faster():
     assert advise(cell("lua", 10), cell("lock", 20)).startswith("Use lock: it is 2.0 times as fast as lua.")
     assert advise(cell("lua", 10), cell("lock", 11)).startswith("Use lua. ")
@@ -136,8 +127,8 @@ def test_each_server_has_its_own_recommendation():
 
 
 def test_speeds_on_memory_are_not_compared():
-    cells = [cell(name, rate, url="memory://") for name, rate in (LUA, ("lock", 90), ("increx", 50))]
-    assert advise(*cells) == "Use lua. If you need no history of changes, use increx. No money was lost."
+    cells = [cell(name, rate, url="memory://") for name, rate in (LUA, ("lock", 90))]
+    assert advise(*cells) == "Use lua. No money was lost."
     assert sum("not show which strategy is faster" in text for text, _ in notes(cells)) == 1
 
 

@@ -281,7 +281,6 @@ def invalid_calls():
     for strategy in ("lock", "watch", "naive"):
         yield call("order", 1, "o", user="u", limit=1, strategy=strategy), ValueError, "limit needs .*lua"
     yield call("order", 1, "o", strategy="magic"), ValueError, "strategy must be"
-    yield call("order", 1, "o", strategy="increx"), ValueError, "increx"
     yield call("reserve", 1, "o", hold=0), ValueError, "hold must be"
     yield call("set", 1.5), TypeError, "level must be"
     yield call("set", 2**53), OverflowError, "level must be"

@@ -47,7 +47,7 @@ raised = []
 def call_all(user):
     assert outside.get() and not events
     for name in redislock.__all__:
-        if name.startswith(("withdraw", "deposit", "init", "balance", "history")) and "increx" not in name:
+        if name.startswith(("withdraw", "deposit", "init", "balance", "history")):
             try:
                 getattr(redislock, name)("ann", *(() if name in ("balance", "history") else (3,)))
             except redislock.ConnectionError as error:

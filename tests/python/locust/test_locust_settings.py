@@ -41,7 +41,6 @@ def test_argument_takes_precedence_over_its_environment_variable(server, user):
         ("WITHDRAW_AMOUNT", str(10**15)),
         ("STRATEGIES", "lua,sql"),
         ("STRATEGIES", "lua,lua"),
-        ("STRATEGIES", "increx"),
         ("AMOUNT_JITTER", "±1"),
         ("MAX_RETRIES", "often"),
         ("MAX_RETRIES", "0" * 20 + "2000000"),

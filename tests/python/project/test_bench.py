@@ -158,12 +158,12 @@ def test_a_group_takes_turns_and_is_saved_after_another_has_failed(bench, report
 
 def test_short_script_keeps_the_same_history(bench, start_server):
     cost, url = bench("server_cost"), start_server(port=0).url
-    _, short = bench("rows").ROWS["server"].clients
     with Client(url) as client, redis.Redis.from_url(url) as raw:
         client.init(cost.USER, 9)
         client.withdraw_lua(cost.USER, 3)
-        raw.execute_command(*cost.COMMANDS[short.options["command"]])
-        entries = raw.lrange(client.keys(cost.USER)["history"], 0, 1)
+        keys = client.keys(cost.USER)
+        raw.eval(cost.WITHDRAW, 2, keys["balance"], keys["history"], 3)
+        entries = raw.lrange(keys["history"], 0, 1)
     assert [re.sub(rb"\d{13}", b"TIME", each) for each in entries] == [b"-3 3 TIME lua", b"-3 6 TIME lua"]
 
 

@@ -78,7 +78,6 @@ add_calls(
         "Client.transfer": lambda client, name: client.transfer(name, f"{name}other", 1, **KEY),
         "Client.withdraw": lambda client, name: client.withdraw(name, 1),
         "Client.withdraw refused": lambda client, name: client.withdraw(name, 1000),
-        "Client.withdraw_increx": lambda client, name: client.withdraw_increx(f"{name}other", 1),
         "Client.withdraw_lock": lambda client, name: client.withdraw_lock(name, 1),
         "Client.withdraw_lock key": lambda client, name: client.withdraw_lock(name, 1, **KEY),
         "Client.withdraw_lua key": lambda client, name: client.withdraw_lua(name, 1, **KEY),

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import random
-import secrets
 from json import dumps
 from typing import TYPE_CHECKING, Final
 
@@ -38,9 +37,6 @@ if TYPE_CHECKING:
 
 
 _DEFAULT: Final = ",".join(ON_REDIS)
-_INCREX_HINT: Final = (
-    "This server also has the command INCREX. To measure it: --strategies lua,lua_no_history,increx"
-)
 
 app = typer.Typer()
 
@@ -77,8 +73,7 @@ def compare(
     """Run several strategies under the same load, and check that no money was lost.
 
     The strategy naive is a counter-example: it loses money under contention. --strategies also accepts
-    increx (Redis 8.8), lua_no_history, and SQL strategies: for_update and serializable on PostgreSQL,
-    version and atomic also on SQLite.
+    SQL strategies: for_update and serializable on PostgreSQL, version and atomic also on SQLite.
 
     If --users, --accounts or --rtt is a list, every combination is measured (a sweep).
 
@@ -129,40 +124,18 @@ def compare(
         )
         only_sql = len(on_sql) == len(names)
         target = database if database and only_sql else stack.enter_context(open_target(url, timeout))
-        in_memory = target.shown_url.startswith("memory:")
-        if in_memory and processes > 1:
+        if target.shown_url.startswith("memory:") and processes > 1:
             invalid("--processes", "memory:// exists only inside this process; use a server with --url")
         if acks and target.temporary:
             invalid("--acks", "needs a server with replicas: use --url")
-        suggest_increx = False
-        if not (only_sql or in_memory or "increx" in names):
-            with contextlib.suppress(redislock.Error):  # a missing hint is no reason to end the comparison
-                suggest_increx = not _why_not_increx(target.url, timeout)
-        if "increx" in names and (reason := _why_not_increx(target.url, timeout)):
-            if names == ["increx"]:
-                invalid("--strategies", reason)
-            print_error(f"without increx: {reason}")
-            names.remove("increx")
         targets: dict[AnyStrategy, Target] = {
             name: database if database and name in on_sql else target for name in names
         }
         results = record.Results(settings.with_balance(), grid, repeat)
         printer = Printer(to_stderr=files.use_stdout)
         _Comparison(printer, targets, results).run()
-        if suggest_increx and results.is_complete:
-            printer.print(_INCREX_HINT)
         written = _write(files, record.as_dict(target, database, results), results)
     _exit(results, written=written)
-
-
-def _why_not_increx(url: str, timeout: float) -> str:
-    """Return why the server refuses the command INCREX, or an empty string."""
-    with redislock.Client(url, history_limit=0, timeout=timeout) as client:
-        try:
-            client.withdraw_increx(secrets.token_hex(8), 1)  # no such account, so nothing changes
-        except (redislock.ConfigurationError, redislock.PermissionDeniedError) as error:
-            return str(error)
-    return ""
 
 
 class _Comparison:

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 _Rates: TypeAlias = "dict[str, dict[GridPoint, Cell]]"
 """The comparable results on one server, by strategy."""
 
-_PREFERRED: Final = ("lua", "atomic", "increx")
-"""Recommended unless others are faster. The first two are the defaults of `withdraw`."""
+_PREFERRED: Final = ("lua", "atomic")
+"""Recommended unless others are faster. They are the defaults of `withdraw`."""
 _UNCERTAINTY: Final = 0.1
 """How much the rate of a single run may vary, as a share. Several runs have a range instead."""
 _NOTABLE_SHARE: Final = 0.01
@@ -40,9 +40,9 @@ def conclude(results: Results) -> Iterator[tuple[str, bool]]:
         correct = [cell for cell in cells if not lost[cell.strategy] and cell.strategy not in UNSAFE]
         servers = _group(correct)
         for name, rates in servers.items():
-            if len(rates) > 1:
-                sentences = _recommend(rates, f"on {name}, " if len(servers) > 1 else "")
-                yield from ((sentence, False) for sentence in sentences)
+            has_successes = any(cell.report.throughput for own in rates.values() for cell in own.values())
+            if len(rates) > 1 and has_successes:
+                yield _recommend(rates, f"On {name}, use" if len(servers) > 1 else "Use"), False
         yield from ((sentence, False) for sentence in _name_shares_given_up(cells))
     for name, amount in lost.items():
         if name in UNSAFE:
@@ -119,10 +119,6 @@ def _notes_on(cell: Cell) -> Iterator[tuple[str, str | None]]:
     if refused := cell.refused_statuses():
         counts = " and ".join(f"{name} {report.statuses[name]:,}" for name in refused)
         yield f"! some requests moved no money: {counts}", "yellow"
-    if report.strategy == "increx":
-        yield "writes no history and has no idempotency keys", None
-    if report.strategy == "lua_no_history":
-        yield "lua with the option history_limit=0", None
     if report.url.startswith("memory:"):
         yield "memory:// has no network, so its rates do not show which strategy is faster on Redis", None
     for note in report.notes:
@@ -146,35 +142,25 @@ def _group(cells: Sequence[Cell]) -> dict[str, _Rates]:
     return servers
 
 
-def _recommend(rates: _Rates, where: str) -> Iterator[str]:
-    """Recommend the fastest strategy, and one for accounts without a history unless it is slower."""
-    others: list[str] = []
-    for condition, with_history in (("", True), ("if you need no history of changes, ", False)):
-        names = [name for name in rates if STRATEGIES[name].writes_history == with_history]
-        if not any(cell.report.throughput for name in names for cell in rates[name].values()):
-            continue
-        best = _choose(rates, names)
-        factors = {name: _ratios(rates, best, name) for name in others + names if name != best}
-        if not any(_is_faster(rates, other, best) for other in others):
-            ties = [name for name, ratios in factors.items() if set(ratios) == {1.0}]
-            reasons = [
-                _compare_with(name, ratios) for name, ratios in factors.items() if ratios and name not in ties
-            ]
-            advice = f"{where}{condition}use {best}"
-            reason = f": it is {_join(reasons)}" if reasons else ""
-            tie = f" In speed, it is a tie between {_join([best, *ties])}." if ties else ""
-            yield f"{advice[0].upper()}{advice[1:]}{reason}.{tie}"
-        others = [best]
+def _recommend(rates: _Rates, opening: str) -> str:
+    """Return the advice to use the fastest strategy, with the reason."""
+    best = _choose(rates)
+    factors = {name: _ratios(rates, best, name) for name in rates if name != best}
+    ties = [name for name, ratios in factors.items() if set(ratios) == {1.0}]
+    reasons = [_compare_with(name, ratios) for name, ratios in factors.items() if ratios and name not in ties]
+    reason = f": it is {_join(reasons)}" if reasons else ""
+    tie = f" In speed, it is a tie between {_join([best, *ties])}." if ties else ""
+    return f"{opening} {best}{reason}.{tie}"
 
 
-def _choose(rates: _Rates, names: Sequence[str]) -> str:
+def _choose(rates: _Rates) -> str:
     """Return the fastest strategy. In a tie, return a preferred one, or else the one that gave up least."""
 
     def rank(name: str) -> tuple[int, bool, float]:
-        faster_ones = sum(_is_faster(rates, other, name) for other in names)
+        faster_ones = sum(_is_faster(rates, other, name) for other in rates)
         return faster_ones, name not in _PREFERRED, _gave_up(rates[name].values())
 
-    return min(names, key=rank)
+    return min(rates, key=rank)
 
 
 def _is_faster(rates: _Rates, one: str, other: str) -> bool:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
-from redislock._base.strategies import FOR_ALL_CHANGES, backend_of, or_list
+from redislock._base.strategies import STRATEGIES, backend_of, or_list
 from redislock._cli._common import (
     DEFAULT_TIMEOUT,
     Json,
@@ -45,7 +45,7 @@ def explain(
         argument(
             "STRATEGY",
             f"Strategy of all buyers: {or_list()}. Default: naive, then lua, or atomic in a database.",
-            choice(*FOR_ALL_CHANGES),
+            choice(*STRATEGIES),
         ),
     ] = None,
     *,
