@@ -67,7 +67,6 @@ MODULES = (
 """,
             "        options: timeouts,": """        waiter: "thread" or "gevent", to wait always in this way.
         options: timeouts,""",
-            '"asyncio"': '"blocking"',
             ' With the strategy "lock", it may be a coroutine function.': "",
         },
     ),
@@ -84,17 +83,7 @@ MODULES = (
     Module("_coordination/async_rate_limit.py"),
     Module("_locks/async_factories.py"),
     Module("_locks/async_held.py"),
-    Module(
-        "_locks/async_drop_in.py",
-        words={
-            "redis.asyncio": "redis",
-            "only the task": "only the thread or greenlet",
-            "any task": "any thread",
-            " It may be a coroutine function.": "",
-            '"asyncio"': '"blocking"',
-        },
-    ),
-    Module("_locks/async_mutex.py"),
+    Module("_locks/async_lock.py"),
     Module(
         "sql/_async_client.py",
         names={"_async_runner": "_runner"},

@@ -75,9 +75,8 @@ from redislock._coordination.once_base import OnceResult, OnceTurn
 from redislock._coordination.rate_limit_base import RateLimitResult
 from redislock._core import Health, HistoryEntry, build_info
 from redislock._core import find_result_classes as _find_result_classes
-from redislock._locks.generated_drop_in import Lock
 from redislock._locks.generated_held import HeldLock
-from redislock._locks.generated_mutex import MultiLock, Mutex, ReadLock, RWLock, Semaphore, WriteLock
+from redislock._locks.generated_lock import Lock, MultiLock, ReadLock, RWLock, Semaphore, WriteLock
 from redislock._locks.holders import LockOwner
 from redislock._locks.listing import ListedLock, LockHolder, LockWaiter
 
@@ -109,7 +108,6 @@ __all__ = [
     "LockOwner",
     "LockWaiter",
     "MultiLock",
-    "Mutex",
     "NotReplicatedError",
     "Once",
     "OnceResult",

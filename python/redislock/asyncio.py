@@ -9,9 +9,8 @@ from redislock._client.async_stock import Stock
 from redislock._coordination.async_entity import Entity
 from redislock._coordination.async_once import Once
 from redislock._coordination.async_rate_limit import RateLimit
-from redislock._locks.async_drop_in import Lock
 from redislock._locks.async_held import HeldLock
-from redislock._locks.async_mutex import MultiLock, Mutex, ReadLock, RWLock, Semaphore, WriteLock
+from redislock._locks.async_lock import Lock, MultiLock, ReadLock, RWLock, Semaphore, WriteLock
 
 __all__ = [
     "Client",
@@ -19,7 +18,6 @@ __all__ = [
     "HeldLock",
     "Lock",
     "MultiLock",
-    "Mutex",
     "Once",
     "Quota",
     "RWLock",

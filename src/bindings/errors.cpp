@@ -44,9 +44,7 @@ py::object make_exception(const error& error) {
     const bool is_builtin = error.code == errc::cross_slot || error.code == errc::invalid_argument;
     const auto module = py::module_::import(is_builtin ? "builtins" : "redislock._base.errors");
     const py::object type = module.attr(exception_name(error.code));
-    py::object exception = type(to_message(error.message));
-    if (error.is_refused) exception.attr("_is_refused") = true;
-    return exception;
+    return type(to_message(error.message));
 }
 
 void raise(const error& error) {

@@ -13,7 +13,7 @@ namespace {
 using locks::held_lock;
 
 py::typing::Optional<py::float_> remaining_seconds(const python_held_lock& self) {
-    if (self.lock->released() || self.lock->unconfirmed()) return py::float_(0.0);
+    if (self.lock->released()) return py::float_(0.0);
     const nanos deadline = self.lock->deadline();
     const nanos now = monotonic_now();
     if (self.lock->lost(now)) return py::float_(0.0);

@@ -25,8 +25,8 @@ task<result<bool>> release_held(context& ctx, const python_held_lock& held) {
     return locks::release(ctx, *held.service, held.lock);
 }
 
-task<result<bool>> extend_held(context& ctx, const python_held_lock& held, nanos lease, bool add) {
-    return locks::extend(ctx, *held.service, *held.lock, lease, add);
+task<result<bool>> extend_held(context& ctx, const python_held_lock& held, nanos lease) {
+    return locks::extend(ctx, *held.service, *held.lock, lease);
 }
 
 task<result<bool>> wait_until_lost(context& ctx, const python_held_lock& held, nanos timeout) {
@@ -35,15 +35,6 @@ task<result<bool>> wait_until_lost(context& ctx, const python_held_lock& held, n
 
 task<result<bool>> close_locks(context& ctx, const service_ptr& service) {
     return locks::release_for_client(ctx, *service);
-}
-
-task<result<bool>> release_by_token(context& ctx, const target& target, const std::string& token) {
-    return locks::release(ctx, target, token);
-}
-
-task<result<bool>> extend_by_token(context& ctx, const target& target, const std::string& token, nanos lease,
-                                   bool add) {
-    return locks::extend(ctx, target, token, lease, add);
 }
 
 py::object seconds_or_none(std::int64_t milliseconds) {
@@ -174,8 +165,7 @@ public:
     operation_ptr acquire(const py::object& names, const py::object& kind, const py::object& token,
                           const py::object& lease, const py::object& wait, const py::object& limit, bool fair,
                           bool detect, bool renew, const py::object& max_hold, bool watched,
-                          const py::object& stored_as, const py::object& keep_fence, bool as_keys,
-                          const py::object& timeout) const {
+                          const py::object& keep_fence, bool as_keys, const py::object& timeout) const {
         auto options = to_acquire_options(lease, wait, max_hold);
         options.round_trip = timeout_of(timeout);
         if (warn_after_ > 0) options.warn_after = warn_after_;
@@ -184,37 +174,13 @@ public:
         options.find_deadlocks = detect;
         options.renew = renew;
         options.report_loss = watched || renew;
-        if (!stored_as.is_none()) {
-            options.stored_as = to_bytes(stored_as, "token");
-            if (options.stored_as.empty()) throw py::value_error("token must not be empty");
-        }
         auto token_bytes = to_bytes(token, "token");
         if (token_bytes.empty()) throw py::value_error("token must not be empty");
         auto target = to_target(as_keys ? space().with_names_as_keys() : space(), names, kind, limit);
         if (!keep_fence.is_none()) target.keep_fence = to_expiry(keep_fence, "keep_fence");
-        if (!options.stored_as.empty() && target.kind != locks::kind::mutex)
-            throw py::value_error(
-                "token is what a mutex stores; it cannot be chosen for permits, readers and writers");
         return std::make_shared<acquire_operation>(service_,
                                                    std::make_shared<const locks::target>(std::move(target)),
                                                    std::move(options), std::move(token_bytes));
-    }
-
-    python_held_lock adopt(const py::object& name, const py::object& token, const py::object& lease,
-                           bool renew, const py::object& max_hold) const {
-        const nanos duration = lease.is_none() ? locks::no_lease : to_expiry(lease, "lease");
-        const nanos now = monotonic_now();
-        const nanos renew_until = max_hold.is_none() ? never : now + to_nanos(max_hold, "max_hold", false);
-        auto lock = std::make_shared<locks::held_lock>(
-            std::make_shared<const locks::target>(to_target(space(), py::make_tuple(name), py::str("m"))),
-            to_bytes(token, "token"), std::vector<std::int64_t>{0}, locks::deadline_of(now, duration),
-            duration);
-        lock->client = service_.get();
-        lock->holds = {statistics(), &statistics()->lock_holds};
-        lock->adopted = true;
-        lock->reports_loss = true;
-        unwrap(service_->start())->leases().adopt(lock, renew, renew_until);
-        return {std::move(lock), service_, false};
     }
 
     const key_space& space() const noexcept { return service_->space(); }
@@ -236,18 +202,12 @@ public:
                                 const py::object& timeout) const {
         return count_false_as(
             statistics::lock_not_owned,
-            make(timeout, release_by_token, to_target(space(), names, kind), to_bytes(token, "token")));
+            make(timeout, locks::release_token, to_target(space(), names, kind), to_bytes(token, "token")));
     }
-    operation_ptr extend_token(const py::object& names, const py::object& kind, const py::object& token,
-                               const py::object& seconds, bool add, const py::object& timeout) const {
-        return count_false_as(statistics::lock_not_owned,
-                              make(timeout, extend_by_token, to_target(space(), names, kind),
-                                   to_bytes(token, "token"), to_expiry(seconds, "additional_time"), add));
-    }
-    operation_ptr extend(const python_held_lock& lock, const py::object& seconds, bool add,
+    operation_ptr extend(const python_held_lock& lock, const py::object& seconds,
                          const py::object& timeout) const {
         return count_false_as(statistics::lock_lost,
-                              make(timeout, extend_held, lock, to_expiry(seconds, "additional_time"), add));
+                              make(timeout, extend_held, lock, to_expiry(seconds, "lease")));
     }
     operation_ptr holder(const py::object& name, const py::object& timeout) const {
         return make<bytes_or_none>(timeout, locks::holder, space().key_of(to_bytes(name, "name")));
@@ -343,8 +303,8 @@ void register_locks(py::module_& m) {
              "warn_after"_a = none, "prefix"_a = "")
         .def("acquire", &locks_factory::acquire, "names"_a, "kind"_a, "token"_a, "lease"_a, "wait"_a,
              py::kw_only(), "limit"_a = 1, "fair"_a = true, "detect"_a = true, "renew"_a = false,
-             "max_hold"_a = none, "watched"_a = false, "stored_as"_a = none, "keep_fence"_a = none,
-             "as_keys"_a = false, "timeout"_a = none,
+             "max_hold"_a = none, "watched"_a = false, "keep_fence"_a = none, "as_keys"_a = false,
+             "timeout"_a = none,
              "Acquire all names together. The result is a HeldLock, or None if `wait` expired first.\n\n"
              "Args:\n"
              "    token: identifies this acquisition on the server; must be unique.\n"
@@ -355,12 +315,8 @@ void register_locks(py::module_& m) {
              "    detect: raise DeadlockError if the wait would never end.\n"
              "    renew: renew the lease in the background, for at most `max_hold` (None: no limit).\n"
              "    watched: report the loss of the lock to `next_lost`, as with `renew`.\n"
-             "    stored_as: what a mutex stores instead of `token`; need not be unique.\n"
              "    keep_fence: not for mutexes: how long the last fencing token is stored after the release.\n"
              "    as_keys: the names are complete keys, and do not get the prefix.")
-        .def("adopt", &locks_factory::adopt, "name"_a, "token"_a, "lease"_a, "renew"_a, "max_hold"_a,
-             "Return a HeldLock for a mutex that was acquired elsewhere with this token, without waiting.\n\n"
-             "Its lease is renewed as by `acquire`, and its loss is reported to `next_lost`.")
         .def("close", &locks_factory::close, "timeout"_a,
              "Release the locks that are renewed until the client closes; they count as lost immediately.\n\n"
              "Returns None instead of an operation if no lock is renewed.")
@@ -371,11 +327,9 @@ void register_locks(py::module_& m) {
         .def("release_token", &locks_factory::release_token, "names"_a, "kind"_a, "token"_a,
              "timeout"_a = none,
              "Release a lock by its token, or stop waiting for it. The result is False if it was not held.")
-        .def("extend", &locks_factory::extend, "lock"_a, "seconds"_a, "add"_a, "timeout"_a = none,
-             "Set the lease of a HeldLock to `seconds` from now, or add them to it.\n\n"
+        .def("extend", &locks_factory::extend, "lock"_a, "seconds"_a, "timeout"_a = none,
+             "Set the lease of a HeldLock to `seconds` from now.\n\n"
              "The result is False if the lock was lost.")
-        .def("extend_token", &locks_factory::extend_token, "names"_a, "kind"_a, "token"_a, "seconds"_a,
-             "add"_a, "timeout"_a = none, "Extend the lease of a lock by its token, like `extend`.")
         .def("wait_lost", &locks_factory::wait_lost, "lock"_a, "seconds"_a,
              "Wait until a HeldLock is lost. The result is False after `seconds`, or if it was released.")
         .def_property_readonly(

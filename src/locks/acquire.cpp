@@ -26,23 +26,20 @@ constexpr nanos poll_interval = 50 * millisecond;  // of a caller that cannot en
 /// The state of one attempt to acquire a lock. `acquisition::step` acts on each state and chooses the next
 /// one:
 ///
-///     requesting -> held | storing | joining | polling | queued | requesting | leaving | deadlock |
-///                   not_acquired
+///     requesting -> held | joining | polling | queued | requesting | leaving | deadlock | not_acquired
 ///     joining    -> requesting | polling
 ///     polling    -> requesting
 ///     queued     -> claiming | requesting | leaving
-///     claiming   -> held | storing | requesting | leaving
-///     storing    -> held | requesting | leaving
+///     claiming   -> held | requesting | leaving
 ///     leaving    -> not_acquired
 ///
-/// The only way to `held` is `on_granted`: the server has granted the whole lease, and it has not ended.
+/// The only way to `held` is `on_held`: the server has granted the whole lease, and it has not ended.
 enum class acquisition_state : std::uint8_t {
     requesting,  ///< ask for the lock; if it is busy, a registered waiter enters the queue
     joining,     ///< the lock is busy: subscribe to messages before entering the queue
     polling,     ///< on this server, a caller that wants several locks cannot enter their queues: pause
     queued,      ///< wait for a message
     claiming,    ///< the lock was handed over with a short lease: ask for the full one
-    storing,     ///< held with a generated token: replace it by the one that the caller chose
     leaving,     ///< the timeout expired: leave the queue
     // Final states:
     held,
@@ -68,9 +65,12 @@ private:
     using state = acquisition_state;
     static constexpr nanos undo_timeout = 30 * second;
 
+    // Sent if the attempt ends early, by an error or a cancellation: leaves the queue and releases the lock.
     struct undo {
         const acquisition& self;
-        void operator()(engine::batch& batch) const { self.add_undo(batch); }
+        void operator()(engine::batch& batch) const {
+            call_release(self.ctx_, batch, *self.target_, self.token_);
+        }
     };
 
     engine::task<result<done>> step();
@@ -81,14 +81,11 @@ private:
     engine::task<result<done>> poll();
     engine::task<result<done>> wait_for_message();
     engine::task<result<done>> claim();
-    engine::task<result<done>> store_token();
     engine::task<result<done>> leave();
 
-    void add_undo(engine::batch& batch) const;
     void register_waiter(lock_service& service);
     result<done> on_reply(const wire::reply& reply, nanos sent_at);
     result<done> on_held(std::string_view fences, nanos sent_at);
-    void on_granted(nanos sent_at, state next) noexcept;
     /// Whether an earlier request may have entered the queue or acquired the lock.
     bool is_known_to_server() const noexcept { return queue_entry_ || !fences_.empty(); }
     void request_again() noexcept { state_ = time_left() > 0 ? state::requesting : state::leaving; }
@@ -111,8 +108,6 @@ private:
     // While the lock is held:
     std::vector<std::int64_t> fences_;
     nanos deadline_ = 0;  // the lease cannot end earlier
-    // Until then, the lock may store the token that the caller chose, so undo releases this token, too.
-    nanos stored_until_ = 0;
 
     // While the caller waits:
     std::string channel_;
@@ -190,19 +185,15 @@ result<done> acquisition::on_reply(const wire::reply& reply, nanos sent_at) {
     return done{};
 }
 
+// The reply to a request for the whole lease has arrived. If it took as long as the lease, another caller may
+// have the lock by now.
 result<done> acquisition::on_held(std::string_view fences, nanos sent_at) {
     fences_ = to_fences(fences, target_->locks.size());
     if (fences_.empty()) return wire::unexpected_reply(fences);
-    on_granted(sent_at, options_.stored_as.empty() ? state::held : state::storing);
-    return done{};
-}
-
-// The reply to a request for the whole lease has arrived. If it took as long as the lease, another caller may
-// have the lock by now.
-void acquisition::on_granted(nanos sent_at, state next) noexcept {
     deadline_ = deadline_of(sent_at, options_.lease);
-    if (ctx_.loop().now() < deadline_) state_ = next;
+    if (ctx_.loop().now() < deadline_) state_ = state::held;
     else request_again();
+    return done{};
 }
 
 // ---- joining
@@ -322,7 +313,9 @@ engine::task<result<done>> acquisition::warn() {
 engine::task<result<done>> acquisition::claim() {
     ctx_.set_timeout(options_.round_trip);
     auto request = ctx_.make_request();
-    call_claim(ctx_, request->batch, *target_, token_, options_.lease, channel_);
+    request->batch.policy = engine::resend::idempotent;
+    request->batch.evalsha(scripts::claim, all_keys(target_->locks), token_, options_.lease / millisecond,
+                           letter_of(target_->kind), channel_, waits_prefix(ctx_, target_->locks.front()));
     const nanos sent_at = ctx_.loop().now();
     undo_.arm(request);
     auto reply = co_await ctx_.execute(request);
@@ -333,32 +326,6 @@ engine::task<result<done>> acquisition::claim() {
         co_return std::move(reply.error());
     ctx_.restart_timeout(options_.round_trip);
     request_again();  // too late; the caller returns to the queue with its ticket
-    co_return done{};
-}
-
-// ---- storing
-
-engine::task<result<done>> acquisition::store_token() {
-    ctx_.set_timeout(options_.round_trip);
-    auto request = ctx_.make_request();
-    call_claim(ctx_, request->batch, *target_, token_, options_.lease, channel_, options_.stored_as);
-    const nanos sent_at = ctx_.loop().now();
-    undo_.arm(request);
-    stored_until_ = deadline_;
-    auto reply = co_await ctx_.execute(request);
-    if (!reply) co_return std::move(reply.error());
-    // "stored": the lock already stores the chosen token. If this request was sent twice, the first one
-    // stored it. But if our lease has ended, another caller may have stored the same token.
-    const bool stored_by_us =
-        request->delivery.in_doubt && reply->text == "stored" && ctx_.loop().now() < stored_until_;
-    if (reply->text.starts_with("held ") || stored_by_us) {
-        on_granted(sent_at, state::held);
-    } else if (reply->text == "stored" || reply->text == "lost") {
-        stored_until_ = 0;
-        request_again();
-    } else {
-        co_return wire::unexpected_reply(reply->text);
-    }
     co_return done{};
 }
 
@@ -376,14 +343,6 @@ engine::task<result<done>> acquisition::leave() {
     co_return done{};
 }
 
-// Sent if the attempt ends early, by an error or a cancellation: leaves the queue and releases the lock.
-void acquisition::add_undo(engine::batch& batch) const {
-    call_release(ctx_, batch, *target_, token_);
-    if (ctx_.loop().now() >= stored_until_) return;
-    batch.use_eval();
-    call_release(ctx_, batch, *target_, options_.stored_as, std::to_string(fences_.front()));
-}
-
 // ---- the state machine
 
 engine::task<result<done>> acquisition::step() {
@@ -392,7 +351,6 @@ engine::task<result<done>> acquisition::step() {
         case state::polling: return poll();
         case state::queued: return wait_for_message();
         case state::claiming: return claim();
-        case state::storing: return store_token();
         case state::leaving: return leave();
         default: return request();
     }
@@ -424,13 +382,11 @@ result<acquire_result> acquisition::finish() {
     if (service_.closed()) return error{errc::closed, "the client was closed while the caller waited"};
     undo_.disarm();
     if (state_ == state::deadlock) return acquire_result{nullptr, std::move(cycle_)};
-    const auto& stored = options_.stored_as.empty() ? token_ : options_.stored_as;
-    auto lock = std::make_shared<held_lock>(target_, stored, fences_, deadline_, options_.lease);
+    auto lock = std::make_shared<held_lock>(target_, token_, fences_, deadline_, options_.lease);
     lock->client = &service_;
     lock->reports_loss = options_.report_loss;
     lock->acks = ctx_.acks();
     lock->holds = options_.holds;
-    lock->shares_token = !options_.stored_as.empty();
     const bool renewing = options_.renew && options_.lease != no_lease;
     const bool watching = options_.report_loss && options_.lease != no_lease;
     if (!renewing && !watching) return acquire_result{std::move(lock), {}};

@@ -28,9 +28,6 @@ struct acquire_options {
     nanos max_hold = never;                ///< how long the lease is renewed
     bool report_loss = false;              ///< if the lock is lost, `next_loss` returns it
     std::shared_ptr<hold_counters> holds;  ///< may be null
-    /// The token that the caller chose for a mutex, or empty. Callers may share such a token, so the lock is
-    /// first acquired with a unique one, which is then replaced.
-    std::string stored_as;
 };
 
 /// A member of a deadlock: an owner, the lock it waits for, and the server's time when it began to wait.

@@ -66,20 +66,20 @@ void call_undeclared(const engine::context& ctx, engine::batch& batch, const loc
 }
 
 void call_release(const engine::context& ctx, engine::batch& batch, const target& target,
-                  std::string_view token, std::string_view fence) {
+                  std::string_view token) {
     batch.policy = engine::resend::idempotent;
-    batch.evalsha(scripts::release, all_keys(target.locks), token, letter_of(target.kind), fence,
+    batch.evalsha(scripts::release, all_keys(target.locks), token, letter_of(target.kind),
                   waits_prefix(ctx, target.locks.front()), target.keep_fence / millisecond);
 }
 
 engine::task<result<release_reply>> send_release(engine::context& ctx, const target& target,
-                                                 const std::string& token, std::string fence) {
+                                                 const std::string& token) {
     ctx.keeps_waiting = true;
     bool repeated = false;
     std::string refusal;  // by a busy server
     for (;;) {
         auto request = ctx.make_request();
-        call_release(ctx, request->batch, target, token, fence);
+        call_release(ctx, request->batch, target, token);
         request->options.needs_acks = false;  // if a failover undoes the release, the lease ends by itself
         auto reply = co_await ctx.execute(request);
         repeated = repeated || request->delivery.in_doubt;
@@ -91,18 +91,6 @@ engine::task<result<release_reply>> send_release(engine::context& ctx, const tar
         auto slept = co_await ctx.sleep(busy_pause);
         if (!slept) co_return with_cause(std::move(slept.error()), refusal);
     }
-}
-
-engine::task<result<release_reply>> send_release(engine::context& ctx, const held_lock& lock) {
-    return send_release(ctx, lock.target, lock.token,
-                        lock.shares_token ? std::to_string(lock.fences.front()) : std::string{});
-}
-
-void call_claim(const engine::context& ctx, engine::batch& batch, const target& target,
-                std::string_view token, nanos lease, std::string_view channel, std::string_view stored_as) {
-    batch.policy = engine::resend::idempotent;
-    batch.evalsha(scripts::claim, all_keys(target.locks), token, lease / millisecond, letter_of(target.kind),
-                  channel, stored_as, waits_prefix(ctx, target.locks.front()));
 }
 
 std::vector<std::int64_t> to_fences(std::string_view text, std::size_t locks) {

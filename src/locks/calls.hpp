@@ -24,10 +24,9 @@ std::string waits_prefix(const engine::context& ctx, const lock_keys& lock);
 /// Adds a call of undeclared.lua.
 void call_undeclared(const engine::context& ctx, engine::batch& batch, const lock_keys& lock);
 
-/// Adds a call of release.lua, which also removes the token from the queue. With `fence`, a mutex is released
-/// only if nobody has acquired it since it had this fencing token: others may use the same token.
+/// Adds a call of release.lua, which also removes the token from the queue.
 void call_release(const engine::context& ctx, engine::batch& batch, const target& target,
-                  std::string_view token, std::string_view fence = {});
+                  std::string_view token);
 
 /// How long to wait after the reply BUSY: a long script blocks the server, which refuses all other requests.
 inline constexpr nanos busy_pause = 50 * millisecond;
@@ -39,14 +38,7 @@ struct release_reply {
 
 /// Calls release.lua. Repeats the call while the server is busy.
 engine::task<result<release_reply>> send_release(engine::context& ctx, const target& target,
-                                                 const std::string& token, std::string fence = {});
-engine::task<result<release_reply>> send_release(engine::context& ctx, const held_lock& lock);
-
-/// Adds a call of claim.lua, which claims a lock that was handed over to the caller. If `stored_as` is not
-/// empty, a mutex then stores this text instead of the token.
-void call_claim(const engine::context& ctx, engine::batch& batch, const target& target,
-                std::string_view token, nanos lease, std::string_view channel,
-                std::string_view stored_as = "");
+                                                 const std::string& token);
 
 /// Reads "FENCE[,FENCE...]", one for each lock. The result is empty if the text is anything else.
 std::vector<std::int64_t> to_fences(std::string_view text, std::size_t locks);

@@ -34,7 +34,6 @@ bool held_lock::lost(nanos now) const noexcept {
 void held_lock::count_end(bool is_lost) const noexcept {
     if (!holds || generation_ != generation() || counted_.exchange(true)) return;
     if (is_lost) ++holds->lost;
-    if (adopted) return;  // it is unknown when the lock was acquired
     holds->durations.add(std::max<nanos>(std::min(monotonic_now(), deadline()) - acquired_at, 0));
 }
 

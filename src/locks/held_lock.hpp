@@ -78,16 +78,12 @@ public:
     /// the deadline moves to an earlier time.
     void watch(const std::shared_ptr<engine::async_queue>& queue);
 
-    /// Whether the lock was acquired elsewhere and its lease is not known yet. `deadline()` is then a guess.
-    bool unconfirmed() const noexcept { return adopted && changes() == 0; }
-    bool adopted = false;  ///< acquired elsewhere, with a known token; set before the lock is shared
     /// True at the first call only, so that the loss is logged once, whoever notices it.
     bool claim_log() noexcept { return !logged_.exchange(true, std::memory_order_relaxed); }
 
     const void* client = nullptr;  ///< the `lock_service_handle` of its client; set before the lock is shared
     bool reports_loss = false;     ///< the owner is notified of a loss; set before the lock is shared
     std::uint32_t acks = 0;        ///< how many replicas must acknowledge each lease
-    bool shares_token = false;     ///< other callers may use the same token; set before the lock is shared
     std::atomic<bool> release_unanswered = false;  ///< an earlier request may have released the lock
 
 private:

@@ -12,6 +12,21 @@ namespace {
 
 constexpr nanos renewal_timeout = 500 * millisecond;
 
+engine::task<result<bool>> send_extend(engine::context& ctx, const target& target, const std::string& token,
+                                       nanos lease) {
+    ctx.keeps_waiting = true;
+    std::vector<std::string_view> keys;
+    for (const auto& lock : target.locks) keys.insert(keys.end(), {lock.key, target.lifetime_key(lock)});
+    auto request = ctx.make_request();
+    request->batch.policy = engine::resend::harmless;
+    request->batch.shows_no_change = [](const wire::reply& extended) { return extended.integer == 0; };
+    request->batch.evalsha(scripts::extend, keys, token, letter_of(target.kind), lease / millisecond);
+    auto reply = co_await ctx.execute(std::move(request));
+    if (!reply) co_return with_acl_rule(std::move(reply.error()), target.locks);
+    if (reply->type != wire::reply::kind::integer) co_return wire::unexpected_reply(reply->text);
+    co_return reply->integer == 1;
+}
+
 }  // namespace
 
 engine::task<result<bool>> release(engine::context& ctx, lock_service_handle& service,
@@ -24,7 +39,7 @@ engine::task<result<bool>> release(engine::context& ctx, lock_service_handle& se
             [[maybe_unused]] const auto ended = co_await ctx.receive(queue, renewal_timeout);
         }
     }
-    auto reply = co_await send_release(ctx, *lock);
+    auto reply = co_await send_release(ctx, lock->target, lock->token);
     if (!reply) {
         lock->release_unanswered = true;
         // Without this, the lock would block others until its lease ends.
@@ -39,30 +54,15 @@ engine::task<result<bool>> release(engine::context& ctx, lock_service_handle& se
     co_return was_held;
 }
 
-engine::task<result<bool>> release(engine::context& ctx, const target& target, const std::string& token) {
+engine::task<result<bool>> release_token(engine::context& ctx, const target& target,
+                                         const std::string& token) {
     auto reply = co_await send_release(ctx, target, token);
     if (!reply) co_return std::move(reply.error());
     co_return reply->held;
 }
 
-engine::task<result<bool>> extend(engine::context& ctx, const target& target, const std::string& token,
-                                  nanos lease, bool adding) {
-    ctx.keeps_waiting = true;
-    std::vector<std::string_view> keys;
-    for (const auto& lock : target.locks) keys.insert(keys.end(), {lock.key, target.lifetime_key(lock)});
-    auto request = ctx.make_request();
-    // A repeated request would add the lease twice.
-    request->batch.policy = adding ? engine::resend::never : engine::resend::harmless;
-    request->batch.shows_no_change = [](const wire::reply& extended) { return extended.integer == 0; };
-    request->batch.evalsha(scripts::extend, keys, token, letter_of(target.kind), lease / millisecond, adding);
-    auto reply = co_await ctx.execute(std::move(request));
-    if (!reply) co_return with_acl_rule(std::move(reply.error()), target.locks);
-    if (reply->type != wire::reply::kind::integer) co_return wire::unexpected_reply(reply->text);
-    co_return reply->integer == 1;
-}
-
 engine::task<result<bool>> extend(engine::context& ctx, lock_service_handle& service, held_lock& lock,
-                                  nanos lease, bool adding) {
+                                  nanos lease) {
     if (auto* started = service.started()) {
         auto queue = engine::async_queue::make(ctx.loop());
         // A renewal in progress could reach the server after this request and overwrite the lease.
@@ -73,21 +73,17 @@ engine::task<result<bool>> extend(engine::context& ctx, lock_service_handle& ser
     }
     const nanos sent_at = ctx.loop().now();
     if (lock.lost(sent_at)) co_return false;  // the owner may know this already, so the lock stays lost
-    if (!adding) {
-        lock.limit_lease(sent_at, lease);
-        if (auto* started = service.started()) started->leases().reschedule(lock);
-    }
+    lock.limit_lease(sent_at, lease);
+    if (auto* started = service.started()) started->leases().reschedule(lock);
     const auto changes_before = lock.changes();
-    auto extended = co_await extend(ctx, lock.target, lock.token, lease, adding);
+    auto extended = co_await send_extend(ctx, lock.target, lock.token, lease);
     if (!extended) co_return extended;
     if (!*extended) {
         lock.lose();
         co_return false;
     }
-    // At least this much of the lease was left on the server.
-    const nanos left = adding && lock.deadline() != never ? std::max<nanos>(lock.deadline() - sent_at, 0) : 0;
-    lock.extended(sent_at, left + lease, changes_before);
-    lock.renew_for(left + lease);
+    lock.extended(sent_at, lease, changes_before);
+    lock.renew_for(lease);
     if (auto* started = service.started()) started->leases().reschedule(lock);
     co_return true;
 }

@@ -20,14 +20,12 @@ engine::task<result<bool>> release(engine::context& ctx, lock_service_handle& se
                                    const std::shared_ptr<held_lock>& lock);
 
 /// Releases by token, or removes the token from the queue.
-engine::task<result<bool>> release(engine::context& ctx, const target& target, const std::string& token);
+engine::task<result<bool>> release_token(engine::context& ctx, const target& target,
+                                         const std::string& token);
 
-/// Sets the remaining lease to `lease`, or with `adding` extends it by `lease`. False if the lock is not
-/// held.
-engine::task<result<bool>> extend(engine::context& ctx, const target& target, const std::string& token,
-                                  nanos lease, bool adding);
+/// Sets the remaining lease to `lease`. False if the lock is not held.
 engine::task<result<bool>> extend(engine::context& ctx, lock_service_handle& service, held_lock& lock,
-                                  nanos lease, bool adding);
+                                  nanos lease);
 
 /// Releases the renewed locks that end with this client, and waits for the replies. True.
 engine::task<result<bool>> release_for_client(engine::context& ctx, lock_service_handle& service);

@@ -24,18 +24,14 @@ void lease_registry::add(const std::shared_ptr<held_lock>& lock, bool renew, nan
     bool earlier = false;
     {
         const std::scoped_lock guard(mutex_);
-        earlier = schedule_lease(add_record(lock, renew, renew_until), *lock);
+        auto& record = records_[lock.get()];
+        record.lock = lock;
+        record.key = lock.get();
+        record.renew = renew;
+        record.renew_until = renew_until;
+        earlier = schedule_lease(record, *lock);
     }
     if (earlier) wake_thread();
-}
-
-void lease_registry::adopt(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until) {
-    {
-        const std::scoped_lock guard(mutex_);
-        add_record(lock, renew, renew_until).reply_pending = true;
-        to_inspect_.push_back(lock);
-    }
-    wake_thread();
 }
 
 bool lease_registry::notify_after_reply(const held_lock& lock,
@@ -89,16 +85,6 @@ void lease_registry::reschedule(const held_lock& lock) {
 
 // ---- records; the caller holds the mutex
 
-lease_registry::lease_record& lease_registry::add_record(const std::shared_ptr<held_lock>& lock, bool renew,
-                                                         nanos renew_until) {
-    auto& record = records_[lock.get()];
-    record.lock = lock;
-    record.key = lock.get();
-    record.renew = renew;
-    record.renew_until = renew_until;
-    return record;
-}
-
 void lease_registry::remove_record(const held_lock* lock) {
     const auto found = records_.find(lock);
     due_.erase({found->second.due_at, lock});
@@ -117,16 +103,6 @@ bool lease_registry::schedule_lease(lease_record& record, const held_lock& lock)
 }
 
 // ---- in the background thread
-
-void lease_registry::on_wake() {
-    std::vector<std::shared_ptr<held_lock>> to_inspect;
-    {
-        const std::scoped_lock guard(mutex_);
-        to_inspect.swap(to_inspect_);
-    }
-    for (auto& lock : to_inspect) reactor_.submit(std::make_shared<inspect_request>(std::move(lock)));
-    arm_timer();
-}
 
 void lease_registry::arm_timer() {
     nanos next = never;
@@ -202,7 +178,7 @@ bool lease_registry::end_request(lease_record& record) {
     return !record.remove_queue;
 }
 
-bool lease_registry::handle_reply(lease_request& request, std::size_t index) {
+bool lease_registry::handle_reply(renew_request& request, std::size_t index) {
     const nanos now = reactor_.loop().now();
     const auto& lock = request.locks()[index];
     const auto granted = request.granted(index);
@@ -218,17 +194,16 @@ bool lease_registry::handle_reply(lease_request& request, std::size_t index) {
         records_.erase(found);
         return false;
     }
-    if (lost || lock->released() || (granted && !record.renew && !lock->reports_loss)) {
+    if (lost || lock->released()) {
         records_.erase(found);
         return lost;
     }
     const nanos retry = now + std::max(lock->lease() / 10, min_retry_delay);
-    if (granted && record.renew) schedule(record, next_renewal(*lock));
-    else schedule(record, granted ? lock->deadline() : std::min(retry, lock->deadline()));
+    schedule(record, granted ? next_renewal(*lock) : std::min(retry, lock->deadline()));
     return false;
 }
 
-void lease_registry::on_replies(lease_request& request) {
+void lease_registry::on_replies(renew_request& request) {
     if (is_cross_slot(request.outcome()))
         renewals_per_call_ = 1;  // `handle_reply` schedules the next attempt
     for (std::size_t index = 0; index < request.locks().size(); ++index) {
@@ -241,7 +216,6 @@ void lease_registry::on_replies(lease_request& request) {
 void lease_registry::on_restart() {
     {
         const std::scoped_lock guard(mutex_);
-        to_inspect_.clear();
         due_.clear();
         for (auto entry = records_.begin(); entry != records_.end();)
             entry = end_request(entry->second) ? std::next(entry) : records_.erase(entry);

@@ -27,12 +27,9 @@ public:
 
     /// Renews a lock's lease until `renew_until`, or with `renew` false only notices its end.
     void add(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until);
-    /// Reads the lease of a mutex that was acquired elsewhere, then does the same as `add`.
-    void adopt(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until);
-    /// True if a request for this lock's lease is in flight. Then `queue` gets a message after the reply.
+    /// True if a renewal of this lock is in flight. Then `queue` gets a message after the reply.
     bool notify_after_reply(const held_lock& lock, const std::shared_ptr<engine::async_queue>& queue);
-    /// Stops renewing this lock. True if such a request is in flight: then `queue` gets a message after
-    /// the reply.
+    /// Stops renewing this lock. True if a renewal is in flight: then `queue` gets a message after the reply.
     bool remove(const held_lock& lock, const std::shared_ptr<engine::async_queue>& queue);
     /// Stops renewing a lock that was released.
     void forget(const held_lock& lock);
@@ -43,8 +40,8 @@ public:
 
     // ---- in the background thread
 
-    void on_wake();
-    void on_replies(lease_request& request);
+    void on_wake() { arm_timer(); }
+    void on_replies(renew_request& request);
     /// No request will be answered, see `engine::reactor::on_restart`.
     void on_restart();
 
@@ -62,7 +59,6 @@ private:
     };
 
     void on_timer() override;
-    lease_record& add_record(const std::shared_ptr<held_lock>& lock, bool renew, nanos renew_until);
     void remove_record(const held_lock* lock);
     void schedule(lease_record& record, nanos due_at);
     /// Schedules the renewal or end of the current lease. True if the background thread must be woken for it.
@@ -72,7 +68,7 @@ private:
     /// Notifies those who wait for the request of this record. False if the record has to be erased.
     static bool end_request(lease_record& record);
     /// Handles the reply for one lock. True if the lock is lost.
-    bool handle_reply(lease_request& request, std::size_t index);
+    bool handle_reply(renew_request& request, std::size_t index);
     void arm_timer();
     void wake_thread() { reactor_.loop().poller().wake_handle()->wake(); }
 
@@ -83,7 +79,6 @@ private:
     std::unordered_map<const held_lock*, lease_record> records_;
     std::set<std::pair<nanos, const held_lock*>> due_;
     nanos armed_for_ = never;  // when the timer expires; only earlier leases must wake the thread
-    std::vector<std::shared_ptr<held_lock>> to_inspect_;
 };
 
 }  // namespace redislock::locks

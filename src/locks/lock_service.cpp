@@ -80,8 +80,8 @@ void lock_service::start_unattended() {
 void lock_service::on_finished(engine::operation& operation) {
     if (auto* refresh = dynamic_cast<refresh_request*>(&operation)) {
         waiters_.on_refreshed(*refresh);
-    } else if (auto* leases = dynamic_cast<lease_request*>(&operation)) {
-        leases_.on_replies(*leases);
+    } else if (auto* renewal = dynamic_cast<renew_request*>(&operation)) {
+        leases_.on_replies(*renewal);
     } else if (dynamic_cast<connect_request*>(&operation) != nullptr) {
         connecting_ = false;
         reached_ = true;  // or it took too long: then the operations fail

@@ -20,10 +20,7 @@ constexpr nanos reconnect_pause = 500 * millisecond;
 nanos timeout_of(const std::vector<std::shared_ptr<held_lock>>& locks) {
     nanos least = max_lease_timeout;
     const nanos now = monotonic_now();
-    for (const auto& lock : locks) {
-        least = std::min(least, lock->deadline() - now);
-        if (lock->lease() != no_lease) least = std::min(least, lock->lease() / 3);
-    }
+    for (const auto& lock : locks) least = std::min({least, lock->deadline() - now, lock->lease() / 3});
     return std::max(least, millisecond);
 }
 
@@ -51,17 +48,17 @@ engine::task<result<std::vector<wire::reply>>> refresh_request::body(engine::con
     co_return reply.items;
 }
 
-lease_request::lease_request(std::vector<std::shared_ptr<held_lock>> locks)
+renew_request::renew_request(std::vector<std::shared_ptr<held_lock>> locks)
     : operation_of(timeout_of(locks)), locks_(std::move(locks)) {
     acks = locks_.front()->acks;  // the same for all
 }
 
-std::optional<bool> lease_request::granted(std::size_t index) {
+std::optional<bool> renew_request::granted(std::size_t index) {
     if (!outcome()) return std::nullopt;
     return (*outcome())[index];
 }
 
-std::vector<lease_request::lease_change>& lease_request::prepare(nanos sent_at) {
+void renew_request::prepare(nanos sent_at) {
     sent_at_ = sent_at;
     leases_.reserve(locks_.size());
     for (const auto& lock : locks_) {
@@ -69,19 +66,18 @@ std::vector<lease_request::lease_change>& lease_request::prepare(nanos sent_at) 
         const nanos lease = lock->lease();
         leases_.push_back({lease, changes_before, std::to_string(lease / millisecond)});
     }
-    return leases_;
 }
 
 engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx) {
-    const auto& leases = prepare(ctx.loop().now());
+    prepare(ctx.loop().now());
     std::vector<std::string_view> keys;
     std::vector<std::string_view> arguments;
-    for (std::size_t i = 0; i < locks().size(); ++i) {
-        const auto& held = *locks()[i];
+    for (std::size_t i = 0; i < locks_.size(); ++i) {
+        const auto& held = *locks_[i];
         for (const auto& lock : held.target.locks) {
             keys.insert(keys.end(), {lock.key, held.target.lifetime_key(lock)});
             arguments.insert(arguments.end(),
-                             {letter_of(held.target.kind), held.token, leases[i].milliseconds});
+                             {letter_of(held.target.kind), held.token, leases_[i].milliseconds});
         }
     }
     auto request = ctx.make_request();
@@ -95,27 +91,14 @@ engine::task<result<std::vector<bool>>> renew_request::body(engine::context& ctx
         co_return error{errc::server_refused, reply.text};
     }
     std::vector<bool> renewed;
-    renewed.reserve(locks().size());
+    renewed.reserve(locks_.size());
     auto next = reply.items.begin();
-    for (const auto& lock : locks()) {
+    for (const auto& lock : locks_) {
         bool all = true;
         for (std::size_t i = 0; i < lock->target.locks.size(); ++i, ++next) all = all && next->integer == 1;
         renewed.push_back(all);
     }
     co_return std::move(renewed);
-}
-
-engine::task<result<std::vector<bool>>> inspect_request::body(engine::context& ctx) {
-    auto& lease = prepare(ctx.loop().now())[0];
-    const auto& lock = *locks()[0];
-    const std::string& key = lock.target.locks[0].key;
-    auto left = co_await ctx.execute(engine::resend::read, "PTTL", key);
-    if (!left) co_return std::move(left.error());
-    // Read after the lease: if the token is ours now, the lease was ours, too.
-    auto token = co_await ctx.execute(engine::resend::read, "GET", key);
-    if (!token) co_return std::move(token.error());
-    lease.duration = left->integer < 0 ? no_lease : std::max<nanos>(left->integer, 1) * millisecond;
-    co_return std::vector<bool>{token->text == lock.token};
 }
 
 engine::task<result<done>> connect_request::body(engine::context& ctx) {
@@ -136,7 +119,7 @@ release_request::release_request(std::shared_ptr<held_lock> lock,
       released_(std::move(released)) {}
 
 engine::task<result<done>> release_request::body(engine::context& ctx) {
-    auto reply = co_await send_release(ctx, *lock_);
+    auto reply = co_await send_release(ctx, lock_->target, lock_->token);
     if (released_) released_->post("released");
     if (!reply) co_return std::move(reply.error());
     co_return done{};

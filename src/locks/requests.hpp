@@ -30,9 +30,11 @@ private:
     std::string process_;  // see identity.hpp
 };
 
-/// Requests new leases, or reads a current one. The deadlines count from the time of sending.
-class lease_request : public engine::operation_of<std::vector<bool>> {
+/// Requests new leases (renew.lua). The deadlines count from the time of sending.
+class renew_request final : public engine::operation_of<std::vector<bool>> {
 public:
+    explicit renew_request(std::vector<std::shared_ptr<held_lock>> locks);
+
     const std::vector<std::shared_ptr<held_lock>>& locks() const noexcept { return locks_; }
     /// Whether the lock at `index` is still held and got its lease. Empty if there was no valid reply.
     std::optional<bool> granted(std::size_t index);
@@ -41,38 +43,20 @@ public:
         locks_[index]->extended(sent_at_, leases_[index].duration, leases_[index].changes_before);
     }
 
-protected:
+private:
     struct lease_change {
         nanos duration;
         std::uint32_t changes_before;  // see `held_lock::extended`
         std::string milliseconds;
     };
 
-    explicit lease_request(std::vector<std::shared_ptr<held_lock>> locks);
-    /// Call this before sending. Returns the durations to request, one for each lock.
-    std::vector<lease_change>& prepare(nanos sent_at);
+    engine::task<result<std::vector<bool>>> body(engine::context& ctx) override;
+    /// Call this before sending. Stores the duration to request for each lock.
+    void prepare(nanos sent_at);
 
-private:
     std::vector<std::shared_ptr<held_lock>> locks_;
     std::vector<lease_change> leases_;
     nanos sent_at_ = 0;
-};
-
-class renew_request final : public lease_request {
-public:
-    explicit renew_request(std::vector<std::shared_ptr<held_lock>> locks) : lease_request(std::move(locks)) {}
-
-private:
-    engine::task<result<std::vector<bool>>> body(engine::context& ctx) override;
-};
-
-/// Reads the remaining lease of a mutex that was acquired elsewhere.
-class inspect_request final : public lease_request {
-public:
-    explicit inspect_request(std::shared_ptr<held_lock> lock) : lease_request({std::move(lock)}) {}
-
-private:
-    engine::task<result<std::vector<bool>>> body(engine::context& ctx) override;
 };
 
 /// How long operations without a waiting caller may take.

@@ -42,8 +42,6 @@ constexpr bool is_unknown_outcome(errc code) noexcept {
 struct error {  // NOLINT(clang-analyzer-core.uninitialized.Assign)
     errc code{};
     std::string message;
-    bool is_refused =
-        false;  ///< for errc::timed_out: the server refused connections, instead of being silent
 };
 
 /// errc::outcome_unknown: the connection was lost at this moment, e.g. "after EXEC was written".

@@ -315,11 +315,10 @@ def test_conflict_of_a_rule_is_repeated_on_a_replica(servers, name):
 
 def test_extension_of_a_deleted_lock_is_repeated_on_a_replica(servers, name):
     with redislock.Client(servers[0].url, acks=1, acks_timeout=10, timeout=30) as client:
-        lock = redislock.Lock(client, name, timeout=60, thread_local=False)
-        assert lock.acquire()
+        held = client.lock(name, lease=60, auto_renew=False).acquire()
         send_command(servers[0].socket, "FLUSHALL")
         with as_replica(servers[0]):
-            extending = in_background(lambda: lock.extend(10))
+            extending = in_background(lambda: held.extend(10))
             time.sleep(0.5)
             assert not extending.done()
         with pytest.raises(redislock.LockError):

@@ -139,7 +139,6 @@ def _hold_twice(client, lock):
 
 
 def test_locks(client, names):
-    module = redislock if isinstance(client.client, redislock.Client) else redislock.asyncio
     for name in names:
         with_tag = [f"{{{name}}}:{each}" for each in "ab"]
         for lock in (
@@ -154,9 +153,6 @@ def test_locks(client, names):
         held = client.try_lock(name)
         assert client.try_lock(name) is None
         client.run(call(held.release))
-        drop_in = module.Lock(client.client, f"{name}-drop-in", timeout=60, thread_local=False)
-        assert client.run(call(drop_in.acquire))
-        client.run(call(drop_in.release))
 
 
 def test_coordination(client, names):

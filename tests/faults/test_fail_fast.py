@@ -165,7 +165,7 @@ def test_calls_that_finish_something_wait(client, down, user):
         functools.partial(client.confirm, user, "id"),
         reservation.cancel,
         functools.partial(reservation.extend, 60),
-        lambda timeout: client._run(client._locks.extend(held._native, 60, False, timeout)),
+        lambda timeout: client._run(client._locks.extend(held._native, 60, timeout)),
         lambda timeout: client._run(client._locks.release(held._native, timeout)),
     ):
         with pytest.raises(redislock.TimeoutError):

@@ -200,7 +200,6 @@ def test_child_does_not_wait_for_threads_of_its_parent(server, user):
             lambda: client.lock(name, reentrant=True),
             lambda: client.quota(name, 5, tz="Europe/Berlin"),
             lambda: client.once(name, ttl=60).run(lambda: 1),
-            lambda: redislock.Lock(url, name),
             lambda: redislock.Client(url, credentials=lambda: ("default", "any")),
             lambda: run_after_fork(client.close, os.fork),
             redislock.default_client,

@@ -14,8 +14,6 @@ from shared.locks.native_locks import make_token, queue_key
 from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background, wait_until
 
-import redislock
-
 LEASE = 30.0
 
 
@@ -34,7 +32,7 @@ def test_acquire_cut_at_every_byte_leaves_no_lock_behind(direction, proxy, locke
     client.release(acquired[0])
     fence = acquired[0].fence
     for position in range(sizes[direction]):
-        client.run(client.locks.holder(name))  # opens the connection
+        client.run(client.locks.list([name]))  # opens the connection
         proxy.cut(direction, position, close_mode(position))
         token = make_token("t1")
         held = client.acquire(name, token=token)
@@ -65,21 +63,17 @@ def test_release_cut_at_every_byte_releases(direction, proxy, locker, raw, name)
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("adding", [False, True], ids=["reset", "add"])
 @pytest.mark.parametrize("direction", ["request", "reply"])
-def test_extend_cut_at_every_byte_never_overstates_the_lease(direction, adding, proxy, locker, raw, name):
+def test_extend_cut_at_every_byte_never_overstates_the_lease(direction, proxy, locker, raw, name):
     client = locker(proxy.url)
     held = client.acquire(name)
-    extend = lambda: client.run(client.locks.extend(held, LEASE, adding))  # noqa: E731
+    extend = lambda: client.run(client.locks.extend(held, LEASE))  # noqa: E731
     extend()
     length = proxy.count_bytes(extend)[direction]
     for position in range(length):
-        client.run(client.locks.holder(name))
+        client.run(client.locks.list([name]))
         proxy.cut(direction, position, close_mode(position))
-        try:
-            assert extend() is True
-        except redislock.OutcomeUnknownError:
-            assert adding  # not repeated, because a repetition would add twice
+        assert extend() is True
         assert not proxy.cut_pending, position
         lease_ms = raw.pttl(name)
         assert 0 < held.remaining <= lease_ms / 1000, position
@@ -131,7 +125,7 @@ def test_delayed_acquire_leaves_no_lock_behind(proxy, locker, server, raw, name)
     client.release(client.acquire(name))
     length = proxy.count_bytes(lambda: client.acquire("another one" + name))["request"]
     for position in (1, length // 2, length - 1):
-        client.run(client.locks.holder(name))
+        client.run(client.locks.list([name]))
         proxy.cut("request", position, late=True)
         held = client.acquire(name)
         assert held is not None

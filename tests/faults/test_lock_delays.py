@@ -9,7 +9,7 @@ import time
 
 import pytest
 import redis
-from shared.locks.lock_scripts import LockScripts
+from shared.locks.lock_scripts import LockScripts, read_script
 from shared.locks.lock_types import EXCLUSIVE_LOCKS
 from shared.locks.native_locks import queue_key
 from shared.processes import programs
@@ -21,7 +21,6 @@ import redislock.asyncio
 LOCKS = {
     **EXCLUSIVE_LOCKS,
     "without a lease": lambda client, name: client.lock(name, lease=None),
-    "drop-in": lambda client, name: redislock.Lock(client, name, timeout=30),
 }
 SHORT = {"lease": 0.3, "auto_renew": False}
 
@@ -39,12 +38,11 @@ def delayed(connect, proxy):
 
 
 @pytest.fixture(autouse=True)
-def load_scripts(direct, user):
+def load_scripts(direct, raw, user):
     """Otherwise, the reply that a test delays could be NOSCRIPT."""
-    lock = redislock.Lock(direct, f"{user}-scripts", timeout=30)
-    lock.acquire(token="chosen")
-    lock.extend(1)
-    lock.release()
+    with direct.lock(f"{user}-scripts") as held:
+        held.extend(30)
+    raw.script_load(read_script("claim"))
 
 
 def length_of_grant(proxy, client, name):
@@ -107,16 +105,6 @@ def test_caller_that_gives_up_after_a_late_grant_releases_the_lock(delayed, prox
     assert not raw.exists(name)
 
 
-def test_drop_in_stays_outside_if_its_own_token_is_stored_too_late(direct, delayed, proxy, name):
-    proxy.hold_after("reply", length_of_grant(proxy, delayed, name))
-    lock = redislock.Lock(delayed, name, timeout=0.3)
-    acquiring = in_background(lambda: lock.acquire(blocking=False, token="chosen"))
-    wait_until(lambda: not proxy.cut_pending)
-    with direct.lock(name):
-        proxy.release()
-        assert acquiring.result(30) is False
-
-
 @pytest.mark.timing  # the claim must reach the server within 300 ms
 def test_waiter_stays_outside_if_the_reply_to_its_claim_arrives_after_the_lease(
     direct, delayed, proxy, raw, name
@@ -170,8 +158,8 @@ def test_holder_that_enters_again_gets_a_longer_lease_but_no_shorter_one(direct,
 
 def test_holder_that_enters_again_gets_its_whole_lease_if_the_lock_is_not_renewed(direct, raw, name):
     lock = direct.lock(name, lease=600, reentrant=True, auto_renew=False)
-    with lock as outer:
-        direct._run(direct._locks.extend_token([name], "m", outer.token, 20, False))  # as if time had passed
+    with lock:
+        assert raw.pexpire(name, 20_000)  # as if time had passed
         with lock:
             assert raw.pttl(name) > 500_000
 

@@ -84,17 +84,17 @@ def test_lock_thread_releases_the_lock_as_soon_as_the_server_can_be_reached(prox
     wait_until(lambda: not raw.exists(name))
 
 
-def test_late_release_does_not_release_a_new_lock_with_the_same_token(proxy, server, connect, raw, name):
-    lock = redislock.Lock(connect(proxy.url), name)
+def test_late_release_does_not_release_the_lock_of_the_next_holder(proxy, server, connect, raw, name):
+    lock = connect(proxy.url).lock(name, lease=None)
     with lock:
         pass  # loads the scripts
-    assert lock.acquire(token="worker")
+    assert lock.acquire()
     proxy.hold("request")
     with short_release_timeout(), pytest.raises(redislock.Error):
         lock.release()
     raw.delete(name)  # as if its lease had ended
-    new = redislock.Lock(connect(server.url), name)
-    assert new.acquire(token="worker")
+    new = connect(server.url).lock(name, lease=None)
+    assert new.acquire()
     proxy.release()
     time.sleep(0.2)  # the requests of the client and of the lock thread arrive
     assert new.owned()

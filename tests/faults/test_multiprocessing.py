@@ -9,7 +9,7 @@ from shared.processes import programs
 
 import redislock
 
-NAMES = "lock reentrant shared semaphore read write a b drop-in not-renewed first second"
+NAMES = "lock reentrant shared semaphore read write a b not-renewed first second"
 
 # Arguments: the URL, a name, the start method, what runs the job, the job, and who imports redislock first.
 PROGRAM = """
@@ -30,7 +30,6 @@ def connect():
 client = connect() if importer == "parent" else None
 
 def acquire_all():
-    import redislock
     own, options = client or connect(), {"lease": 600}
     locks = [
         own.lock(f"{name}-lock", **options),
@@ -40,7 +39,6 @@ def acquire_all():
         own.rw_lock(f"{name}-read", **options).read(),
         own.rw_lock(f"{name}-write", **options).write(),
         own.multi_lock([f"{name}-a", f"{name}-b"], **options),
-        redislock.Lock(own, f"{name}-drop-in", timeout=600, auto_renew=True),
         own.lock(f"{name}-not-renewed", auto_renew=False, **options),
     ]
     assert all(each.acquire() for each in locks)

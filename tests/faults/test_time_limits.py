@@ -37,10 +37,6 @@ def long_operation(numbers=range(5000)):
     with client.semaphore(name, 1):
         0.5 in numbers  # runs no signal handler, so Python does this at the start of __exit__
 
-def drop_in():
-    with redislock.Lock(client, name, timeout=30, auto_renew=True):
-        pass
-
 @client.locked(name)
 def decorated():
     pass
@@ -104,7 +100,6 @@ print(json.dumps({"signals": len(kept), "late_reservations": late_reservations})
 CASES = [
     "plain",
     "long_operation",
-    "drop_in",
     "decorated",
     "nested",
     "inside nested",

@@ -1,30 +1,47 @@
 """docs/how-to/celery.md: work is done once, however often its task is delivered."""
 
+import functools
 import os
 import re
 import signal
 
 import pytest
-import redis
 from shared.timing.waiting import wait_until
 
 pytest.importorskip("celery")
 
 # Messages are delivered again after a second, and the work of the page takes longer: it ends with `print`.
 SETTINGS = """
+import time
+import tasks
+from tasks import app
+
+def work(text):
+    print(f"begin {text}")
+    time.sleep(2.5)
+    print(f"end {text}")
+
+tasks.print = work
+restore = {"unacked_restore_interval": 1, "unacked_restore_throttle": 1}
+app.conf.broker_transport_options = {"visibility_timeout": 1, **restore}
+app.conf.beat_schedule = {"report": {"task": "tasks.nightly_report", "schedule": 0.5}}
+"""
+
+# An export works until the test creates the file "finish", and fails if the file "fail" exists.
+SLOW_EXPORTS = """
 import os, time
-import exports, tasks
+import exports
 from tasks import app
 
 def work(text):
     print(f"begin {text} in {os.getpid()}")
-    time.sleep(2.5)
+    while not os.path.exists("finish"):
+        time.sleep(0.01)
+    assert not os.path.exists("fail")
     print(f"end {text}")
 
-tasks.print = exports.print = work
-restore = {"unacked_restore_interval": 1, "unacked_restore_throttle": 1}
-app.conf.broker_transport_options = {"visibility_timeout": 1, **restore}
-app.conf.beat_schedule = {"report": {"task": "tasks.nightly_report", "schedule": 0.5}}
+exports.print = work
+exports.HOLD = float(os.environ.get("HOLD", exports.HOLD))
 """
 
 # Only the time limit ends these tasks. Their exceptions stay alive, as in a tool that reports errors.
@@ -71,7 +88,8 @@ def repeat(number):
 def start(start_in_project, project, own_server):
     """Start a program that uses the test's server also as the broker."""
     (project / "settings.py").write_text(SETTINGS)
-    return lambda *command: start_in_project(*command, CELERY_BROKER_URL=f"{own_server.url}/1")
+    (project / "slow_exports.py").write_text(SLOW_EXPORTS)
+    return functools.partial(start_in_project, CELERY_BROKER_URL=f"{own_server.url}/1")
 
 
 @pytest.fixture
@@ -91,13 +109,38 @@ def output(project):
     return output
 
 
-def start_worker(start, module="settings", processes=4):
+def start_worker(start, module="settings", processes=4, **variables):
     options = ["--concurrency", processes, "--loglevel", "INFO", "--without-gossip", "--without-mingle"]
-    return start("celery", "--app", module, "worker", *options)
+    return start("celery", "--app", module, "worker", *options, **variables)
 
 
-def start_export(start):
-    return start("python", "-c", "from exports import *; print(start_export('acme'))").wait(20)
+def start_export(start, **variables):
+    """Return whether the web request is accepted."""
+    program = "from slow_exports import exports; exit(0 if exports.start_export('acme') == 'started' else 3)"
+    code = start("python", "-c", program, **variables).wait(20)
+    assert code in (0, 3)
+    return code == 0
+
+
+def deliver_again(start, job):
+    assert start("python", "-c", f"from exports import export; export.delay('acme', {job!r})").wait(20) == 0
+
+
+def running_job(client):
+    [job] = re.findall(rb"exported:(\w+)", b" ".join(each.key for each in client.locks()))
+    return job.decode()
+
+
+def is_reserved(client):
+    return client.quota("export:acme", 1, per=None).peek().remaining == 0
+
+
+def has_waiter(client):
+    return any(each.waiting for each in client.locks())
+
+
+def results(output, count):
+    return sorted(output(r"exports.export\S+ succeeded in \S+ '(\w+)'", count))
 
 
 def test_commands_print_what_the_page_says(page, start, output):
@@ -125,29 +168,69 @@ def test_work_is_done_once(start, output):
     assert len(output("begin invoice")) == len(output("begin report")) == 1
 
 
-def test_export_of_a_killed_process_continues_with_its_lock(start, output, own_server):
-    start_worker(start)
-    assert start_export(start) == 0
+def test_export_that_is_delivered_twice_runs_once(start, output, project, bank):
+    start_worker(start, "slow_exports")
+    assert start_export(start)
+    output("begin export")
+    deliver_again(start, running_job(bank))
+    wait_until(lambda: has_waiter(bank))
+    assert not start_export(start)
+    (project / "finish").touch()
+    assert results(output, 2) == ["done", "done"]
+    assert len(output("begin export")) == 1
+    assert start_export(start)
+
+
+def test_export_that_starts_late_is_skipped(start, output, project, bank):
+    assert start_export(start, HOLD="0.01")
+    wait_until(lambda: not is_reserved(bank))
+    assert start_export(start)
+    (project / "finish").touch()
+    start_worker(start, "slow_exports", processes=1)  # the late task runs first
+    assert results(output, 2) == ["done", "skipped"]
+    assert len(output("begin export")) == 1
+
+
+def test_export_that_is_accepted_during_long_work_waits_for_it(start, output, project, bank):
+    start_worker(start, "slow_exports", HOLD="0.01")
+    output(r"celery@\S+ ready")
+    assert start_export(start, HOLD="5")
+    output("begin export")
+    wait_until(lambda: not is_reserved(bank), 30)
+    assert start_export(start)
+    wait_until(lambda: has_waiter(bank))
+    (project / "finish").touch()
+    assert results(output, 2) == ["done", "done"]
+    assert output("(begin|end) export") == ["begin", "end", "begin", "end"]
+
+
+def test_export_of_a_killed_worker_keeps_its_reservation_and_starts_again(start, output, project, bank):
+    start_worker(start, "slow_exports")
+    assert start_export(start)
     process = int(output(r"begin export acme in (\d+)")[0])
+    job = running_job(bank)
     os.kill(process, signal.SIGKILL)
     output(r"exports.export\S+ received", 2)
-    assert start_export(start) == 0
-    output("an export is already running")
-    with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
-        token = raw.get("export:acme")
-    # The work starts again as soon as the lease has ended. Do not wait for this.
-    assert start("redislock", "unlock", f"exported:{token}", "--force").wait(20) == 0
-    output("end export acme")
-    assert len(output("begin export acme")) == 2
-    wait_until(lambda: not raw.exists("export:acme"))
+    assert not start_export(start)
+    for name in ("export:acme", f"exported:{job}"):
+        assert bank.unlock(name)  # instead of waiting until the lease has ended
+    (project / "finish").touch()
+    assert results(output, 1) == ["done"]
+    assert output("(begin|end) export") == ["begin", "begin", "end"]
+    assert start_export(start)
 
 
-def test_export_does_not_start_without_its_lock(start, output):
-    assert start_export(start) == 0
-    assert start("redislock", "unlock", "export:acme", "--force").wait(20) == 0  # as if the lease had ended
-    start_worker(start)
-    output("LockLostError")
-    assert "begin export" not in "".join(output(".*"))
+def test_export_that_fails_is_not_retried_and_allows_another_one(start, output, project, bank):
+    start_worker(start, "slow_exports")
+    assert start_export(start)
+    output("begin export")
+    job = running_job(bank)
+    (project / "fail").touch()
+    (project / "finish").touch()
+    output("raised unexpected: AssertionError")
+    deliver_again(start, job)
+    assert results(output, 1) == ["skipped"]
+    assert start_export(start)
 
 
 def test_soft_time_limit_ends_each_task_and_leaves_no_lock(start, output, project, bank):

@@ -33,10 +33,6 @@ def run_patched(request, run_program):
 
 def test_calls_that_could_wait_are_refused(run_patched):
     run_patched("""
-        class PollingLock(redislock.Lock):
-            def do_acquire(self, token):
-                return super().do_acquire(token)
-
         client.init("alice", 10)
         client.once("stored", ttl=60, wait=0).run(int)
         held = client.try_lock("held")
@@ -48,8 +44,6 @@ def test_calls_that_could_wait_are_refused(run_patched):
             client.rw_lock("free").read().acquire,
             client.rw_lock("free").write().acquire,
             client.multi_lock(["free", "other"]).acquire,
-            redislock.Lock(client, "free").acquire,
-            PollingLock(client, "free").acquire,
             client.locked("free")(lambda: None),
             lambda: client.once("free", ttl=60).run(int),
             lambda: client.once("stored", ttl=60).run(int),
@@ -77,7 +71,7 @@ def test_calls_that_never_wait_work(run_patched):
             name = f"lock-{number}"
             with client.try_lock(name), client.semaphore("permits", 8, wait=0):
                 eventlet.sleep(0.01)
-                assert not redislock.Lock(client, name).acquire(blocking=False)
+                assert not client.lock(name).acquire(wait=0)
             client.locked(name, wait=0)(lambda: eventlet.sleep(0))()
             assert client.once(name, ttl=60, wait=0).run(int).ran
             assert client.once(name, ttl=60).peek().value == 0

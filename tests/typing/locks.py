@@ -7,7 +7,7 @@ from typing import assert_type
 
 import redislock
 import redislock.asyncio
-from redislock import Client, HeldLock, Lock
+from redislock import Client, HeldLock
 
 
 def on_lost(held: HeldLock) -> None:
@@ -16,7 +16,7 @@ def on_lost(held: HeldLock) -> None:
 
 def threads(client: Client) -> int:
     lock = client.lock("a", lease=5, wait=timedelta(seconds=1), max_hold=60, on_lost=on_lost, fair=False)
-    assert_type(lock, redislock.Mutex)
+    assert_type(lock, redislock.Lock)
     assert_type(lock.acquire(wait=0), HeldLock | None)
     assert_type(lock.owned(), bool)
     assert_type(lock.locked(), bool)
@@ -60,20 +60,9 @@ def threads(client: Client) -> int:
     return charge("o-1", 3)
 
 
-def drop_in() -> None:
-    with Lock("redis://localhost", b"a", 10, blocking_timeout=1, thread_local=False) as lock:
-        assert_type(lock, Lock)
-        assert_type(lock.acquire(blocking=False, token="t"), bool)
-        assert_type(lock.local.token, str | bytes | None)
-        assert_type(lock.fence, int | None)
-        lock.extend(5)
-        lock.reacquire()
-    Lock("redis://localhost", "a", on_lost="later")  # type: ignore[arg-type]
-
-
 async def tasks(client: redislock.asyncio.Client) -> None:
     lock = client.lock("a")
-    assert_type(lock, redislock.asyncio.Mutex)
+    assert_type(lock, redislock.asyncio.Lock)
     async with lock as held:
         assert_type(held, redislock.asyncio.HeldLock)
         assert_type(held.fence, int)
@@ -86,8 +75,6 @@ async def tasks(client: redislock.asyncio.Client) -> None:
     async with client.semaphore("a", 2), client.rw_lock("b").write(), client.multi_lock(["a", "b"]):
         pass
     client.lock("a", timeout=5)  # type: ignore[call-arg]
-    async with redislock.asyncio.Lock("redis://localhost", "a") as theirs:
-        assert_type(await theirs.acquire(blocking=False), bool)
 
     @client.locked("order:{order}")
     async def charge(order: str) -> float:

@@ -19,7 +19,6 @@ class ClientParts:
     _confirmations: BackgroundConfirmations
     _coordination: _core.Coordination
     _locks: _core.Locks
-    _locks_without_prefix: _core.Locks  # for `redislock.Lock`, which shares its locks with redis-py
     _client_name: str
     _encoding: tuple[str, str]  # of the names of locks, as arguments for `str.encode`
     _reentrant: Any  # a `ReentrantStates`

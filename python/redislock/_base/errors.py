@@ -3,21 +3,15 @@
 Exceptions with the same meaning as a built-in one are subclasses of it, so ``except ConnectionError`` catches
 both. `OutcomeUnknownError` is deliberately neither a `ConnectionError` nor a `TimeoutError`: code that
 retries after those could withdraw twice.
-
-Programs that migrate from redis-py can keep their ``except`` clauses. If redis-py is loaded, lock errors are
-also instances of its `LockError` and `LockNotOwnedError`. If a lock was created with a redis-py client, all
-its errors are also instances of redis-py's corresponding classes. This module never imports redis-py.
 """
 
 from __future__ import annotations
 
 import builtins
-import sys
 from typing import TYPE_CHECKING, Any, ClassVar
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from typing import Self
+    from collections.abc import Iterable
 
 ARGUMENT_ERRORS = (TypeError, ValueError, OverflowError)
 """What a call raises for an invalid argument. Some subclasses of `Error` are a `ValueError`, too."""
@@ -32,14 +26,6 @@ class Error(Exception):
     result: Any = None
     """What the work of `once` returned, if storing it failed. See also `ReservationError`."""
 
-    _redis_name: ClassVar[str | None] = None  # redis-py's class with the same meaning
-
-    __repr__ = Exception.__repr__  # that of redis-py's classes omits the message
-
-    def __reduce__(self) -> tuple[Any, ...] | str:
-        plain = _plain.get(type(self))
-        return super().__reduce__() if plain is None else (plain, self.args, _own_attributes(self))
-
 
 class ConfigurationError(Error, ValueError):
     """A URL, an option or an environment variable is invalid. Nothing was sent."""
@@ -48,20 +34,13 @@ class ConfigurationError(Error, ValueError):
 class ConnectionError(Error, builtins.ConnectionError):  # noqa: A001  # caught as redislock.ConnectionError
     """The server cannot be reached, or the connection was lost. Nothing was applied."""
 
-    _redis_name = "ConnectionError"
-
 
 class AuthenticationError(ConnectionError):
     """The server refused the user name or the password."""
 
-    _redis_name = "AuthenticationError"
-
 
 class TimeoutError(Error, builtins.TimeoutError):  # noqa: A001  # caught as redislock.TimeoutError
     """The timeout expired before a change was sent. Nothing was applied."""
-
-    _redis_name = "TimeoutError"
-    _is_refused = False  # whether the server refused connections when the time ended
 
 
 class OutcomeUnknownError(Error):
@@ -79,7 +58,6 @@ class OutcomeUnknownError(Error):
     """
 
     outcome_unknown = True
-    _redis_name = "RedisError"
 
 
 class NotReplicatedError(OutcomeUnknownError):
@@ -100,19 +78,14 @@ class ProtocolError(Error):
     """The reply violates the Redis protocol, makes no sense, or is too large."""
 
     outcome_unknown = True
-    _redis_name = "InvalidResponse"
 
 
 class ServerError(Error):
     """The server replied with an error, such as BUSY, OOM or MISCONF. Nothing was applied."""
 
-    _redis_name = "ResponseError"
-
 
 class PermissionDeniedError(ServerError):
     """The server's ACL forbids a required command."""
-
-    _redis_name = "NoPermissionError"
 
 
 class RedirectedError(ServerError):
@@ -174,26 +147,14 @@ class ClosedError(Error, RuntimeError):
 class LockError(Error, ValueError):
     """A lock could not be acquired or released. `lock_name` is its name."""
 
-    _redis_name = "LockError"
-
-    def __new__(cls, *args: object, **_: object) -> Self:
-        error: Self = super().__new__(_combine_with_redis_py(cls, cls._redis_name), *args)
-        error.lock_name = None
-        return error
-
     def __init__(self, message: str | None = None, lock_name: str | None = None) -> None:
         super().__init__(message)
         self.message = message
         self.lock_name = lock_name
 
-    def __reduce__(self) -> tuple[Callable[..., LockError], tuple[Any, ...]]:
-        return _restore, (_plain.get(type(self), type(self)), self.args, _own_attributes(self))
-
 
 class LockNotOwnedError(LockError):
     """This owner does not hold the lock, or no longer holds it."""
-
-    _redis_name = "LockNotOwnedError"
 
 
 class LockLostError(LockNotOwnedError):
@@ -215,52 +176,3 @@ class DeadlockError(LockError):
     ) -> None:
         super().__init__(message, lock_name)
         self.parties = list(parties)
-
-
-# Attributes that redis-py's classes add. They are not pickled: the program that unpickles may lack redis-py.
-_REDIS_PY_ATTRIBUTES = ("error_type", "status_code")
-
-_combined: dict[tuple[type[Error], str], type[Error]] = {}  # our class and redis-py's -> their subclass
-_plain: dict[type[Error], type[Error]] = {}  # such a subclass -> our class
-
-
-def _own_attributes(error: Error) -> dict[str, Any]:
-    return {name: value for name, value in vars(error).items() if name not in _REDIS_PY_ATTRIBUTES}
-
-
-def _combine_with_redis_py(cls: type[Error], redis_name: str | None) -> type[Any]:
-    """Return a subclass of `cls` and redis-py's class with this name, or `cls` if redis-py is not loaded."""
-    if redis_name is None:
-        return cls
-    known = _combined.get((cls, redis_name))
-    if known is not None:
-        return known
-    exceptions = sys.modules.get("redis.exceptions")
-    redis_class = getattr(exceptions, redis_name, None)  # also None while it is being imported
-    if redis_class is None or issubclass(cls, redis_class):
-        return cls
-    names = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__doc__": cls.__doc__}
-    combined: type[Error] = type(cls.__name__, (cls, redis_class), names)
-    _plain[combined] = _plain.get(cls, cls)
-    return _combined.setdefault((cls, redis_name), combined)
-
-
-def as_of_redis_py(error: Error) -> Error:
-    """Return the error as an instance of both its own class and redis-py's corresponding class."""
-    cls = type(error)
-    combined = _combine_with_redis_py(cls, cls._redis_name)
-    if getattr(error, "_is_refused", False):  # see TimeoutError
-        combined = _combine_with_redis_py(combined, "ConnectionError")
-    if combined is cls:
-        return error
-    converted: Error = combined(*error.args)
-    return converted.with_traceback(error.__traceback__)
-
-
-def _restore(cls: type[LockError], args: tuple[Any, ...], attributes: dict[str, Any]) -> LockError:
-    """Return an unpickled error."""
-    error = cls.__new__(cls, *args)
-    LockError.__init__(error, *args[:1])
-    error.args = args
-    vars(error).update(attributes)
-    return error

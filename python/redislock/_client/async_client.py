@@ -38,7 +38,6 @@ from redislock._client.budgets import check_payers, names_of_request, read_resul
 from redislock._client.reservation_call import ReservationCall  # asyncio only
 from redislock._coordination.async_factories import CoordinationFactory
 from redislock._locks.async_factories import LockFactory
-from redislock._locks.clients import register
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -1094,12 +1093,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         It also waits for each `confirm` whose caller was cancelled or interrupted, within its `timeout`.
         """
         try:
-            factories = {self._locks, self._locks_without_prefix}
-            for release in [factory.close(_CLOSE_TIMEOUT / len(factories)) for factory in factories]:
-                if release is not None:
-                    with contextlib.suppress(Error):
-                        await self._run(release)  # asyncio only
-                        # blocking only: self._waiter.run_anywhere(release)
+            release = self._locks.close(_CLOSE_TIMEOUT)
+            if release is not None:
+                with contextlib.suppress(Error):
+                    await self._run(release)  # asyncio only
+                    # blocking only: self._waiter.run_anywhere(release)
             await self._waiter.cancel_tasks()  # asyncio only
         finally:
             self._waiter.close()
@@ -1110,6 +1108,3 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     async def __aexit__(self, *error: object) -> None:
         await self.aclose()
-
-
-register("asyncio", Client)

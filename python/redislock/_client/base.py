@@ -49,9 +49,6 @@ class BaseClient(OnlyCopyable, ClientParts):
         self._accounts = _core.Accounts(self._options, **account_options)
         self._confirmations = BackgroundConfirmations(self._options)
         self._locks = _core.Locks(self._options, warn_after, self._prefix)
-        self._locks_without_prefix = (
-            _core.Locks(self._options, warn_after) if self._locks.start else self._locks
-        )
         self._client_name = self._options.client_name
         self._encoding = "utf-8", "strict"
         self._reentrant = ReentrantStates()

@@ -37,7 +37,6 @@ from redislock._client.generated_reservation import Reservation, run_reserve
 from redislock._client.generated_rule import Rule, RuleCall
 from redislock._client.generated_stock import Stock
 from redislock._coordination.generated_factories import CoordinationFactory
-from redislock._locks.clients import register
 from redislock._locks.generated_factories import LockFactory
 
 if TYPE_CHECKING:
@@ -1085,11 +1084,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         It also waits for each `confirm` whose caller was cancelled or interrupted, within its `timeout`.
         """
         try:
-            factories = {self._locks, self._locks_without_prefix}
-            for release in [factory.close(_CLOSE_TIMEOUT / len(factories)) for factory in factories]:
-                if release is not None:
-                    with contextlib.suppress(Error):
-                        self._waiter.run_anywhere(release)
+            release = self._locks.close(_CLOSE_TIMEOUT)
+            if release is not None:
+                with contextlib.suppress(Error):
+                    self._waiter.run_anywhere(release)
         finally:
             self._waiter.close()
         self._confirmations.close()
@@ -1099,6 +1097,3 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     def __exit__(self, *error: object) -> None:
         self.close()
-
-
-register("blocking", Client)

@@ -1,1 +1,1 @@
-"""Locks, blocking and for asyncio, and the drop-in replacements for redis-py's locks."""
+"""Locks, blocking and for asyncio."""

@@ -7,7 +7,7 @@ import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from redislock._base.durations import to_seconds
-from redislock._base.errors import ClosedError, Error, LockError, LockNotOwnedError
+from redislock._base.errors import ClosedError, Error, LockError, LockLostError
 from redislock._base.guard import async_guarded
 from redislock._base.pickling import NotPicklable
 from redislock._base.state_lock import state_lock
@@ -15,10 +15,8 @@ from redislock._base.waiters import check_may_wait
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
 from redislock._locks.holders import MAX_NAMED, describe_holders
 from redislock._locks.scope import lifetime_of
-from redislock._locks.target import TokenLock
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
     from types import TracebackType
     from typing import Self
 
@@ -57,7 +55,7 @@ class Lost(NotPicklable):
 
     _instead_of_pickling = "it belongs to this process; pass the lock's fence to the other process"
 
-    def __init__(self, native: _core.HeldLock | TokenLock, target: Target) -> None:
+    def __init__(self, native: _core.HeldLock, target: Target) -> None:
         self._native = native
         self._target = target
 
@@ -76,8 +74,6 @@ class Lost(NotPicklable):
         Returns:
             True if the lock was lost; False if it was released or the timeout expired.
         """
-        if isinstance(self._native, TokenLock):
-            return False
         if timeout is None:
             check_may_wait(self._target.waiter, timeout, "a timeout")
         return bool(await self._target.run(self._target.locks.wait_lost(self._native, timeout)))
@@ -111,7 +107,6 @@ class HeldLock(NotPicklable):
     __slots__ = (
         "__weakref__",
         "_acquisitions",
-        "_explains",
         "_first",
         "_key",
         "_listener",
@@ -135,7 +130,6 @@ class HeldLock(NotPicklable):
         self._native = native
         self._state = state.ref
         self._released = False
-        self._explains = True  # whether errors of `release` say who holds the lock
         self._release_unknown = False  # a release was sent without a reply: another owner may hold the lock
         self._unclaimed = [True]  # empty while `release` of the lock object has chosen this permit
         # If a reentrant lock was acquired again: the target of its first acquisition.
@@ -211,12 +205,6 @@ class HeldLock(NotPicklable):
         if owner is not None:
             watch_for_deletion(self._native)
 
-    def _renew_like(self, later: HeldLock) -> None:
-        """Copy the renewal of a later acquisition. A `with` block ends that one, and this one remains."""
-        with state_lock:
-            if self._key in self._acquisitions and later._key in self._acquisitions:
-                self._acquisitions[self._key] = self._acquisitions[later._key]
-
     def _update_renewal(self) -> None:
         """Renew the lock as its `with` blocks need it; without any, as its first acquisition does."""
         chosen = None
@@ -241,7 +229,9 @@ class HeldLock(NotPicklable):
         if not self._is_held():
             raise self._target.error(LockError, "The lock is not held")
         if self._native.lost:
-            raise self._target.lost()
+            raise self._target.error(
+                LockLostError, "The lock was lost: its lease ended, or the server refused to renew it"
+            )
 
     async def extend(self, lease: Seconds) -> None:
         """Set the lease to `lease` seconds from now.
@@ -259,7 +249,7 @@ class HeldLock(NotPicklable):
             raise target.error(LockError, "Cannot extend an unlocked lock")
         if target.options.lease is None:
             raise target.error(LockError, "Cannot extend a lock without a lease")
-        if not await target.run(target.extend(self._native, seconds, add=False)):
+        if not await target.run(target.extend(self._native, seconds)):
             raise await explained(target, target.not_owned("extend", self._native))
 
     async def release(self) -> None:
@@ -269,26 +259,18 @@ class HeldLock(NotPicklable):
             LockLostError: the lock was lost before.
             LockError: the lock was already released.
         """
-        await self._release_by(self._send_release)
+        await self._release(explains=True)
 
-    async def _send_release(self, _token: bytes) -> None:
-        if not await self._target.run(self._target.release(self._native)):
-            raise self._target.not_owned("release", self._native)
-
-    async def _release_by(self, send: Callable[[bytes], Awaitable[None]]) -> None:
-        inherited = self._process != os.getpid()
-        if self._target.options.reentrant and not inherited and self._end_unless_last():
+    async def _release(self, *, explains: bool) -> None:
+        """With `explains`, a `LockError` says who holds the lock."""
+        target, inherited = self._target, self._process != os.getpid()
+        if target.options.reentrant and not inherited and self._end_unless_last():
             return
         if self._released or inherited:
-            error = self._target.not_held()
-            raise await explained(self._target, error) if self._explains else error
+            error = target.not_held()
+            raise await explained(target, error) if explains else error
         try:
-            await send(self._native.token)
-        except LockNotOwnedError as error:
-            self._forget()
-            if self._explains:
-                await explained(self._target, error)
-            raise
+            was_held = await target.run(target.locks.release(self._native))
         except ClosedError:
             self._abandon()
             raise
@@ -296,6 +278,9 @@ class HeldLock(NotPicklable):
             self._release_unknown = True
             raise
         self._forget()
+        if not was_held:
+            error = target.not_owned("release", self._native)
+            raise await explained(target, error) if explains else error
 
     def _begin_again(self) -> bool:
         """Count this as another acquisition of a reentrant lock. Return False if the last one is ending."""
@@ -351,13 +336,12 @@ class HeldLock(NotPicklable):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        await self._exit_by(self.release, error)
+        await self._exit(error)
 
-    async def _exit_by(self, release: Callable[[], Awaitable[None]], error: BaseException | None) -> None:
+    async def _exit(self, error: BaseException | None) -> None:
         """Release at the end of a block that has raised `error`. After an exception, call `_abandon`."""
-        self._explains = self._target.raises_at_exit(error)
         try:
-            await release()
+            await self._release(explains=self._target.raises_at_exit(error))
         except ClosedError:
             pass  # the background thread releases the lock
         except LockError as failure:

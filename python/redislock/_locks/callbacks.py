@@ -77,30 +77,23 @@ def add_loss_listener(lock: Any, native: _core.HeldLock, on_lost: Callback, run:
     return listener
 
 
-def watch_for_deletion(shared: _core.HeldLock, *, release: bool = True) -> None:
+def watch_for_deletion(shared: _core.HeldLock) -> None:
     """If all objects of a lock are deleted before its release, end the renewal, but keep it until it is lost.
 
-    The end of the process, or closing the client, then releases the lock, unless `release` is false.
+    The end of the process, or closing the client, then releases the lock.
     """
-    if release and shared in _watched:
+    if shared in _watched:
         return
     process, native = os.getpid(), shared.copy()
 
     def on_deleted(_: object) -> None:
-        is_held = process == os.getpid() and not (native.released or native.lost)
-        if is_held:
-            native.renew_during(_ENDED, until_close=release)
+        if process == os.getpid() and not (native.released or native.lost):
+            native.renew_during(_ENDED, until_close=True)
             native.claim_log()  # nobody uses the lock, so its loss needs no warning
-        if not (is_held and release):
+        else:
             stop_watching(native)
 
     _watched[native] = weakref.ref(shared, on_deleted)
-
-
-def leave_to_others(shared: _core.HeldLock) -> None:
-    """Do not release a lock after its objects are deleted, because another process may have its token."""
-    if shared in _watched:
-        watch_for_deletion(shared, release=False)
 
 
 def stop_watching(native: _core.HeldLock) -> None:

@@ -13,7 +13,7 @@ from redislock import _core
 from redislock._base.client_parts import ClientParts
 from redislock._base.errors import Error, OutcomeUnknownError
 from redislock._locks.caller import AWAITS, sleep
-from redislock._locks.generated_mutex import MultiLock, Mutex, RWLock, Semaphore
+from redislock._locks.generated_lock import Lock, MultiLock, RWLock, Semaphore
 from redislock._locks.listing import choose_held, read_lock
 from redislock._locks.naming import (
     check_attempts,
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._locks.generated_held import HeldLock
     from redislock._locks.listing import ListedLock, LockHolder
+    from redislock._locks.states import Block
     from redislock._locks.target import LockArguments, Name, ReentrantLockArguments
 
 P = ParamSpec("P")
@@ -65,7 +66,7 @@ class LockFactory(ClientParts):
         raise_on_release_error: bool = True,
         on_lost: Callable[[HeldLock], Any] | None = None,
         acks: int | None = None,
-    ) -> Mutex:
+    ) -> Lock:
         """Return a lock that one caller at a time can hold. Nothing is sent until it is acquired.
 
             with client.lock("report") as held:
@@ -108,7 +109,7 @@ class LockFactory(ClientParts):
             on_lost=on_lost,
             acks=acks,
         ).checked()
-        return Mutex(self, (name,), options)
+        return Lock(self, (name,), options)
 
     @with_options_of(lock, wait=0)
     def try_lock(
@@ -139,7 +140,7 @@ class LockFactory(ClientParts):
         """
         checked = _check_options(LockFactory.try_lock, {"wait": 0, **options})
         delay = check_attempts(retries, retry_delay)
-        return _RetryingMutex(self, name, checked, retries, delay).acquire()
+        return _RetryingLock(self, name, checked, retries, delay).acquire()
 
     @with_options_of(lock, without=("reentrant",))
     def semaphore(
@@ -230,7 +231,7 @@ class LockFactory(ClientParts):
 
             @functools.wraps(function)
             def run(*args: P.args, **kwargs: P.kwargs) -> R:
-                with _RetryingMutex(self, name_of(*args, **kwargs), checked, retries, delay):
+                with _RetryingLock(self, name_of(*args, **kwargs), checked, retries, delay):
                     result = function(*args, **kwargs)
                     check_result(result, function)
                     return result
@@ -292,7 +293,7 @@ class LockFactory(ClientParts):
         return released
 
 
-class _RetryingMutex(Mutex):
+class _RetryingLock(Lock):
     """The lock of `try_lock` and `locked`. After a failed attempt, it pauses and tries again."""
 
     __slots__ = ("_delay", "_retries")
@@ -304,11 +305,9 @@ class _RetryingMutex(Mutex):
         self._retries = retries
         self._delay = delay
 
-    def _acquire(
-        self, wait: Seconds | None, token: bytes | None = None, stored_as: bytes | None = None
-    ) -> HeldLock | None:
+    def _acquire(self, wait: Seconds | None, block: Block | None = None) -> HeldLock | None:
         for _ in range(self._retries):
-            if (held := super()._acquire(wait, token, stored_as)) is not None:
+            if (held := super()._acquire(wait, block)) is not None:
                 return held
             sleep(random_delay(self._delay))
-        return super()._acquire(wait, token, stored_as)
+        return super()._acquire(wait, block)

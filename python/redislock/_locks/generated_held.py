@@ -8,7 +8,7 @@ import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from redislock._base.durations import to_seconds
-from redislock._base.errors import ClosedError, Error, LockError, LockNotOwnedError
+from redislock._base.errors import ClosedError, Error, LockError, LockLostError
 from redislock._base.guard import guarded
 from redislock._base.pickling import NotPicklable
 from redislock._base.state_lock import state_lock
@@ -16,10 +16,8 @@ from redislock._base.waiters import check_may_wait
 from redislock._locks.callbacks import stop_watching, watch_for_deletion
 from redislock._locks.holders import MAX_NAMED, describe_holders
 from redislock._locks.scope import lifetime_of
-from redislock._locks.target import TokenLock
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from types import TracebackType
     from typing import Self
 
@@ -58,7 +56,7 @@ class Lost(NotPicklable):
 
     _instead_of_pickling = "it belongs to this process; pass the lock's fence to the other process"
 
-    def __init__(self, native: _core.HeldLock | TokenLock, target: Target) -> None:
+    def __init__(self, native: _core.HeldLock, target: Target) -> None:
         self._native = native
         self._target = target
 
@@ -77,8 +75,6 @@ class Lost(NotPicklable):
         Returns:
             True if the lock was lost; False if it was released or the timeout expired.
         """
-        if isinstance(self._native, TokenLock):
-            return False
         if timeout is None:
             check_may_wait(self._target.waiter, timeout, "a timeout")
         return bool(self._target.run(self._target.locks.wait_lost(self._native, timeout)))
@@ -112,7 +108,6 @@ class HeldLock(NotPicklable):
     __slots__ = (
         "__weakref__",
         "_acquisitions",
-        "_explains",
         "_first",
         "_key",
         "_listener",
@@ -136,7 +131,6 @@ class HeldLock(NotPicklable):
         self._native = native
         self._state = state.ref
         self._released = False
-        self._explains = True  # whether errors of `release` say who holds the lock
         self._release_unknown = False  # a release was sent without a reply: another owner may hold the lock
         self._unclaimed = [True]  # empty while `release` of the lock object has chosen this permit
         # If a reentrant lock was acquired again: the target of its first acquisition.
@@ -212,12 +206,6 @@ class HeldLock(NotPicklable):
         if owner is not None:
             watch_for_deletion(self._native)
 
-    def _renew_like(self, later: HeldLock) -> None:
-        """Copy the renewal of a later acquisition. A `with` block ends that one, and this one remains."""
-        with state_lock:
-            if self._key in self._acquisitions and later._key in self._acquisitions:
-                self._acquisitions[self._key] = self._acquisitions[later._key]
-
     def _update_renewal(self) -> None:
         """Renew the lock as its `with` blocks need it; without any, as its first acquisition does."""
         chosen = None
@@ -242,7 +230,9 @@ class HeldLock(NotPicklable):
         if not self._is_held():
             raise self._target.error(LockError, "The lock is not held")
         if self._native.lost:
-            raise self._target.lost()
+            raise self._target.error(
+                LockLostError, "The lock was lost: its lease ended, or the server refused to renew it"
+            )
 
     def extend(self, lease: Seconds) -> None:
         """Set the lease to `lease` seconds from now.
@@ -260,7 +250,7 @@ class HeldLock(NotPicklable):
             raise target.error(LockError, "Cannot extend an unlocked lock")
         if target.options.lease is None:
             raise target.error(LockError, "Cannot extend a lock without a lease")
-        if not target.run(target.extend(self._native, seconds, add=False)):
+        if not target.run(target.extend(self._native, seconds)):
             raise explained(target, target.not_owned("extend", self._native))
 
     def release(self) -> None:
@@ -270,26 +260,18 @@ class HeldLock(NotPicklable):
             LockLostError: the lock was lost before.
             LockError: the lock was already released.
         """
-        self._release_by(self._send_release)
+        self._release(explains=True)
 
-    def _send_release(self, _token: bytes) -> None:
-        if not self._target.run(self._target.release(self._native)):
-            raise self._target.not_owned("release", self._native)
-
-    def _release_by(self, send: Callable[[bytes], None]) -> None:
-        inherited = self._process != os.getpid()
-        if self._target.options.reentrant and not inherited and self._end_unless_last():
+    def _release(self, *, explains: bool) -> None:
+        """With `explains`, a `LockError` says who holds the lock."""
+        target, inherited = self._target, self._process != os.getpid()
+        if target.options.reentrant and not inherited and self._end_unless_last():
             return
         if self._released or inherited:
-            error = self._target.not_held()
-            raise explained(self._target, error) if self._explains else error
+            error = target.not_held()
+            raise explained(target, error) if explains else error
         try:
-            send(self._native.token)
-        except LockNotOwnedError as error:
-            self._forget()
-            if self._explains:
-                explained(self._target, error)
-            raise
+            was_held = target.run(target.locks.release(self._native))
         except ClosedError:
             self._abandon()
             raise
@@ -297,6 +279,9 @@ class HeldLock(NotPicklable):
             self._release_unknown = True
             raise
         self._forget()
+        if not was_held:
+            error = target.not_owned("release", self._native)
+            raise explained(target, error) if explains else error
 
     def _begin_again(self) -> bool:
         """Count this as another acquisition of a reentrant lock. Return False if the last one is ending."""
@@ -352,13 +337,12 @@ class HeldLock(NotPicklable):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self._exit_by(self.release, error)
+        self._exit(error)
 
-    def _exit_by(self, release: Callable[[], None], error: BaseException | None) -> None:
+    def _exit(self, error: BaseException | None) -> None:
         """Release at the end of a block that has raised `error`. After an exception, call `_abandon`."""
-        self._explains = self._target.raises_at_exit(error)
         try:
-            release()
+            self._release(explains=self._target.raises_at_exit(error))
         except ClosedError:
             pass  # the background thread releases the lock
         except LockError as failure:

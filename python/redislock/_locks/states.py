@@ -31,16 +31,12 @@ def _place_of(frame: FrameType | None) -> tuple[int, int]:
 
 
 class Block:
-    """A `with` block in this frame. `held` is the `HeldLock` that it has acquired.
+    """A `with` block in this frame. `held` is the `HeldLock` that it has acquired."""
 
-    If it has a `state`, its end releases the latest lock of this state instead, as in redis-py.
-    """
+    __slots__ = ("held", "place")
 
-    __slots__ = ("held", "place", "state")
-
-    def __init__(self, frame: FrameType | None, state: State | None = None) -> None:
+    def __init__(self, frame: FrameType | None) -> None:
         self.place = _place_of(frame)
-        self.state = state
         self.held: Any = None
 
 
@@ -50,16 +46,14 @@ class State(dict[Any, str]):
     For permits and read locks of the process, the value is the id of the thread, greenlet or task that has
     acquired them. Other threads can change this dict at any time, so iterate over a `copy`, which is atomic.
 
-    The keys of `blocks` are the owner's open `with` blocks, the innermost last. `new_block` is the one for
-    which the owner is acquiring the lock.
+    The keys of `blocks` are the owner's open `with` blocks, the innermost last.
     """
 
-    __slots__ = ("__weakref__", "blocks", "new_block", "process", "ref")
+    __slots__ = ("__weakref__", "blocks", "process", "ref")
 
     def __init__(self) -> None:
         super().__init__()
         self.blocks: dict[Block, None] = {}
-        self.new_block: Block | None = None
         self.process = os.getpid()
         self.ref = weakref.ref(self)
 
@@ -115,9 +109,7 @@ class States(dict["weakref.ref[Owner]", State]):
         """
         while not call.has_subject:
             state, block = self._find_block(self.of(caller), _place_of(call.frame))
-            held = block and (block.held if block.state is None else block.state.latest())
-            if held and block and block.held and held is not block.held:
-                block.held._renew_like(held)
+            held = block and block.held
             try:
                 if block is not None:
                     del state.blocks[block]  # atomic, and not a call: rule "store last" in architecture.md

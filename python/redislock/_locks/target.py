@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict
 
 from redislock import _core
 from redislock._base.durations import to_seconds
-from redislock._base.errors import DeadlockError, LockError, LockLostError, LockNotOwnedError
+from redislock._base.errors import DeadlockError, LockError, LockLostError
 from redislock._base.log import log_loss, logger
 from redislock._base.waiters import check_may_wait, check_replicas
 
@@ -18,22 +18,20 @@ if TYPE_CHECKING:
 
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
-    from redislock._core import Locks, Operation
+    from redislock._core import Operation
 
 Name = str | bytes | memoryview
 
 LEASE = 30.0  # default lease in seconds; it is renewed after a third of this time
 
-NOT_ACQUIRED = "Unable to acquire lock within the time specified"
-
 _MAX_WAIT = 1e8  # seconds; the core rejects longer waits
 
 
-def to_wait(name: str, value: Seconds | None) -> float | None:
+def to_wait(value: Seconds | None) -> float | None:
     """Return the wait in seconds; None if there is no limit."""
-    seconds = to_seconds(name, value)
+    seconds = to_seconds("wait", value)
     if seconds is not None and math.isnan(seconds):
-        raise ValueError(f"{name} must be a number of seconds, not NaN")
+        raise ValueError("wait must be a number of seconds, not NaN")
     return None if seconds is None or seconds > _MAX_WAIT else seconds
 
 
@@ -92,21 +90,10 @@ class LockOptions(NamedTuple):
             raise TypeError(f"on_lost must be callable, not {type(self.on_lost).__name__}")
         return self._replace(
             lease=lease,
-            wait=to_wait("wait", self.wait),
+            wait=to_wait(self.wait),
             auto_renew=auto_renew,
             max_hold=to_seconds("max_hold", self.max_hold),
         )
-
-
-class TokenLock:
-    """Replaces a `_core.HeldLock` if only the token is known. It is never reported as lost."""
-
-    __slots__ = ("token",)
-
-    lost = False
-
-    def __init__(self, token: bytes) -> None:
-        self.token = token
 
 
 class Target:
@@ -118,8 +105,6 @@ class Target:
         kind: "m" for a mutex, "p" for permits of a semaphore, "r" for readers, "w" for writers.
         options: the options of the lock.
         limit: the number of permits.
-        locks: creates the operations. Default: that of the client, which adds its prefix to the names.
-        run: the function that runs an operation. Default: that of the client.
     """
 
     __slots__ = (
@@ -135,15 +120,7 @@ class Target:
     )
 
     def __init__(
-        self,
-        client: ClientParts,
-        names: tuple[Name, ...],
-        kind: str,
-        options: LockOptions,
-        *,
-        limit: int = 1,
-        locks: Locks | None = None,
-        run: Callable[[Operation], Any] | None = None,
+        self, client: ClientParts, names: tuple[Name, ...], kind: str, options: LockOptions, limit: int
     ) -> None:
         self.names = names
         self.keys = tuple(to_key(name, client._encoding) for name in names)
@@ -152,8 +129,8 @@ class Target:
         self.kind = kind
         self.limit = limit
         self.options = options
-        self.locks = locks or client._locks
-        self.run = run or client._run
+        self.locks = client._locks
+        self.run = client._run
         self.waiter = client._waiter
         self._client_name = client._client_name
         if options.acks is not None:
@@ -171,20 +148,11 @@ class Target:
         """Return a token for the server: 128 random bits, preceded by the party unless it is the process."""
         return _core.make_token(party_id, self._client_name) if party_id else os.urandom(16).hex().encode()
 
-    def acquire(self, token: bytes, wait: Seconds | None, stored_as: bytes | None = None) -> Operation:
-        """Return the operation that acquires the lock.
-
-        Args:
-            token: identifies this acquisition; must be unique.
-            wait: maximum seconds to wait. None: no limit.
-            stored_as: the token that the server stores once a mutex is acquired, if it differs from `token`.
-                It need not be unique: redis-py lets callers choose it.
-        """
-        check_may_wait(self.waiter, wait, "wait=0 (to redislock.Lock: blocking=False)")
+    def acquire(self, token: bytes, wait: Seconds | None) -> Operation:
+        """Return the operation that acquires the lock with a unique token. `wait` is None for no limit."""
+        check_may_wait(self.waiter, wait)
         options = self.options
         more: dict[str, Any] = {}  # only values that differ from the core's defaults, for speed
-        if stored_as is not None:
-            more["stored_as"] = stored_as
         if self.limit != 1:
             more["limit"] = self.limit
         if not options.fair:
@@ -199,30 +167,9 @@ class Target:
             more["watched"] = True
         return self._with_acks(self.locks.acquire(self.keys, self.kind, token, options.lease, wait, **more))
 
-    def adopt(self, token: bytes) -> _core.HeldLock:
-        """Return a mutex that was acquired elsewhere with this token.
-
-        It counts as held until the lock thread has asked the server for its lease. From then on its loss is
-        noticed, and with `auto_renew` it is renewed.
-        """
-        options = self.options
-        return self.locks.adopt(
-            self.keys[0], token, options.lease, bool(options.auto_renew), options.max_hold
-        )
-
-    def release(self, native: _core.HeldLock | TokenLock) -> Operation:
-        """Return the operation that releases the lock."""
-        if isinstance(native, TokenLock):
-            return self.locks.release_token(self.keys, self.kind, native.token)
-        return self.locks.release(native)
-
-    def extend(self, native: _core.HeldLock | TokenLock, seconds: float, *, add: bool) -> Operation:
-        """Return the operation that sets the lease to `seconds` from now, or with `add` extends it."""
-        if isinstance(native, TokenLock):
-            operation = self.locks.extend_token(self.keys, self.kind, native.token, seconds, add)
-        else:
-            operation = self.locks.extend(native, seconds, add)
-        return self._with_acks(operation)
+    def extend(self, native: _core.HeldLock, seconds: float) -> Operation:
+        """Return the operation that sets the lease to `seconds` from now."""
+        return self._with_acks(self.locks.extend(native, seconds))
 
     def _with_acks(self, operation: Operation) -> Operation:
         if self.options.acks is not None:
@@ -239,19 +186,10 @@ class Target:
         """Return the error for releasing a lock that the caller does not hold."""
         return self.error(LockError, "Cannot release a lock that's not owned or is already unlocked.")
 
-    def lost(self) -> LockError:
-        """Return the error for checking a lock that was lost."""
-        return self.error(
-            LockLostError, "The lock was lost: its lease ended, or the server refused to renew it"
-        )
-
-    def not_owned(self, verb: str, native: _core.HeldLock | TokenLock) -> LockError:
+    def not_owned(self, verb: str, native: _core.HeldLock) -> LockError:
         """Log that a lock was lost, and return the error for using it: another owner may hold it now."""
-        kind = LockNotOwnedError
-        if not isinstance(native, TokenLock):
-            kind = LockLostError
-            log_loss(native)
-        return self.error(kind, f"Cannot {verb} a lock that's no longer owned")
+        log_loss(native)
+        return self.error(LockLostError, f"Cannot {verb} a lock that's no longer owned")
 
     def own_lock_error(self, name: Name, own: _core.HeldLock, party_id: str) -> DeadlockError:
         """Return the error for waiting for `name`, which the caller holds itself with the lock `own`."""

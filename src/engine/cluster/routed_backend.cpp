@@ -186,10 +186,6 @@ std::string routed_backend::condition(const pending_request& request) const {
            (reason.empty() ? "" : " (" + reason + ")");
 }
 
-bool routed_backend::is_refused(const pending_request& request) const {
-    return request.routing.channel != nullptr && request.routing.channel->is_refused(request);
-}
-
 // If the server of the request is not known, all those that could name it must be down.
 std::string_view routed_backend::connect_failure(const pending_request& request) {
     if (request.routing.channel != nullptr) return request.routing.channel->connect_failure(request);

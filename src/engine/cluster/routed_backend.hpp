@@ -64,7 +64,6 @@ private:
     void abandon(pending_request& request, bool timed_out) override;
     bool reusable() const noexcept override { return true; }
     std::string condition(const pending_request& request) const override;
-    bool is_refused(const pending_request& request) const override;
     std::string_view connect_failure(const pending_request& request) override;
     // router
     void on_refusal(endpoint& server, const wire::refusal& refusal) override;

@@ -302,19 +302,15 @@ void connection::on_timer() {
             return;
         case state::ready:
             if (trusted_ && has_waiters()) loop_.timers().arm(*this, loop_.now() + grace_);
-            else time_out("the server stopped responding");
+            else fail({errc::connection_failed, "the server stopped responding"});
             return;
         case state::dead: return;
         default:
-            time_out("cannot connect to " + endpoint_.settings.redacted() + " within " +
-                     format_seconds(endpoint_.settings.effective_connect_timeout()) + ": " +
-                     last_error_.message);
+            fail(
+                {errc::connection_failed, "cannot connect to " + endpoint_.settings.redacted() + " within " +
+                                              format_seconds(endpoint_.settings.effective_connect_timeout()) +
+                                              ": " + last_error_.message});
     }
-}
-
-void connection::time_out(std::string message) {
-    has_timed_out_ = true;
-    fail({errc::connection_failed, std::move(message)});
 }
 
 void connection::resolve_host() {

@@ -83,8 +83,6 @@ public:
     bool ready() const noexcept { return state_ == state::ready; }
     /// Why the connection is not ready.
     const std::string& last_error() const noexcept { return last_error_.message; }
-    /// Whether the connection has failed because the server did not answer in time.
-    bool has_timed_out() const noexcept { return has_timed_out_; }
     bool empty() const noexcept { return in_flight_.empty(); }
     /// Whether bytes are buffered that the socket has not accepted yet.
     bool congested() const noexcept { return transport_ && transport_->has_unwritten(); }
@@ -151,7 +149,6 @@ private:
     void append(request_ptr request, nanos now);
     void update_poller();
     void fail(const error& reason);
-    void time_out(std::string message);
     error add_server_name(error reason) const;
     bool has_waiters() const noexcept;
     nanos silent_at() const noexcept;
@@ -180,7 +177,6 @@ private:
     bool exclusive_;
     bool retired_ = false;
     bool trusted_ = true;
-    bool has_timed_out_ = false;
     bool polls_for_write_ = false;
     bool subscribed_ = false;  // carries commands that belong to no request
     std::shared_ptr<wire::lookup> lookup_;

@@ -137,10 +137,6 @@ std::string replicated_channel::condition(const pending_request& request) const 
     return connection_.condition(request);
 }
 
-bool replicated_channel::is_refused(const pending_request& request) const {
-    return connection_.is_refused(request);
-}
-
 std::deque<request_ptr> replicated_channel::take_queued() {
     auto taken = connection_.take_queued();
     for (auto& request : std::exchange(pending_, {})) taken.push_back(std::move(request));

@@ -28,7 +28,6 @@ public:
     void abandon(pending_request& request, bool timed_out) override;
     bool reusable() const noexcept override { return true; }
     std::string condition(const pending_request& request) const override;
-    bool is_refused(const pending_request& request) const override;
     std::string_view connect_failure(const pending_request& request) override {
         return connection_.connect_failure(request);
     }

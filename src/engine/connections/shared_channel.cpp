@@ -176,7 +176,6 @@ void shared_channel::repeat_refused_cleanups() {
 }
 
 void shared_channel::on_ready(connection& /*connection*/) {
-    has_refused_ = false;
     stop_trying();
     repeat_refused_cleanups();
     loop_.mark_dirty(*this);
@@ -300,7 +299,6 @@ void shared_channel::on_lost(connection& connection, const error& reason,
                              std::deque<request_ptr> unanswered) {
     const bool is_current = &connection == connection_.get();
     if (is_current && keeps_trying_) on_failed_attempt(reason);
-    if (is_current) has_refused_ = !connection.has_timed_out();
     loop_.dispose(remove(connection));
     handle_unanswered(std::move(unanswered), reason);
     if (endpoint_.router != nullptr) endpoint_.router->on_unavailable(endpoint_);
@@ -404,8 +402,6 @@ std::string shared_channel::condition(const pending_request& /*request*/) const 
     if (!reason.empty()) text += " (" + reason + ")";
     return text;
 }
-
-bool shared_channel::is_refused(const pending_request& /*request*/) const { return has_refused_; }
 
 // ---- The option `fail_fast`
 // This channel finds out whether the server is down, and when it is back. The other channels to this server

@@ -25,7 +25,6 @@ public:
     void abandon(pending_request& request, bool timed_out) override;
     bool reusable() const noexcept override { return true; }
     std::string condition(const pending_request& request) const override;
-    bool is_refused(const pending_request& request) const override;
     std::string_view connect_failure(const pending_request& request) override;
 
     /// With `fail_fast`, any channel calls this when it opens a connection to this server. Then this one
@@ -85,7 +84,6 @@ private:
     std::uint32_t losses_ = 0;     // connections lost in a row
     std::uint32_t failovers_ = 0;  // connections replaced in a row because the server rejected changes
     std::string last_error_;
-    bool has_refused_ = false;     // the last connection has ended without a timeout, and none is ready
     bool keeps_trying_ = false;    // see `keep_trying`
     std::string connect_failure_;  // why the last of these attempts has failed
     nanos attempt_began_at_ = 0;

@@ -42,8 +42,6 @@ public:
 
     /// The server of a request and the state of the connection, for messages: "waiting for redis://...".
     virtual std::string condition(const pending_request& request) const = 0;
-    /// Whether a request waits because the server refuses or closes connections, not because it is silent.
-    virtual bool is_refused(const pending_request& /*request*/) const { return false; }
     /// With the option `fail_fast`: why the last attempt to connect to the server of a request has failed.
     /// Empty if it has not, or if there is a connection for the request.
     virtual std::string_view connect_failure(const pending_request& /*request*/) { return {}; }

@@ -85,7 +85,6 @@ void request_wait::interrupt(errc reason) {
         error.code = errc::outcome_unknown;
         error.message += "; the request was written, so it may or may not have been applied";
     }
-    error.is_refused = error.code == errc::timed_out && channel_.is_refused(*request_);
     give_up(std::move(error), reason == errc::timed_out);
 }
 

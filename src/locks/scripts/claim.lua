@@ -3,8 +3,7 @@
 --
 -- KEYS  the seven keys of each lock (shared/keys.lua)
 -- ARGV  see `args`
--- reply 'held FENCE[,FENCE...]' | 'stored': the lock holds `final_token` already, so this request was repeated or another
---       caller stored the same text | 'lost': the caller must ask for the lock again
+-- reply 'held FENCE[,FENCE...]' | 'lost': the caller must ask for the lock again
 -- include shared/constants
 local name_key, queue_key, waiters_key, fence_key = KEYS[1], KEYS[2], KEYS[3], KEYS[5]  -- of the first lock
 local args = {
@@ -12,15 +11,13 @@ local args = {
   lease = ARGV[2],         -- ms, as text
   kind = ARGV[3],
   channel = ARGV[4],       -- where the caller's process listens
-  final_token = ARGV[5],   -- for a mutex: the text to store from now on instead of the token, or ''
-  waits_prefix = ARGV[6],  -- see shared/owner.lua
+  waits_prefix = ARGV[5],  -- see shared/owner.lua
 }
 local wanted_lease = tonumber(args.lease)
 -- include shared/owner
 
 -- Fast path for one mutex, without the definitions below. It does the same as `set_lease` and `dequeue`.
-local is_one_mutex = args.kind == MUTEX and #KEYS == KEYS_PER_LOCK
-if is_one_mutex and args.final_token == '' and redis.pcall('GET', name_key) == args.token then
+if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK and redis.pcall('GET', name_key) == args.token then
   if wanted_lease == NO_LEASE then
     redis.call('PERSIST', name_key)
     redis.call('PERSIST', fence_key)
@@ -37,14 +34,6 @@ if is_one_mutex and args.final_token == '' and redis.pcall('GET', name_key) == a
 end
 -- include shared/queue
 
-local function has_final_token(locks)
-  if args.final_token == '' then return false end
-  for _, lock in ipairs(locks) do
-    if not holds(lock, args.kind, args.final_token) then return false end
-  end
-  return true
-end
-
 -- The caller is too late, but alive. Otherwise, the next hand-over would remove it from the queue.
 local function keep_waiting(lock)
   local request = request_of(lock, args.token)
@@ -56,14 +45,12 @@ end
 
 local function claim(locks)
   local held, fences = find_held(locks, args.kind, args.token)
-  if #held == 0 and has_final_token(locks) then return 'stored' end
   if #held < #locks then
     for _, lock in ipairs(locks) do keep_waiting(lock) end
     return 'lost'
   end
   for _, lock in ipairs(locks) do
     set_lease(lock, args.kind, args.token, wanted_lease)
-    if args.final_token ~= '' then store_mutex(lock, args.final_token, wanted_lease) end
     dequeue(lock, args.token)
   end
   return 'held ' .. fences

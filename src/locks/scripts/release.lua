@@ -10,14 +10,10 @@ local name_key, queue_key, waiters_key, alive_key, fence_key = KEYS[1], KEYS[2],
 local args = {
   token = ARGV[1],
   kind = ARGV[2],
-  fence = ARGV[3],         -- for a mutex whose token other callers may use, too: its fencing token, else ''
-  waits_prefix = ARGV[4],  -- see shared/owner.lua
-  keep_fence = ARGV[5],    -- how long (ms) the last fencing token is stored once a semaphore or read-write lock has no
+  waits_prefix = ARGV[3],  -- see shared/owner.lua
+  keep_fence = ARGV[4],    -- how long (ms) the last fencing token is stored once a semaphore or read-write lock has no
                            -- holder, or '0' for FENCE_AFTER_LEASE
 }
-
--- Another caller may have acquired the mutex since, with the same token but a new fencing token: keep its lock.
-if args.fence ~= '' and (redis.call('GET', fence_key) or args.fence) ~= args.fence then return 0 end
 
 -- Fast path for one mutex, without the definitions below: nobody waits, or the first waiter is alive and wants only
 -- this mutex. It does the same as `remove_holder` and `hand_over`.

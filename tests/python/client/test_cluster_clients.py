@@ -124,14 +124,14 @@ def test_reason_why_no_server_is_found(cluster):
 def test_from_redis_with_a_cluster(cluster, user):
     with redis.RedisCluster(port=cluster.nodes[1].port, host="127.0.0.1") as redis_py_client:
         check(redislock.Client.from_redis(redis_py_client), user)
-        with redislock.Lock(redis_py_client, user, timeout=5) as lock:
-            assert redis_py_client.get(user) == lock.local.token
+        with redislock.Client.from_redis(redis_py_client) as client, client.lock(user) as held:
+            assert redis_py_client.get(user) == held.token
 
 
 async def test_from_redis_with_an_asyncio_cluster(cluster, user):
     async with redis.asyncio.RedisCluster.from_url(f"redis://127.0.0.1:{cluster.nodes[0].port}") as given:
         await check_async(redislock.asyncio.Client.from_redis(given), user)
-        async with redislock.asyncio.Lock(given, user, timeout=5):
+        async with redislock.asyncio.Client.from_redis(given) as client, client.lock(user):
             assert await given.exists(user)
 
 

@@ -1,4 +1,4 @@
-"""`from_redis` and drop-in locks refuse redis-py connections that may lead elsewhere than their settings say.
+"""`from_redis` refuses redis-py connections that may lead elsewhere than their settings say.
 
 Otherwise, both libraries could hold the same lock, each on another server.
 """
@@ -66,12 +66,7 @@ CLASSES = [
 
 
 def assert_refused(redis_py_client, name):
-    for use in (
-        redislock.Client.from_redis,
-        redislock.asyncio.Client.from_redis,
-        lambda client: redislock.Lock(client, "name"),
-        lambda client: redislock.asyncio.Lock(client, "name"),
-    ):
+    for use in (redislock.Client.from_redis, redislock.asyncio.Client.from_redis):
         with pytest.raises(redislock.ConfigurationError, match=f"does not support .*{name}.* URL"):
             use(redis_py_client)
 
@@ -102,10 +97,8 @@ def test_clients_that_may_change_keys_are_refused():
     assert_refused(Prefixed(), "Prefixed")
 
 
-def test_drop_in_locks_follow_changed_settings(server, user):
-    client = redis.Redis(port=server.port)
-    assert not redislock.Lock(client, user).locked()
-    client.connection_pool.connection_kwargs["db"] = 1
-    client.connection_pool.disconnect()
-    with client.lock(user, timeout=10):
-        assert redislock.Lock(client, user).locked()
+def test_from_redis_uses_the_current_settings(server, user):
+    given = redis.Redis(port=server.port)
+    given.connection_pool.connection_kwargs["db"] = 1
+    with given.lock(user, timeout=10), redislock.Client.from_redis(given) as client:
+        assert client.lock(user).locked()

@@ -317,7 +317,7 @@ def test_forked_child(own_server, rotation, user):
 
 
 @pytest.mark.parametrize("package", [redis, redis.asyncio])
-def test_from_redis_and_drop_in_lock(own_server, rotation, user, package):
+def test_from_redis_uses_the_credential_provider(own_server, rotation, user, package):
     given = package.Redis(port=own_server.port, credential_provider=rotation)
     with redislock.Client.from_redis(given) as client:
         assert client.init(user, 5).balance == 5
@@ -327,7 +327,7 @@ def test_from_redis_and_drop_in_lock(own_server, rotation, user, package):
     with redislock.Client.from_redis(given, credentials=lambda: ("user-1", "second secret")) as client:
         assert client.balance(user) == 5
     if package is redis:
-        with redislock.Lock(given, user, timeout=5):
+        with redislock.Client.from_redis(given) as client, client.lock(user):
             assert not given.lock(user).acquire(blocking=False)
 
 

@@ -123,11 +123,9 @@ def unsupported_clients():
 
 @pytest.mark.parametrize(("setting", "redis_py_client"), list(unsupported_clients()))
 def test_from_redis_rejects_unsupported_settings(setting, redis_py_client):
-    with pytest.raises(redislock.ConfigurationError, match=setting):
-        redislock.Client.from_redis(redis_py_client)
-    for lock_class in (redislock.Lock, redislock.asyncio.Lock):
+    for client_class in (redislock.Client, redislock.asyncio.Client):
         with pytest.raises(redislock.ConfigurationError, match=setting):
-            lock_class(redis_py_client, "name")
+            client_class.from_redis(redis_py_client)
 
 
 def test_from_redis_rejects_other_objects():

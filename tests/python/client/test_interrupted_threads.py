@@ -54,10 +54,9 @@ def count_waiters(client, name):
         lambda client, name: client.lock(name),
         lambda client, name: client.semaphore(name, 1),
         lambda client, name: client.rw_lock(name).write(),
-        lambda client, name: redislock.Lock(client, name, timeout=60),
         lambda client, name: client.once(name, ttl=60),
     ],
-    ids=["mutex", "semaphore", "writer", "drop-in", "once"],
+    ids=["lock", "semaphore", "writer", "once"],
 )
 def test_waiter_leaves_the_queue(blocking, name, make_lock):
     def wait():

@@ -10,13 +10,12 @@ import redislock.asyncio
 
 OBJECTS = {
     "Client": lambda client: client,
-    "Mutex": lambda client: client.lock("x"),
+    "Lock": lambda client: client.lock("x"),
     "Semaphore": lambda client: client.semaphore("x", 2),
     "RWLock": lambda client: client.rw_lock("x"),
     "ReadLock": lambda client: client.rw_lock("x").read(),
     "WriteLock": lambda client: client.rw_lock("x").write(),
     "MultiLock": lambda client: client.multi_lock(["x", "y"]),
-    "Lock": lambda client: module_of(client).Lock(client, "x"),
     "HeldLock": lambda client: client.lock("x").acquire(),
     "Once": lambda client: client.once("x", ttl=1),
     "RateLimit": lambda client: client.rate_limit("x", 1, per=1),
@@ -25,10 +24,6 @@ OBJECTS = {
     "Stock": lambda client: client.stock("x"),
     "Reservation": lambda client: client.reserve("x", 1, "job"),
 }
-
-
-def module_of(client):
-    return redislock if isinstance(client, redislock.Client) else redislock.asyncio
 
 
 def check_refused(value, name):

@@ -73,7 +73,6 @@ NAMED_OBJECTS = {
     "multi_lock": lambda client, name: use(client.multi_lock(["a", name])),
     "semaphore": lambda client, name: use(client.semaphore(name, 2)),
     "rw_lock": lambda client, name: use(client.rw_lock(name).read()),
-    "drop-in": lambda client, name: use(redislock.Lock(client, name)),
     "locked": lambda client, name: client.locked("{key}")(lambda key: key)(name),
     "once": lambda client, name: client.once(name, ttl=60).run(int),
     "@once": lambda client, name: client.once("{key}", ttl=60)(lambda key: key)(name),

@@ -5,7 +5,7 @@ import threading
 import time
 
 import pytest
-from shared.locks.lock_types import EXCLUSIVE_LOCKS, make_drop_in_lock, with_exclusive_locks
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, with_exclusive_locks
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
@@ -16,7 +16,6 @@ pytestmark = pytest.mark.filterwarnings("ignore:a blocking redislock call:Runtim
 LOCKS = {
     **EXCLUSIVE_LOCKS,
     "reentrant": lambda c, n: c.lock(n, reentrant=True),
-    "drop-in": lambda c, n: make_drop_in_lock(c, n, detect_deadlocks=True),
     "once": lambda c, n: c.once(n, ttl=60),
 }
 FIRST_AND_SECOND = {

@@ -6,17 +6,19 @@ import sys
 
 import pytest
 from shared.clients.adapters import on_server
-from shared.locks.lock_types import ALL_LOCKS, make_drop_in_lock, short_release_timeout, wait_until_free
+from shared.locks.lock_types import (
+    ALL_LOCKS,
+    SHORT,
+    short_release_timeout,
+    wait_until_free,
+    with_all_locks,
+)
 
 import redislock
 import redislock.asyncio
 
-# "drop-in": `redislock.Lock`, which replaces redis-py's lock.
-LOCKS = {**ALL_LOCKS, "drop-in": make_drop_in_lock}
-with_locks = pytest.mark.parametrize("make_lock", LOCKS.values(), ids=LOCKS)
 
-
-@with_locks
+@with_all_locks
 async def test_with_block_may_end_in_another_thread_or_task(rt, lock):
     block = rt.holding(lock)
     await block.__aenter__()
@@ -31,13 +33,9 @@ async def test_with_block_may_end_in_another_thread_or_task(rt, lock):
 
 
 @pytest.mark.parametrize("shared", [False, True], ids=["thread-local", "shared"])
-@pytest.mark.parametrize(
-    "make_lock",
-    [LOCKS[each] for each in ("lock", "semaphore", "drop-in")],
-    ids=["lock", "semaphore", "drop-in"],
-)
-async def test_end_of_block_does_not_release_the_lock_of_another_caller(rt, make_lock, shared, name):
-    lock = make_lock(rt.client, name, thread_local=not shared)
+@pytest.mark.parametrize("lock_type", ["lock", "semaphore"])
+async def test_end_of_block_does_not_release_the_lock_of_another_caller(rt, lock_type, shared, name):
+    lock = ALL_LOCKS[lock_type](rt.client, name, thread_local=not shared)
     block = rt.holding(lock)
     await block.__aenter__()
     await rt.result(lock.release())
@@ -51,10 +49,8 @@ async def test_end_of_block_does_not_release_the_lock_of_another_caller(rt, make
 
     holder = await rt.spawn(other)
     await rt.wait_until(lambda: acquired)
-    # As in redis-py, anybody can release a drop-in lock that is not thread-local.
-    if not (shared and make_lock is make_drop_in_lock):
-        with pytest.raises(redislock.LockError):
-            await block.__aexit__(None, None, None)
+    with pytest.raises(redislock.LockError):
+        await block.__aexit__(None, None, None)
     block_ended.append(1)
     assert await rt.join(holder) is True
 
@@ -99,18 +95,15 @@ async def test_blocks_of_generators_may_end_in_any_order(rt, name):
     await rt.result(close[1]())
 
 
-@with_locks
+@with_all_locks
 @pytest.mark.parametrize(
     "raised", [KeyError, asyncio.CancelledError, KeyboardInterrupt, SystemExit, GeneratorExit]
 )
 async def test_loss_of_the_lock_does_not_replace_the_exception_of_the_block(rt, make_lock, raised, name):
-    options = {"lease": 0.01, "auto_renew": False}
-    if make_lock is make_drop_in_lock:
-        options = {"timeout": 0.01}
     error = raised("from the block")
 
     async def fail():
-        async with rt.holding(make_lock(rt.client, name, **options)):
+        async with rt.holding(make_lock(rt.client, name, **SHORT)):
             await wait_until_free(rt, make_lock(rt.client, name))
             raise error
 
@@ -134,7 +127,7 @@ def test_failed_release_does_not_replace_the_exception_of_the_block(own_server, 
 
 
 @on_server
-@with_locks
+@with_all_locks
 async def test_failed_release_of_a_held_lock_is_only_logged(rt, make_lock, own_server, name, caplog):
     """With an exception, the caller would repeat work that is complete."""
 
@@ -161,9 +154,8 @@ def test_failed_release_of_a_lost_lock_raises(own_server, name):
         work(client)
 
 
-@pytest.mark.parametrize("make_lock", [redislock.asyncio.Client.lock, redislock.asyncio.Lock])
-def test_methods_of_asyncio_locks_are_coroutine_functions(make_lock):
-    lock = make_lock(redislock.asyncio.Client("memory://"), "name")
+def test_methods_of_asyncio_locks_are_coroutine_functions():
+    lock = redislock.asyncio.Client("memory://").lock("name")
     is_coroutine_function = (
         inspect.iscoroutinefunction if sys.version_info >= (3, 12) else asyncio.iscoroutinefunction
     )

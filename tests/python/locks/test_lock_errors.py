@@ -1,25 +1,15 @@
-"""Errors of locks: they are also errors of redis-py if that is imported, and survive pickling."""
+"""Errors of locks: when they are raised, what they say, and that they survive pickling."""
 
-import asyncio
-import builtins
 import copy
 import os
 import pickle
 
 import pytest
-import redis
-import redis.asyncio
-from redis.asyncio.retry import Retry as AsyncRetry
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 from shared.clients.adapters import on_server
 from shared.locks.lock_types import EXCLUSIVE_LOCKS, with_all_locks
-from shared.processes import programs
 from shared.timing.waiting import at_most
 
 import redislock
-import redislock.asyncio
-from redislock._base.errors import as_of_redis_py
 
 LOCK_ERRORS = [
     redislock.LockError,
@@ -30,91 +20,30 @@ LOCK_ERRORS = [
 
 
 @pytest.mark.parametrize("error_class", LOCK_ERRORS)
-def test_lock_errors_are_also_lock_errors_of_redis_py(error_class):
-    redis_py_class = redis.exceptions.LockError
-    if issubclass(error_class, redislock.LockNotOwnedError):
-        redis_py_class = redis.exceptions.LockNotOwnedError
-    with pytest.raises(redis_py_class) as caught:
-        raise error_class("no", lock_name="n")
-    error = caught.value
-    assert isinstance(error, error_class)
-    assert isinstance(error, ValueError)
-    assert isinstance(error, redislock.Error)
-
-    assert (str(error), error.message, error.lock_name) == ("no", "no", "n")
-    assert repr(error) == f"{error_class.__name__}('no')"
-    for copied in [pickle.loads(pickle.dumps(error)), copy.copy(error)]:
-        assert isinstance(copied, error_class)
-        assert isinstance(copied, redis_py_class)
-        assert (str(copied), copied.lock_name) == ("no", "n")
+def test_lock_errors_can_be_copied_and_pickled(error_class):
+    error = error_class("no", lock_name="n")
+    for each in [error, pickle.loads(pickle.dumps(error)), copy.copy(error)]:
+        assert type(each) is error_class
+        assert (str(each), each.lock_name) == ("no", "n")
+        assert repr(each) == f"{error_class.__name__}('no')"
 
 
-REDIS_PY_NAMES = [
-    (redislock.ConnectionError, "ConnectionError"),
-    (redislock.AuthenticationError, "AuthenticationError"),
-    (redislock.TimeoutError, "TimeoutError"),
-    (redislock.ServerError, "ResponseError"),
-    (redislock.PermissionDeniedError, "NoPermissionError"),
-    (redislock.WrongTypeError, "ResponseError"),
-    (redislock.OutcomeUnknownError, "RedisError"),
-    (redislock.ProtocolError, "InvalidResponse"),
-]
+def test_pickled_deadlock_error_keeps_its_parties():
+    error = redislock.DeadlockError("no", parties=[("me", "it", 1.5)])
+    assert pickle.loads(pickle.dumps(error)).parties == [("me", "it", 1.5)]
 
 
-@pytest.mark.parametrize(("error_class", "redis_py_name"), REDIS_PY_NAMES)
-def test_other_errors_can_be_converted_to_errors_of_redis_py(error_class, redis_py_name):
-    plain = error_class("no")
-    assert type(plain) is error_class
-    error = as_of_redis_py(plain)
-    for copied in [error, pickle.loads(pickle.dumps(error)), copy.copy(error)]:
-        assert isinstance(copied, error_class)
-        assert (str(copied), copied.args, repr(copied)) == ("no", ("no",), f"{error_class.__name__}('no')")
-    assert isinstance(error, getattr(redis.exceptions, redis_py_name))
-    assert isinstance(error, builtins.ConnectionError) is issubclass(error_class, builtins.ConnectionError)
+@pytest.mark.parametrize("method", ["acquire", "locked"])
+def test_server_that_was_never_reached_raises_connection_error(method):
+    with redislock.Client("unix:///missing/redis.sock") as client, pytest.raises(redislock.ConnectionError):
+        getattr(client.lock("name"), method)()
 
 
-MISSING_SOCKET = "/missing/redis.sock"  # on macOS, tmp_path is too long for a socket
-
-
-def test_connection_errors_can_be_caught_as_errors_of_redis_py():
-    for lock_class in (redis.lock.Lock, redislock.Lock):
-        with redis.Redis(unix_socket_path=MISSING_SOCKET, retry=Retry(NoBackoff(), 0)) as client:
-            lock = client.lock("name", lock_class=lock_class)
-            with pytest.raises(redis.exceptions.ConnectionError):
-                lock.acquire(blocking=False)
-            with pytest.raises(redis.exceptions.ConnectionError):
-                lock.locked()
-    with (
-        redislock.Client(f"unix://{MISSING_SOCKET}") as client,
-        pytest.raises(redislock.ConnectionError) as caught,
-    ):
-        client.lock("name").locked()
-    assert caught.type is redislock.ConnectionError
-
-
-def test_connection_errors_can_be_caught_as_errors_of_redis_py_for_asyncio():
-    async def use(lock_class):
-        client = redis.asyncio.Redis(unix_socket_path=MISSING_SOCKET, retry=AsyncRetry(NoBackoff(), 0))
-        with pytest.raises(redis.exceptions.ConnectionError):
-            await client.lock("name", lock_class=lock_class).acquire(blocking=False)
-        await client.aclose()
-
-    for lock_class in (redis.asyncio.lock.Lock, redislock.asyncio.Lock):
-        asyncio.run(use(lock_class))
-
-
-NOT_WAITING = {
-    "client": (redislock.Client.lock, {"wait": 0}),
-    "drop-in": (redislock.Lock, {"blocking": False}),
-}
-
-
-@pytest.mark.parametrize(("make_lock", "options"), NOT_WAITING.values(), ids=NOT_WAITING)
-def test_errors_say_who_holds_the_lock_and_for_how_long(server, name, make_lock, options):
+def test_errors_say_who_holds_the_lock_and_for_how_long(server, name):
     with redislock.Client(server.url, client_name="shop") as holder, redislock.Client(server.url) as client:
         held = holder.lock(name).acquire()
         facts = rf"'{name}' is held by \S+ pid {os.getpid()} thread \d+ \(shop\) for \d\.\d s$"
-        lock = make_lock(client, name, **options)
+        lock = client.lock(name, wait=0)
         with pytest.raises(redislock.LockError, match=rf"^Cannot release .* already unlocked\. {facts}"):
             lock.release()
         with pytest.raises(redislock.LockError, match=rf"^Unable to acquire .*: {facts}"):
@@ -191,33 +120,11 @@ def test_error_stays_the_same_if_the_holder_cannot_be_found_out(own_server, name
 
 def test_errors_name_the_invalid_argument(name, blocking_client):
     for value, error in (("1", TypeError), (float("nan"), ValueError)):
-        with pytest.raises(error, match="blocking_timeout must be"):
-            redislock.Lock(blocking_client, name, blocking_timeout=value).acquire()
-        with pytest.raises(error, match="blocking_timeout must be"):
-            redislock.Lock(blocking_client, name).acquire(blocking_timeout=value)
-        with pytest.raises(error, match="timeout must be"):
-            redislock.Lock(blocking_client, name, timeout=value)
+        with pytest.raises(error, match="wait must be"):
+            blocking_client.lock(name, wait=value).acquire()
+        with pytest.raises(error, match="wait must be"):
+            blocking_client.lock(name).acquire(wait=value)
+        with pytest.raises(error, match="lease must be"):
+            blocking_client.lock(name, lease=value)
     with blocking_client.lock(name) as held, pytest.raises(ValueError, match="lease must be greater than 0"):
         held.extend(0)
-
-
-@pytest.mark.ci
-def test_errors_can_be_pickled_with_and_without_redis_py():
-    program = """
-import pickle, sys, redislock
-sent = pickle.dumps(redislock.DeadlockError("no", parties=[("me", "it", 1.5)], lock_name="n"))
-assert "redis" not in sys.modules
-error = pickle.loads(sent)
-assert type(error) is redislock.DeadlockError and error.parties == [("me", "it", 1.5)]
-import redis
-error = pickle.loads(sent)
-assert isinstance(error, redis.exceptions.LockError) and error.parties == [("me", "it", 1.5)]
-sent = pickle.dumps(error)
-assert b"redis.exceptions" not in sent
-class CustomError(redislock.LockError):
-    def __init__(self, a, b):
-        super().__init__(f"{a} and {b}")
-assert isinstance(CustomError(1, 2), redis.exceptions.LockError)
-assert str(pickle.loads(pickle.dumps(CustomError(1, 2)))) == "1 and 2"
-"""
-    assert programs.run(programs.python(program)).stderr == ""

@@ -91,14 +91,11 @@ def acquire(scripts, chance, token):
 
 
 def claim(scripts, chance, token):
-    final_token = chance.choice([b"", b"", b"", TOKENS[0]])
-    scripts.run("claim", [NAME], token, chance.choice(LEASES), "m", channel_of(token), final_token, "")
+    scripts.run("claim", [NAME], token, chance.choice(LEASES), "m", channel_of(token), "")
 
 
-def release(scripts, chance, token):
-    last_fence = scripts.client.get(side_key(NAME, b"fence")) or b""
-    fence = chance.choice([b"", b"", last_fence, b"1"])
-    scripts.run("release", [NAME], token, "m", fence, "", 0)
+def release(scripts, _chance, token):
+    scripts.release(NAME, token)
 
 
 def refresh(scripts, _chance, token):

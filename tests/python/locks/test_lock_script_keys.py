@@ -132,14 +132,8 @@ def test_fence_of_a_mutex_expires_a_minute_after_its_lease(scripts, bytes_client
     scripts.release(locks, A)
     assert scripts.holders(locks[0]) == {B}  # handed over
     check(A_MINUTE)
-    assert scripts.run("claim", locks, B, lease, "m", CHANNEL, "", "").startswith(b"held")
+    assert scripts.run("claim", locks, B, lease, "m", CHANNEL, "").startswith(b"held")
     check(with_lease)
-
-
-def test_fence_of_a_mutex_follows_a_claim_that_replaces_the_token(scripts, bytes_client, names):
-    scripts.acquire(names[0], A)
-    assert scripts.run("claim", names[:1], A, HOUR, "m", CHANNEL, b"chosen", "").startswith(b"held")
-    assert time_after_the_lease(bytes_client, names[0]) == A_MINUTE
 
 
 @pytest.mark.parametrize("lease", [1000, HOUR], ids=["shorter", "longer"])
@@ -149,11 +143,10 @@ def test_fence_of_a_mutex_follows_a_renewal(scripts, bytes_client, names, lease)
     assert time_after_the_lease(bytes_client, names[0]) == A_MINUTE
 
 
-@pytest.mark.parametrize("adding", [0, 1])
 @pytest.mark.parametrize("lease", [LEASE, 100 * HOUR, 0])
-def test_fence_of_a_mutex_follows_an_extension(scripts, bytes_client, names, lease, adding):
+def test_fence_of_a_mutex_follows_an_extension(scripts, bytes_client, names, lease):
     scripts.acquire(names[0], A, lease=lease)
-    assert scripts.extend(names[0], A, lease=HOUR, adding=adding) == 1
+    assert scripts.extend(names[0], A, lease=HOUR) == 1
     assert time_after_the_lease(bytes_client, names[0]) == A_MINUTE
 
 
@@ -223,9 +216,9 @@ def test_keys_of_a_semaphore_expire_with_its_longest_lease(scripts, bytes_client
 
 
 @pytest.mark.parametrize("kind", "prw")
-@pytest.mark.parametrize(("lease", "expected"), [(HOUR, 2 * HOUR), (0, HOUR)])
-def test_extension_adds_to_what_is_left(scripts, bytes_client, names, kind, lease, expected):
+@pytest.mark.parametrize("lease", [2 * HOUR, 0])
+def test_extension_replaces_what_is_left(scripts, bytes_client, names, kind, lease):
     scripts.acquire(names[0], A, kind, lease=lease)
-    assert scripts.extend(names[0], A, kind, lease=HOUR, adding=1) == 1
+    assert scripts.extend(names[0], A, kind, lease=HOUR) == 1
     seconds, _ = bytes_client.time()
-    assert bytes_client.zscore(names[0], A) - 1000 * seconds == pytest.approx(expected, abs=LEASE)
+    assert bytes_client.zscore(names[0], A) - 1000 * seconds == pytest.approx(HOUR, abs=LEASE)

@@ -8,7 +8,6 @@ the queue. Kinds of locks: m mutex (the default), p permit of a semaphore, r rea
 import pytest
 from shared.locks.lock_scripts import (
     CHANNEL,
-    LEASE,
     SLOWER,
     A,
     B,
@@ -299,16 +298,6 @@ def test_tokens_of_other_libraries_can_hold_and_wait(scripts, names, token):
     assert scripts.holders(names[1]) == {B}
 
 
-def test_late_release_does_not_release_the_next_lock_with_the_same_token(scripts, names):
-    fence = scripts.acquire(names[0], A)[1]
-    scripts.release(names[0], A)
-    next_fence = scripts.acquire(names[0], A)[1]
-    assert not scripts.run("release", names[:1], A, "m", fence)
-    assert scripts.holders(names[0]) == {A}
-    assert scripts.run("release", names[:1], A, "m", next_fence)
-    assert scripts.holders(names[0]) == set()
-
-
 def test_mutex_and_lock_of_redis_py_exclude_each_other(scripts, bytes_client, names):
     redis_py_lock = bytes_client.lock(names[0], timeout=60)
     assert redis_py_lock.acquire(blocking=False)
@@ -377,12 +366,6 @@ def test_waiter_for_several_locks_does_not_pass_an_earlier_one(scripts, names):
     scripts.expire_lease(two, A)  # it is free, but nobody has handed it over yet
     scripts.release(one, A)
     assert C not in scripts.holders(one) | scripts.holders(two)
-
-
-def test_repeated_claim_finds_the_token_that_it_has_stored(scripts, names):
-    scripts.acquire(names[0], A)
-    replies = [scripts.run("claim", names[:1], A, LEASE, "m", CHANNEL, b"chosen", "") for _ in range(2)]
-    assert [each.split()[0] for each in replies] == [b"held", b"stored"]
 
 
 @pytest.mark.parametrize("most", [0, 1, 2])

@@ -10,7 +10,6 @@ from shared.locks.lock_types import (
     EXCLUSIVE_LOCKS,
     CriticalSection,
     is_held,
-    make_drop_in_lock,
     wait_until_free,
     with_all_locks,
     with_exclusive_locks,
@@ -140,7 +139,7 @@ async def test_names_may_be_str_or_bytes(rt, make_lock, name, lock):
 
 @with_all_locks
 async def test_release_of_a_lock_that_is_not_held_raises(rt, name, lock):
-    expected = "Cannot release a lock that's not owned or is already unlocked."  # as in redis-py
+    expected = "Cannot release a lock that's not owned or is already unlocked."
     with pytest.raises(redislock.LockError) as caught:
         await rt.result(lock.release())
     assert str(caught.value).startswith(f"{expected} '{name}' is free now")
@@ -216,7 +215,7 @@ async def test_with_block_raises_if_the_timeout_expires(rt, make_lock, name):
         with pytest.raises(redislock.LockError) as caught:
             async with rt.holding(make_lock(rt.client, name, wait=0.05)):
                 pass
-        expected = "Unable to acquire lock within the time specified"  # as in redis-py
+        expected = "Unable to acquire lock within the time specified"
         assert re.match(rf"{expected}: '{name}' is held by \S+ pid {os.getpid()} ", str(caught.value))
         assert caught.value.lock_name in (name, (name, f"{name}-b"))
         with pytest.raises(redislock.LockError):
@@ -260,6 +259,18 @@ async def test_locks_are_not_reentrant_by_default(rt, name):
     async with rt.holding(lock):
         assert await rt.result(lock.acquire(wait=0.05)) is None
         assert is_held(lock)
+
+
+async def test_entering_again_with_renewal_raises_only_if_the_lease_is_not_renewed(rt, name):
+    def lock(**options):
+        return rt.client.lock(name, reentrant=True, **options)
+
+    async with rt.holding(lock(auto_renew=False)):
+        with pytest.raises(redislock.LockError, match="auto_renew=True the first time"):
+            await rt.result(lock().acquire())
+    for first in (lock(), lock(lease=None)):
+        async with rt.holding(first) as held, rt.holding(lock(auto_renew=False)), rt.holding(lock()) as again:
+            assert again.fence == held.fence
 
 
 # ---- Fencing tokens
@@ -322,52 +333,3 @@ async def test_deadlock_is_reported_to_one_waiter(rt, name):
     assert len({owner for owner, _, _ in error.parties}) == 2
     assert isinstance(error, redislock.LockError)
     assert isinstance(error, ValueError)
-
-
-# ---- Tokens passed by the caller
-
-
-async def test_two_locks_with_the_same_token_exclude_each_other(rt, name):
-    first, second = (make_drop_in_lock(rt.client, name, timeout=30) for _ in range(2))
-    assert await rt.result(first.acquire(token="worker")) is True
-    assert first.local.token == b"worker"
-    assert await rt.result(first.owned()) is True
-    for other in (first, second):
-        assert await rt.result(other.acquire(blocking=False, token=b"worker")) is False
-        assert await rt.result(other.acquire(blocking_timeout=0.05, token="worker")) is False
-    assert await rt.result(second.do_acquire(b"worker")) is False
-
-    async def wait():
-        assert await rt.result(second.acquire(token="worker")) is True
-        fence = second.fence
-        assert await rt.result(second.owned()) is True
-        await rt.result(second.release())
-        return fence
-
-    waiter = await rt.spawn(wait)
-    await rt.wait_for_waiters(name, 1)
-    fence = first.fence
-    assert await rt.result(first.extend(5)) is True
-    await rt.result(first.release())
-    assert await rt.join(waiter) > fence
-    assert await rt.result(first.locked()) is False
-
-
-async def test_only_mutexes_accept_a_token_from_the_caller(rt, name):
-    locks = rt.client._locks
-    assert await rt.result(rt.client._run(locks.acquire([name], "m", b"own", 5, 0, stored_as=b"worker")))
-    for kind in "prw":
-        with pytest.raises(ValueError, match="token is what a mutex stores"):
-            locks.acquire([name], kind, b"own", 5, 0, stored_as=b"worker")
-
-
-async def test_entering_again_with_renewal_raises_only_if_the_lease_is_not_renewed(rt, name):
-    def lock(**options):
-        return rt.client.lock(name, reentrant=True, **options)
-
-    async with rt.holding(lock(auto_renew=False)):
-        with pytest.raises(redislock.LockError, match="auto_renew=True the first time"):
-            await rt.result(lock().acquire())
-    for first in (lock(), lock(lease=None)):
-        async with rt.holding(first) as held, rt.holding(lock(auto_renew=False)), rt.holding(lock()) as again:
-            assert again.fence == held.fence

@@ -3,12 +3,7 @@
 from datetime import timedelta
 
 import pytest
-from shared.locks.lock_types import (
-    SHORT,
-    make_drop_in_lock,
-    wait_until_free,
-    with_all_locks,
-)
+from shared.locks.lock_types import SHORT, wait_until_free, with_all_locks
 
 import redislock
 
@@ -20,19 +15,6 @@ async def test_extend_sets_the_remaining_time(rt, make_lock, name):
         assert 190 < held.remaining <= 200
         await rt.result(held.extend(timedelta(seconds=50)))
         assert 45 < held.remaining <= 50
-
-
-async def test_extend_and_reacquire_of_redis_py(rt, name):
-    lock = make_drop_in_lock(rt.client, name, timeout=100)
-    async with rt.holding(lock):
-        assert await rt.result(lock.extend(100)) is True
-        assert 190 < lock.remaining <= 200
-        assert await rt.result(lock.extend(50, replace_ttl=True)) is True
-        assert 45 < lock.remaining <= 50
-        assert await rt.result(lock.extend(-20)) is True
-        assert 25 < lock.remaining <= 30
-        assert await rt.result(lock.reacquire()) is True
-        assert 95 < lock.remaining <= 100
 
 
 @with_all_locks
@@ -50,25 +32,3 @@ async def test_locks_that_cannot_be_extended(rt, make_lock, name):
     await wait_until_free(rt, lock)
     with pytest.raises(redislock.LockNotOwnedError, match=f"extend .* no longer owned: '{name}' is free"):
         await rt.result(held.extend(1))
-
-
-async def test_extend_errors_are_the_same_as_in_redis_py(rt, name):
-    lock = make_drop_in_lock(rt.client, name, timeout=10)
-    for verb, method in [("extend", lambda: lock.extend(1)), ("reacquire", lock.reacquire)]:
-        with pytest.raises(redislock.LockError, match=f"^Cannot {verb} an unlocked lock$"):
-            await rt.result(method())
-    lock = make_drop_in_lock(rt.client, name)
-    async with rt.holding(lock):
-        assert lock.remaining is None
-        for verb, method in [("extend", lambda: lock.extend(1)), ("reacquire", lock.reacquire)]:
-            with pytest.raises(redislock.LockError, match=f"^Cannot {verb} a lock with no timeout$"):
-                await rt.result(method())
-    lock = make_drop_in_lock(rt.client, name, timeout=0.01)
-    await rt.result(lock.acquire())
-    await wait_until_free(rt, lock)
-    for verb, method in [("extend", lambda: lock.extend(1)), ("reacquire", lock.reacquire)]:
-        with pytest.raises(
-            redislock.LockNotOwnedError,
-            match=f"^Cannot {verb} a lock that's no longer owned: '{name}' is free now$",
-        ):
-            await rt.result(method())

@@ -2,12 +2,14 @@
 
 import asyncio
 import pickle
+import threading
 from datetime import timedelta
 from math import nan
 
 import pytest
 import redis
 import redis.asyncio
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
@@ -15,39 +17,19 @@ import redislock.asyncio
 # ---- Constructors
 
 
-def test_lock_accepts_a_client_a_url_or_a_redis_py_client(server, raw, name):
-    with redislock.Client(server.url) as client, redis.Redis.from_url(server.url) as redis_py_client:
-        asyncio_client = redis.asyncio.Redis.from_url(server.url)
-        for each in [client, server.url, redis_py_client, raw, asyncio_client]:  # `raw` decodes
-            lock = redislock.Lock(each, name, timeout=5)
-            assert lock.redis is each
-            with lock:
-                assert redis_py_client.get(name) == lock.local.token
-                assert lock.locked()
-                assert lock.owned()
+async def test_lock_of_a_client_has_the_class_lock(rt, name):
+    module = redislock if isinstance(rt.client, redislock.Client) else redislock.asyncio
+    assert type(rt.client.lock(name)) is module.Lock
 
 
-def test_lock_class_argument_of_redis_py(server, name):
-    with redis.Redis.from_url(server.url) as redis_py_client:
-        lock = redis_py_client.lock(name, timeout=30, lock_class=redislock.Lock, thread_local=False)
-        assert type(lock) is redislock.Lock
-        with lock:
-            assert 25 < redis_py_client.ttl(name) <= 30
-            with pytest.raises(redis.exceptions.LockError):
-                redis_py_client.lock(name, blocking_timeout=0.02).__enter__()
-        assert not redis_py_client.exists(name)
-
-
-async def test_lock_class_argument_of_redis_py_for_asyncio(server, name):
-    async with redis.asyncio.Redis.from_url(server.url) as redis_py_client:
-        async with redis_py_client.lock(name, timeout=30, lock_class=redislock.asyncio.Lock) as lock:
-            assert await redis_py_client.get(name) == lock.local.token
-        assert not await redis_py_client.exists(name)
+def test_lock_is_stored_on_the_server_of_a_redis_py_client(server, raw, bytes_client, name):
+    for given in [bytes_client, raw, redis.asyncio.Redis.from_url(server.url)]:  # `raw` decodes
+        with redislock.Client.from_redis(given) as client, client.lock(name) as held:
+            assert bytes_client.get(name) == held.token
 
 
 def locks_like_those_of_redis_py(redis_py_client, name):
     """Yield each kind of lock that has to exclude `redis_py_client.lock(name)`."""
-    yield redislock.Lock(redis_py_client, name, timeout=5)
     with redislock.Client.from_redis(redis_py_client) as client:
         yield client.lock(name)
         yield client.multi_lock([name, f"{name}-2"])
@@ -62,11 +44,14 @@ def test_names_are_encoded_as_the_redis_py_client_encodes_them(server, name):
                 assert redis_py_client.exists(name.encode("latin-1"))
                 assert not redis_py_client.lock(name).acquire(blocking=False)
             assert not redis_py_client.exists(name)
-    with redis.Redis.from_url(server.url, encoding="ascii", encoding_errors="replace") as redis_py_client:
-        with redislock.Lock(redis_py_client, name):
+    with (
+        redis.Redis.from_url(server.url, encoding="ascii", encoding_errors="replace") as redis_py_client,
+        redislock.Client.from_redis(redis_py_client) as client,
+    ):
+        with client.lock(name):
             assert redis_py_client.exists(name.replace("ß", "?"))
         with pytest.raises(redislock.LockError) as caught:
-            redislock.Lock(redis_py_client, name).release()
+            client.lock(name).release()
         assert caught.value.lock_name == name
 
 
@@ -82,54 +67,7 @@ def test_names_are_encoded_as_redis_py_encodes_them_with_hiredis(server, name, p
                     assert not redis_py_client.lock(name).acquire(blocking=False)
 
 
-def test_tokens_are_encoded_as_the_redis_py_client_encodes_them(server, name):
-    async def use():
-        async with redis.asyncio.Redis.from_url(server.url, encoding="latin-1") as redis_py_client:
-            lock, other = (redislock.asyncio.Lock(redis_py_client, f"{name}-ß", timeout=5) for _ in range(2))
-            assert await lock.acquire(token="Köln")
-            assert await redis_py_client.get(f"{name}-ß") == lock.local.token == "Köln".encode("latin-1")
-            other.local.token = "Köln"
-            assert await other.owned()
-            await other.release()
-
-    asyncio.run(use())
-    with redis.Redis.from_url(server.url, encoding="latin-1") as redis_py_client:
-        lock, other = (redislock.Lock(redis_py_client, name, timeout=5) for _ in range(2))
-        assert lock.acquire(token="Köln")
-        other.local.token = "Köln"
-        assert other.owned()
-        other.release()
-
-
-def test_locks_of_one_redis_py_client_share_one_connection(server, name):
-    with redis.Redis.from_url(server.url) as redis_py_client:
-        first, second = redislock.Lock(redis_py_client, name), redislock.Lock(redis_py_client, f"{name}-2")
-        assert first._target.locks is second._target.locks
-        other = redis.Redis.from_url(server.url)
-        assert redislock.Lock(other, name)._target.locks is not first._target.locks
-        third, fourth = (redislock.Lock(server.url, name) for _ in range(2))
-        assert third._target.locks is fourth._target.locks
-
-
-@pytest.mark.parametrize("client", [None, 5, object(), {"url": "redis://x"}])
-def test_lock_rejects_other_objects_as_client(client):
-    with pytest.raises(TypeError, match="client, a URL or"):
-        redislock.Lock(client, "name")
-
-
-def test_blocking_and_asyncio_clients_cannot_be_mixed(server):
-    with pytest.raises(TypeError, match=r"use redislock\.asyncio\.Lock"):
-        redislock.Lock(redislock.asyncio.Client(server.url), "name")
-    with pytest.raises(TypeError, match=r"use redislock\.Lock"):
-        redislock.asyncio.Lock(redislock.Client(server.url), "name")
-
-
-def test_default_options_of_redislock_lock_and_client_lock(blocking_client, raw, name):
-    lock = redislock.Lock(blocking_client, name)
-    options = lock._target.options
-    assert (lock.timeout, options.auto_renew, options.fair, lock.thread_local) == (None, False, True, True)
-    with lock:
-        assert raw.ttl(name) == -1
+def test_default_options(blocking_client, raw, name):
     lock = blocking_client.lock(name)
     options = lock._target.options
     assert (options.lease, options.auto_renew, options.fair, options.thread_local) == (30.0, True, True, True)
@@ -139,25 +77,20 @@ def test_default_options_of_redislock_lock_and_client_lock(blocking_client, raw,
     assert not lock._target.options.auto_renew
     with lock:
         assert raw.ttl(name) == -1
-    with redislock.Lock(blocking_client, name, timeout=0):
-        assert raw.ttl(name) == -1
 
 
 @pytest.mark.parametrize(
-    ("make_lock", "options", "message"),
+    ("options", "message"),
     [
-        (redislock.Lock, {"auto_renew": True}, "auto_renew needs a lease"),
-        (redislock.Client.lock, {"auto_renew": True, "lease": None}, "auto_renew needs a lease"),
-        (redislock.Lock, {"max_hold": 3, "timeout": 5}, "max_hold limits the renewal"),
-        (redislock.Client.lock, {"max_hold": 3, "auto_renew": False}, "max_hold limits the renewal"),
-        (redislock.Lock, {"reentrant": True, "thread_local": False}, "reentrant .* one owner"),
-        (redislock.Client.lock, {"reentrant": True, "thread_local": False}, "reentrant .* one owner"),
-        *((redislock.Client.lock, {"lease": each}, "lease .* than 0") for each in (0, -1, nan, timedelta(0))),
+        ({"auto_renew": True, "lease": None}, "auto_renew needs a lease"),
+        ({"max_hold": 3, "auto_renew": False}, "max_hold limits the renewal"),
+        ({"reentrant": True, "thread_local": False}, "reentrant .* one owner"),
+        *(({"lease": each}, "lease .* than 0") for each in (0, -1, nan, timedelta(0))),
     ],
 )
-def test_invalid_options_are_rejected(blocking_client, make_lock, options, message):
+def test_invalid_options_are_rejected(blocking_client, options, message):
     with pytest.raises(ValueError, match=message):
-        make_lock(blocking_client, "name", **options)
+        blocking_client.lock("name", **options)
 
 
 @pytest.mark.parametrize("argument", ["timeout", "blocking_timeout", "blocking"])
@@ -191,6 +124,17 @@ async def test_durations_are_seconds_or_timedelta(rt, name):
             await rt.result(other.acquire(wait="1"))
 
 
+@pytest.mark.parametrize("seconds", [float("inf"), 1e9, threading.TIMEOUT_MAX])
+def test_very_long_and_infinite_waits(blocking_client, name, seconds):
+    holder = blocking_client.lock(name, thread_local=False)
+    holder.acquire()
+    releasing = in_background(
+        lambda: (wait_until(lambda: blocking_client.locks(name)[0].waiters), holder.release())
+    )
+    assert blocking_client.lock(name, wait=seconds).acquire()
+    releasing.result(30)  # before the client is closed
+
+
 def test_arguments_of_the_wrong_type_are_rejected(blocking_client):
     with pytest.raises(TypeError, match=r"name .* bytes, not int"):
         blocking_client.lock(5)
@@ -200,15 +144,9 @@ def test_arguments_of_the_wrong_type_are_rejected(blocking_client):
         blocking_client.multi_lock("name")
     with pytest.raises(ValueError, match=r"names .* empty"):
         blocking_client.multi_lock([])
-    with pytest.raises(TypeError, match=r"token .* str or bytes"):
-        redislock.Lock(blocking_client, "name").acquire(token=5)
     with pytest.raises(TypeError, match="reentrant"):
         blocking_client.semaphore("name", 1, reentrant=True)
-    for lock in (
-        blocking_client.lock("name"),
-        redislock.Lock(blocking_client, "name"),
-        blocking_client.try_lock("other"),
-    ):
+    for lock in (blocking_client.lock("name"), blocking_client.try_lock("other")):
         with pytest.raises(TypeError, match=f"cannot pickle a {type(lock).__name__}"):
             pickle.dumps(lock)
 

@@ -1,9 +1,8 @@
-"""Locks on memory://: stored keys, and changes to the attributes and methods of a lock."""
+"""Locks on memory://: stored keys, leases and tokens."""
 
 import asyncio
 import itertools
 import os
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -47,27 +46,27 @@ def stored_keys(execute):
 # ---- Stored keys
 
 OPTIONS = {
-    "no lease": {},
-    "lease": {"timeout": 5},
-    "odd lease": {"timeout": 5.2345},
-    "longer than a day": {"timeout": 2 * 86400},
-    "unfair": {"timeout": 5, "fair": False},
-    "not blocking": {"timeout": 5, "blocking": False},
-    "with timeout": {"timeout": 5, "blocking_timeout": 1.5},
-    "shared": {"timeout": 5, "thread_local": False},
-    "reentrant": {"timeout": 5, "reentrant": True},
+    "no lease": {"lease": None},
+    "lease": {"lease": 5},
+    "odd lease": {"lease": 5.2345},
+    "longer than a day": {"lease": 2 * 86400},
+    "unfair": {"lease": 5, "fair": False},
+    "not blocking": {"lease": 5, "wait": 0},
+    "with timeout": {"lease": 5, "wait": 1.5},
+    "shared": {"lease": 5, "thread_local": False},
+    "reentrant": {"lease": 5, "reentrant": True},
 }
 
 
 @pytest.mark.parametrize("options", OPTIONS.values(), ids=OPTIONS)
 def test_held_lock_has_a_key_and_leaves_its_fencing_token(client, execute, options):
-    lease = options.get("timeout", 0) * 1000
-    lock = redislock.Lock(client, "x", **options)
+    lease = (options["lease"] or 0) * 1000
+    lock = client.lock("x", **options)
     before = time.time()
-    assert lock.acquire()
-    assert before - 0.1 <= lock.fence / 1e6 <= time.time() + 0.1  # the time in µs
-    assert execute("GET", "{x}:redislock:fence") == str(lock.fence).encode()
-    assert execute("GET", "x") == lock.local.token
+    held = lock.acquire()
+    assert before - 0.1 <= held.fence / 1e6 <= time.time() + 0.1  # the time in µs
+    assert execute("GET", "{x}:redislock:fence") == str(held.fence).encode()
+    assert execute("GET", "x") == held.token
     token = ("string", pytest.approx(lease, abs=2000) if lease else -1)
     fence = ("string", pytest.approx(lease + MINUTE, abs=2000) if lease else -1)
     assert stored_keys(execute) == {b"x": token, b"{x}:redislock:fence": fence}
@@ -81,27 +80,27 @@ def test_fencing_tokens_continue_from_the_stored_one(client, execute):
     execute("SET", "{x}:redislock:fence", ahead)
     fences = []
     for _ in range(5):
-        with redislock.Lock(client, "x", timeout=5) as lock:
-            fences.append(lock.fence)
+        with client.lock("x", lease=5, auto_renew=False) as held:
+            fences.append(held.fence)
     assert fences == [ahead + 1 + i for i in range(5)]
 
 
 @pytest.mark.parametrize("stored", ["0x10", "1e3", " 7", "nonsense", "-3"])
 def test_fencing_token_is_the_time_if_the_stored_one_is_invalid(client, execute, stored):
     execute("SET", "{x}:redislock:fence", stored)
-    with redislock.Lock(client, "x") as lock:
-        assert lock.fence / 1e6 == pytest.approx(time.time(), abs=5)
+    with client.lock("x") as held:
+        assert held.fence / 1e6 == pytest.approx(time.time(), abs=5)
 
 
 @pytest.mark.parametrize("key", ["x", "{x}:redislock:fence"])
 def test_keys_of_another_type_are_rejected(client, execute, key):
     execute("LPUSH", key, "a list")
     with pytest.raises(redislock.WrongTypeError, match="cannot acquire 'x'"):
-        redislock.Lock(client, "x").acquire()
+        client.lock("x").acquire()
 
 
 def test_watch_detects_changes_of_locks(client, execute):
-    lock = redislock.Lock(client, "x", timeout=5)
+    lock = client.lock("x", lease=5, auto_renew=False)
 
     def conflict(key, change):
         execute("WATCH", key)
@@ -139,51 +138,23 @@ def test_previous_holder_queues_behind_a_waiter(client, execute):
 
 
 def test_lock_is_free_when_its_lease_has_expired(client):
-    lost = redislock.Lock(client, "x", timeout=0.02)
+    lost = client.lock("x", lease=0.02, auto_renew=False)
     assert lost.acquire()
     time.sleep(0.03)
-    other = redislock.Lock(client, "x", timeout=5)
+    other = client.lock("x", lease=5, auto_renew=False)
     assert other.acquire()
-    assert not redislock.Lock(client, "x", blocking=False).acquire()
-    with pytest.raises(redislock.LockNotOwnedError):
+    assert not client.lock("x", wait=0).acquire()
+    with pytest.raises(redislock.LockLostError):
         lost.release()
     assert other.owned()
     other.release()
 
 
-def test_changed_attributes_apply_to_the_next_acquisition(client):
-    lock = redislock.Lock(client, "x", timeout=20)
-    with lock:
-        assert 15 < lock.remaining <= 20
-    lock.timeout = 50
-    with lock:
-        assert 40 < lock.remaining <= 50
-    lost = threading.Event()
-    lock.timeout, lock.on_lost = 0.05, lambda _: lost.set()
-    assert lock.acquire()
-    assert lost.wait(5)
-
-
-def test_methods_replaced_in_the_instance_are_called(client):
-    lock = redislock.Lock(client, "x", timeout=5)
-    calls = []
-    original = lock.do_release
-    with lock:
-        lock.do_release = lambda token: (calls.append(token), original(token))
-        token = lock.local.token
-    assert calls == [token]
-    del lock.do_release
-    lock.release = lambda: calls.append("release")
-    with lock:
-        pass
-    assert calls == [token, "release"]
-
-
 def test_closed_client_neither_acquires_nor_releases(url):
     client = redislock.Client(url)
-    held = redislock.Lock(client, "x", timeout=5)
+    held = client.lock("x", lease=5, auto_renew=False)
     assert held.acquire()
-    other = redislock.Lock(client, "y", timeout=5)
+    other = client.lock("y", lease=5, auto_renew=False)
     with other:
         pass
     client.close()
@@ -194,7 +165,7 @@ def test_closed_client_neither_acquires_nor_releases(url):
 
 
 def test_blocking_in_an_event_loop_warns(client):
-    lock = redislock.Lock(client, "x", timeout=5)
+    lock = client.lock("x", lease=5, auto_renew=False)
 
     async def block():
         with lock:
@@ -207,7 +178,7 @@ def test_blocking_in_an_event_loop_warns(client):
 @pytest.mark.parametrize("wait", [float("nan"), "1"])
 def test_invalid_timeouts_are_rejected(client, wait):
     with pytest.raises((ValueError, TypeError)):
-        redislock.Lock(client, "x").acquire(blocking_timeout=wait)
+        client.lock("x").acquire(wait=wait)
 
 
 @pytest.mark.parametrize("backend", ["server", "memory"])
@@ -248,13 +219,13 @@ def test_locks_with_different_options_exclude_each_other(client):
     section, fences = CriticalSection(), []
 
     def work(options):
-        lock = redislock.Lock(client, "x", **options)
+        lock = client.lock("x", **options)
         for _ in range(50):
-            with lock, section.enter():
-                fences.append(lock.fence)
+            with lock as held, section.enter():
+                fences.append(held.fence)
                 time.sleep(0.0001)
 
-    options = [{"timeout": 5}, {"timeout": 30, "auto_renew": True}, {}, {"fair": False}] * 2
+    options = [{"auto_renew": False}, {}, {"lease": None}, {"fair": False}] * 2
     with ThreadPoolExecutor(len(options)) as pool:
         list(pool.map(work, options))
     section.check(entries=400)

@@ -44,7 +44,6 @@ locks = [
     client.rw_lock(f"{name}-read", lease=0.3).read(),
     client.rw_lock(f"{name}-write", lease=0.3).write(),
     client.multi_lock([f"{name}-a", f"{name}-b"], lease=0.3),
-    redislock.asyncio.Lock(client, f"{name}-drop-in", timeout=0.3, auto_renew=True),
 ]
 """,
         "for each in locks: assert await each.acquire()",

@@ -5,13 +5,12 @@ import contextlib
 import functools
 
 import pytest
-import redis
 from shared.timing.interleavings import switch_points
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock._locks import callbacks, clients
+from redislock._locks import callbacks
 
 pytestmark = pytest.mark.threads
 
@@ -97,10 +96,10 @@ async def test_tasks_release_different_permits(name):
 
 
 def test_lock_is_read_while_another_thread_releases_it(client, name):
-    lock = redislock.Lock(client, name, thread_local=False)
+    lock = client.lock(name, lease=None, thread_local=False)
     for race in switch_points():
-        assert lock.acquire()
-        assert race(lambda: lock.remaining, lock.release)[0] in (None, 0)
+        held = lock.acquire()
+        assert race(lambda held=held: held.remaining, lock.release)[0] in (None, 0)
 
 
 # ---- reentrant locks
@@ -114,16 +113,6 @@ def test_reentrant_locks_that_are_created_at_the_same_time(client, name):
             inner = second.acquire(wait=0)
             assert inner
             inner.release()
-
-
-@pytest.mark.parametrize("given", ["url", "redis-py"])
-def test_drop_in_locks_that_are_created_at_the_same_time_share_a_client(given, name):
-    """Otherwise they would not be reentrant."""
-    for number, race in enumerate(switch_points("redislock._locks.clients")):
-        server = f"redis://{name}-{number}" if given == "url" else redis.Redis()
-        find = functools.partial(clients.client_for, "blocking", server)
-        first, second = race(find, find)
-        assert first is second is find()
 
 
 def test_two_threads_end_the_two_acquisitions_of_a_reentrant_lock(client, name):

@@ -150,8 +150,7 @@ def test_interrupted_second_acquisition_does_not_count(monkeypatch, name):
         assert not lock.locked()
 
 
-@pytest.mark.parametrize("make_lock", [redislock.Client.lock, redislock.Lock], ids=["lock", "drop-in"])
-def test_no_function_is_called_between_the_acquisition_and_the_block(make_lock, name):
+def test_no_function_is_called_between_the_acquisition_and_the_block(name):
     """A signal handler runs when a function is called. If it raised there, nobody would release the lock."""
     called = []
 
@@ -162,7 +161,7 @@ def test_no_function_is_called_between_the_acquisition_and_the_block(make_lock, 
             called.clear()
 
     with redislock.Client("memory://") as client:
-        lock = make_lock(client, name)
+        lock = client.lock(name)
         sys.setprofile(record)
         lock.__enter__()
         sys.setprofile(None)
@@ -185,30 +184,22 @@ def test_exception_of_a_signal_handler_leaves_no_lock(make_lock, entered, name):
             wait_until(lambda: not client.locks(name)[0].holders, 10)
 
 
-def use_drop_in(client, name):
-    with redislock.Lock(client, name, timeout=30, auto_renew=True):
-        pass
-
-
 def use_decorator(client, name):
     client.locked(name, retries=1)(lambda: None)()
 
 
-@pytest.mark.parametrize("use_lock", [use_drop_in, use_decorator])
-def test_exception_of_a_signal_handler_leaves_no_other_kind_of_lock(use_lock, name):
+def test_exception_of_a_signal_handler_leaves_no_lock_of_a_decorator(name):
     with redislock.Client("memory://") as client:
-        use_lock(client, name)  # imports modules
-        for _ in interrupt_each_call(lambda _: use_lock(client, name)):
+        use_decorator(client, name)  # imports modules
+        for _ in interrupt_each_call(lambda _: use_decorator(client, name)):
             wait_until(lambda: not client.locks(name)[0].holders, 10)
 
 
-@pytest.mark.parametrize("inner", ["lock", "held lock", "drop-in"])
+@pytest.mark.parametrize("inner", ["lock", "held lock"])
 def test_interrupted_inner_block_ends_only_its_own_acquisition(inner, name):
     with redislock.Client("memory://") as client:
 
         def make_lock():
-            if inner == "drop-in":
-                return redislock.Lock(client, name, reentrant=True)
             return client.lock(name, reentrant=True)
 
         def use(_):

@@ -10,7 +10,6 @@ from shared.locks.lock_types import (
     RENEWED,
     SHORT,
     is_held,
-    make_drop_in_lock,
     renewal_of,
     wait_until_free,
     with_all_locks,
@@ -83,8 +82,9 @@ async def test_waiting_for_a_loss_ends_when_the_lock_is_released(rt, lock):
     assert not lost.is_set()
 
 
-async def test_lock_that_is_not_held_cannot_be_lost(rt, name):
-    lost = make_drop_in_lock(rt.client, name).lost
+async def test_released_lock_cannot_be_lost(rt, name):
+    async with rt.holding(rt.client.lock(name)) as held:
+        lost = held.lost
     assert not lost
     assert not lost.is_set()
     assert await rt.result(lost.wait(5)) is False
@@ -193,15 +193,13 @@ async def test_max_hold_limits_the_renewal(rt, name):
     assert 0.09 <= time.monotonic() - start < 5  # at least one lease, even if no renewal is in time
 
 
-@pytest.mark.timing
-async def test_release_stops_the_renewal(rt, name):
-    async with rt.holding(rt.client.lock(name, lease=0.5)) as held:
-        await rt.sleep(0.6)
-    # With the same token, a renewal of the first lock would also renew this one.
-    other = make_drop_in_lock(rt.client, name, timeout=0.3)
-    assert await rt.result(other.acquire(token=held.token))
-    await rt.sleep(0.5)
-    assert await rt.result(rt.client.lock(name).acquire(wait=0)) is not None
+@on_server
+async def test_release_stops_the_renewal(rt, raw, name):
+    async with rt.holding(rt.client.lock(name, lease=RENEWED)) as held:
+        await rt.wait_until(renewal_of(held))
+    raw.set(name, held.token)  # a renewal would give this key an expiry
+    await rt.sleep(RENEWED / 2)
+    assert raw.pttl(name) == -1
 
 
 @on_server
@@ -216,50 +214,6 @@ async def test_overwritten_lock_is_lost_at_the_next_renewal(rt, name, raw):
     with pytest.raises(redislock.LockLostError):
         await rt.result(lock.release())
     assert raw.get(name) == "another token"
-
-
-ADOPTED = {"renewed": {"auto_renew": True}, "not renewed": {}}
-
-
-@pytest.mark.timing
-@pytest.mark.parametrize("options", ADOPTED.values(), ids=ADOPTED)
-async def test_lock_adopted_by_its_token_is_renewed_and_its_loss_is_reported(rt, options, name):
-    lost_locks = []
-    first = make_drop_in_lock(rt.client, name, timeout=0.5)
-    assert await rt.result(first.acquire())
-    timeout = 0.5 if options else 30  # without renewal, only the lease on the server counts
-    lock = make_drop_in_lock(rt.client, name, timeout=timeout, on_lost=lost_locks.append, **options)
-    lock.local.token = first.local.token
-    lock.raise_if_lost()
-    await rt.wait_until(lambda: lock.remaining > 0)
-    assert lock.remaining < 0.5
-    if options:
-        await rt.sleep(0.8)
-        assert await rt.result(lock.owned())
-        assert not lost_locks
-        await rt.result(first.release())
-    await rt.wait_until(lambda: lost_locks)
-    assert lost_locks == [lock]
-    assert lock.lost.is_set()
-    with pytest.raises(redislock.LockLostError):
-        lock.raise_if_lost()
-
-
-@pytest.mark.parametrize("options", ADOPTED.values(), ids=ADOPTED)
-async def test_unknown_token_is_reported_as_lost(rt, options, name):
-    lock = make_drop_in_lock(rt.client, name, timeout=30, **options)
-    lock.local.token = b"of nobody"
-    await rt.wait_until(lock.lost.is_set)
-    with pytest.raises(redislock.LockLostError):
-        lock.raise_if_lost()
-
-
-def test_blocking_lock_asks_the_server_about_a_token_that_was_just_assigned(name, blocking_client):
-    for _ in range(20):
-        lock = redislock.Lock(blocking_client, name, timeout=30)
-        lock.local.token = b"of nobody"
-        with pytest.raises(redislock.LockLostError):
-            lock.raise_if_lost()
 
 
 async def test_lock_object_forgets_lost_locks_of_ended_owners(rt, name):
@@ -325,17 +279,10 @@ async def test_loss_of_a_lock_without_renewal_is_logged_once(rt, make_lock, name
     assert_one_loss_was_logged(caplog, name)
 
 
-async def test_loss_of_a_drop_in_lock_is_logged_once(rt, name, caplog):
-    lock = make_drop_in_lock(rt.client, name, timeout=0.01, raise_on_release_error=False)
-    async with rt.holding(lock):
-        await wait_until_free(rt, lock)
-    assert_one_loss_was_logged(caplog, name)
-
-
 THREADS = """
 import os, sys, redislock
 client = redislock.Client(sys.argv[1])
-with client.lock("a", auto_renew=False), redislock.Lock(client, "b", timeout=5), client.lock("c", lease=None):
+with client.lock("a", auto_renew=False), client.lock("c", lease=None):
     print(len(os.listdir("/proc/self/task")))
 with client.lock("a"), client.semaphore("b", 2):
     print(len(os.listdir("/proc/self/task")))

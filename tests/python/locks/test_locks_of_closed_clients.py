@@ -14,7 +14,6 @@ from shared.locks.lock_types import (
     cancellable,
     close,
     is_held,
-    make_drop_in_lock,
     renewal_of,
 )
 from shared.processes import programs
@@ -32,28 +31,22 @@ async def another_client(rt):
 
 
 async def test_closing_the_client_releases_locks_whose_objects_were_deleted(rt, name):
-    handed_over = make_drop_in_lock(rt.client, f"{name}-b", timeout=30, auto_renew=True)
-    await rt.result(handed_over.acquire())
-    handed_over.local.token = None
     held = weakref.ref(await rt.result(rt.client.lock(name).acquire()))
     gc.collect()
     assert held() is None
     await close(rt, rt.client)
     async with another_client(rt) as other:
         assert not await rt.result(other.lock(name).locked())
-        assert await rt.result(other.lock(f"{name}-b").locked())
 
 
 async def test_closing_the_client_releases_its_locks(rt, name):
     names = {f"{name}-{each}": make_lock for each, make_lock in ALL_LOCKS.items()}
     locks = [make_lock(rt.client, each) for each, make_lock in names.items()]
     held = [await rt.result(each.acquire()) for each in locks]
-    locks.append(make_drop_in_lock(rt.client, f"{name}-drop-in", timeout=30, auto_renew=True))
-    await rt.result(locks[-1].acquire())
     await close(rt, rt.client)
     assert all(each.lost.is_set() for each in held)
     async with another_client(rt) as other:
-        for each, make_lock in {**names, f"{name}-drop-in": type(other).lock}.items():
+        for each, make_lock in names.items():
             assert await rt.result(make_lock(other, each).acquire(wait=0)), each
     for each in locks:
         with pytest.raises(redislock.ClosedError):

@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from shared.locks.lock_types import with_all_locks
@@ -55,20 +54,6 @@ async def test_renewal_ends_with_the_owner_after_an_outer_block(rt, name):
     owner = await rt.spawn(acquire)
     held = await rt.join(owner)
     await rt.wait_until(held.lost.is_set)
-
-
-def test_renewal_of_the_drop_in_ends_with_the_owner_after_an_outer_block(blocking_client, name):
-    """As in redis-py, the block releases the latest acquisition. So its own one remains."""
-    lock = redislock.Lock(blocking_client, name, timeout=LEASE, auto_renew=True, reentrant=True)
-
-    def acquire():
-        with lock:
-            lock.acquire()
-        return lock.lost
-
-    with ThreadPoolExecutor() as threads:
-        lost = threads.submit(acquire).result()
-    assert lost.wait(10)
 
 
 @pytest.mark.parametrize("how", ["with block", "with block of another", "shared"])

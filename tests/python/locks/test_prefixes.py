@@ -158,26 +158,12 @@ def test_change_and_withdraw_lock_still_share_the_lock_of_the_account(shop, raw)
     assert shop.change("ann", rule, strategy="lock").balance == 9
 
 
-# ---- redislock.Lock
-
-
-def test_drop_in_ignores_the_prefix(shop, raw, name):
-    with redislock.Lock(shop, name, reentrant=True), shop.lock(name, reentrant=True, wait=0):
-        assert not raw.lock(name).acquire(blocking=False)
-        assert shop.locks(name)[0].holders[0].owner.token.decode() != raw.get(name)
-
-
-def test_drop_in_ignores_the_prefix_of_the_environment(server, raw, name, monkeypatch):
-    monkeypatch.setenv("REDISLOCK_PREFIX", name)
-    with redislock.Lock(raw, name), redislock.Lock(f"{server.url}?client_name={name}", f"{name}-b"):
-        assert raw.exists(name, f"{name}-b") == 2
-
-
-def test_closing_the_client_releases_locks_with_and_without_the_prefix(shop, open_client, raw, name):
-    locks = [redislock.Lock(shop, name, timeout=30, auto_renew=True), shop.lock(name)]
-    assert all(each.acquire() for each in locks)
+def test_closing_the_client_releases_locks_with_the_prefix(shop, open_client, name):
+    lock, observer = shop.lock(name), open_client(shop.prefix)
+    assert lock.acquire()
+    assert observer.locks()
     shop.close()
-    wait_until(lambda: not raw.exists(name) and not open_client(shop.prefix).locks(), 10)
+    wait_until(lambda: not observer.locks(), 10)
 
 
 # ---- ACLs
@@ -203,9 +189,10 @@ def use_everything(client):
 
     def rule(_):
         waiting.append(in_background(lambda: client.change("ann", lambda _: -1, strategy="lock", wait=30)))
-        wait_until(lambda: client._run(client._locks_without_prefix.list([lock]))[0]["waiting"])
+        wait_until(lambda: client._run(without_prefix.list([lock]))[0]["waiting"])
         return -1
 
+    without_prefix = redislock._core.Locks(client._options)
     waiting, lock = [], client.keys("ann")["lock"]
     assert client.change("ann", rule, strategy="lock")
     assert waiting[0].result(30)
@@ -262,13 +249,16 @@ def test_rules_for_locks_allow_deadlock_detection_on_a_cluster(open_client):
 
 
 @pytest.mark.parametrize("call", ["acquire", "locked"])
-def test_error_of_the_drop_in_shows_the_rule_that_the_guide_has(own_server, own_raw, call):
+def test_error_shows_the_rule_that_the_guide_has(own_server, own_raw, call):
     own_raw.execute_command("ACL SETUSER shop on >secret resetchannels ~shop-a:* +@all")
-    with redis.Redis.from_url(own_server.url, username="shop", password="secret") as connection:
+    with (
+        redis.Redis.from_url(own_server.url, username="shop", password="secret") as connection,
+        redislock.Client.from_redis(connection) as client,
+    ):
         with connection.lock("shop-a:x"):
             pass
-        lock = redislock.Lock(connection, "shop-a:x", detect_deadlocks=True)
-        with pytest.raises(redis.exceptions.NoPermissionError) as caught:
+        lock = client.lock("shop-a:x")
+        with pytest.raises(redislock.PermissionDeniedError) as caught:
             getattr(lock, call)()
         [rule] = re.findall("add this rule to the ACL: (.*)", str(caught.value))
         assert rule in (ROOT / "docs/how-to/locks.md").read_text(encoding="utf-8")

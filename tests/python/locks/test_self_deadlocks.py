@@ -5,7 +5,7 @@ import contextvars
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from shared.locks.lock_types import EXCLUSIVE_LOCKS, close, make_drop_in_lock, with_exclusive_locks
+from shared.locks.lock_types import EXCLUSIVE_LOCKS, close, with_exclusive_locks
 from shared.timing.waiting import in_background
 
 import redislock
@@ -18,7 +18,6 @@ FIRST_AND_SECOND = {
     "multi, lock": (lambda c, n: c.multi_lock([f"{n}-b", n]), lambda c, n: c.lock(n)),
     "plain, reentrant": (lambda c, n: c.lock(n), lambda c, n: c.lock(n, reentrant=True)),
     "no lease": (lambda c, n: c.lock(n, lease=None), lambda c, n: c.lock(n)),
-    "drop-in, lock": (make_drop_in_lock, lambda c, n: c.lock(n)),
     **{each: (make, make) for each, make in EXCLUSIVE_LOCKS.items()},
 }
 

@@ -150,12 +150,11 @@ add_calls(
 # --- locks
 
 LOCKS = {
-    "Mutex": lambda client, name: client.lock(name, **LOCK_OPTIONS),
+    "Lock": lambda client, name: client.lock(name, **LOCK_OPTIONS),
     "MultiLock": lambda client, name: client.multi_lock([name, f"{name}other"], **LOCK_OPTIONS),
     "ReadLock": lambda client, name: client.rw_lock(name, **LOCK_OPTIONS).read(),
     "Semaphore": lambda client, name: client.semaphore(name, 2, **LOCK_OPTIONS),
     "WriteLock": lambda client, name: client.rw_lock(name, **LOCK_OPTIONS).write(),
-    "Lock": lambda client, name: redislock.Lock(client, name, LEASE, blocking=False, thread_local=False),
 }
 
 
@@ -183,25 +182,6 @@ for kind, make in LOCKS.items():
     )
 
 
-def half_used_lease(client, name):
-    lock = acquired(LOCKS["Lock"], client, name)
-    lock.extend(LEASE / 2, replace_ttl=True)
-    return lock
-
-
-add_calls(LOCKS["Lock"], {"Lock.do_acquire": lambda _, lock: lock.do_acquire(b"token")})
-add_calls(
-    half_used_lease,
-    {
-        "Lock.do_extend": lambda _, lock: lock.do_extend(HOUR, replace_ttl=True),
-        "Lock.do_reacquire": lambda _, lock: lock.do_reacquire(),
-        "Lock.do_release": lambda _, lock: lock.do_release(lock.local.token or b"released"),
-        "Lock.extend": lambda _, lock: lock.extend(HOUR),
-        "Lock.extend replace_ttl": lambda _, lock: lock.extend(HOUR, replace_ttl=True),
-        "Lock.raise_if_lost": lambda _, lock: lock.raise_if_lost(),
-        "Lock.reacquire": lambda _, lock: lock.reacquire(),
-    },
-)
 add_calls(
     lambda _, name: name,
     {
@@ -218,7 +198,7 @@ add_calls(
         "HeldLock.__enter__": lambda _, held: enter(held),
         "HeldLock.extend": lambda _, held: held.extend(HOUR),
         "HeldLock.release": lambda _, held: held.release(),
-        "Mutex.acquire busy": lambda client, held: client.lock(held.name).acquire(wait=0.02),
+        "Lock.acquire busy": lambda client, held: client.lock(held.name).acquire(wait=0.02),
     },
 )
 

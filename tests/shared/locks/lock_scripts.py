@@ -187,13 +187,13 @@ class LockScripts:
     ) -> list[bytes]:
         """Accept a lock that was handed over."""
         locks = [names] if isinstance(names, bytes) else sorted(names)
-        reply: bytes = self.run("claim", locks, token, LEASE, kind, channel, "", "")
+        reply: bytes = self.run("claim", locks, token, LEASE, kind, channel, "")
         return reply.split()
 
     def release(self, names: bytes | Sequence[bytes], token: bytes, kind: str = "m") -> bool:
         """Release a lock or leave its queue; return whether the token held it."""
         locks = [names] if isinstance(names, bytes) else sorted(names)
-        return bool(self.run("release", locks, token, kind, "", "", 0))
+        return bool(self.run("release", locks, token, kind, "", 0))
 
     def refresh(self, *names: bytes, channel: bytes = CHANNEL, process: bytes = b"") -> list[list[Any]]:
         """Report that a process still waits for these locks. `process`: see refresh.lua."""
@@ -212,12 +212,10 @@ class LockScripts:
         )
         return reply
 
-    def extend(
-        self, name: bytes, token: bytes, kind: str = "m", *, lease: int = LEASE, adding: int = 0
-    ) -> int:
-        """Replace the remaining lease, or add to it."""
+    def extend(self, name: bytes, token: bytes, kind: str = "m", *, lease: int = LEASE) -> int:
+        """Replace the remaining lease."""
         second_key = side_key(name, b"fence" if kind == "m" else b"holders")
-        reply: int = self._scripts["extend"](keys=[name, second_key], args=[token, kind, lease, adding])
+        reply: int = self._scripts["extend"](keys=[name, second_key], args=[token, kind, lease])
         return reply
 
     # ---- Inspecting locks and changing stored times

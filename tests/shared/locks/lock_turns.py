@@ -30,18 +30,13 @@ PERMITS = 2
 SHARED = {"permit": PERMITS, "reader": sys.maxsize}  # how many callers in this role may be inside together
 
 
-def _drop_in(client: Any) -> Any:
-    module = redislock if isinstance(client, redislock.Client) else redislock.asyncio
-    return module.Lock(client, "a", timeout=30)
-
-
 # Each kind of lock: the names that it locks, the caller's role, and how it is made. The lease is 30 s.
 KINDS: dict[str, tuple[str, str, Any]] = {
     "lock": ("a", "only", lambda client: client.lock("a")),
     "no-lease": ("a", "only", lambda client: client.lock("a", lease=None)),
     "unfair": ("b", "only", lambda client: client.lock("b", fair=False)),
     "reentrant": ("b", "only", lambda client: client.lock("b", reentrant=True)),
-    "drop-in": ("a", "only", _drop_in),
+    "not-renewed": ("a", "only", lambda client: client.lock("a", auto_renew=False)),
     "multi": ("ab", "only", lambda client: client.multi_lock(["a", "b"])),
     "semaphore": ("s", "permit", lambda client: client.semaphore("s", PERMITS)),
     "read": ("r", "reader", lambda client: client.rw_lock("r").read()),

@@ -7,8 +7,6 @@ import time
 import pytest
 from shared.clients.adapters import APIS_AND_BACKENDS
 
-import redislock
-import redislock.asyncio
 from redislock import _core
 
 EXCLUSIVE_LOCKS = {
@@ -33,12 +31,6 @@ def cancellable(test):
     """Run a test with each API in which callers can be cancelled."""
     cases = [each for each in APIS_AND_BACKENDS if each.values[0][0] != "threads"]
     return pytest.mark.all_apis(pytest.mark.parametrize("api_and_backend", cases, indirect=True)(test))
-
-
-def make_drop_in_lock(client, name, **options):
-    """Create a `redislock.Lock` or `redislock.asyncio.Lock`, which replace redis-py's locks."""
-    module = redislock if isinstance(client, redislock.Client) else redislock.asyncio
-    return module.Lock(client, name, **options)
 
 
 def is_held(lock):

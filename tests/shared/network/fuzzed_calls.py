@@ -111,15 +111,6 @@ def use_lock(lock: Any) -> Steps:
         yield held.release()
 
 
-def use_drop_in(lock: Any) -> Steps:
-    """Use a replacement for a lock of redis-py."""
-    if (yield lock.acquire(blocking_timeout=WAIT)):
-        use((lock.fence, lock.remaining, lock.local.token))
-        yield lock.extend(5)
-        yield lock.reacquire()
-        yield lock.release()
-
-
 def use_once(once: Any, *, awaits: bool) -> Steps:
     """Run a function once."""
 
@@ -147,8 +138,6 @@ def all_steps(client: Any, name: str) -> Iterator[Steps]:
     ):
         yield use_lock(lock)
     awaits = isinstance(client, redislock.asyncio.Client)
-    module = redislock.asyncio if awaits else redislock
-    yield use_drop_in(module.Lock(client, name, timeout=5))
     yield use_once(client.once(name, ttl=0.05, wait=WAIT), awaits=awaits)
 
 

@@ -93,8 +93,8 @@ def locks(
 ) -> None:
     """List the locks that are held or waited for, with owners, leases, queues and deadlocks.
 
-    The locks of redis-py and of redislock.Lock need the default prefix. With --json and --watch, each
-    listing is one line of JSON.
+    The locks of redis-py need the default prefix. With --json and --watch, each listing is one line of
+    JSON.
 
     Examples:
         redislock locks

@@ -1,4 +1,4 @@
-# Generated from async_mutex.py by tools/make_sync.py. Do not edit.
+# Generated from async_lock.py by tools/make_sync.py. Do not edit.
 """The locks of a client: mutexes, semaphores, read-write locks, and locks of several names.
 
 `acquire` returns a `HeldLock`. The lock object also remembers it for its owner (thread, greenlet or task), so
@@ -20,10 +20,9 @@ from redislock._locks.caller import callback_runner, find_owner, find_waiter, pa
 from redislock._locks.generated_held import HeldLock, explained
 from redislock._locks.scope import whole_process
 from redislock._locks.states import Block, States
-from redislock._locks.target import NOT_ACQUIRED, Target, stopped_loop_error, to_wait
+from redislock._locks.target import Target, stopped_loop_error, to_wait
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from types import TracebackType
 
     from redislock import _core
@@ -48,19 +47,12 @@ class BaseLock(NotPicklable):
     _takes_several: ClassVar[bool] = False  # whether one owner may hold several permits or read locks
 
     def __init__(
-        self,
-        client: ClientParts,
-        names: tuple[Name, ...],
-        options: LockOptions,
-        *,
-        limit: int = 1,
-        locks: Any = None,
-        run: Any = None,
+        self, client: ClientParts, names: tuple[Name, ...], options: LockOptions, *, limit: int = 1
     ) -> None:
-        self._target = target = Target(client, names, self._kind, options, limit=limit, locks=locks, run=run)
+        self._target = target = Target(client, names, self._kind, options, limit)
         self._owner = find_owner if options.thread_local else whole_process
         self._states: States = (
-            client._reentrant.of((target.locks, self._kind, target.keys)) if options.reentrant else States()
+            client._reentrant.of((self._kind, target.keys)) if options.reentrant else States()
         )
 
     @property
@@ -82,24 +74,23 @@ class BaseLock(NotPicklable):
         Raises:
             DeadlockError: the wait would never end.
         """
-        return self._acquire(
-            self._target.options.wait if isinstance(wait, EllipsisType) else to_wait("wait", wait)
-        )
+        return self._acquire(self._target.options.wait if isinstance(wait, EllipsisType) else to_wait(wait))
 
-    def _acquire(
-        self, wait: Seconds | None, token: bytes | None = None, stored_as: bytes | None = None
-    ) -> HeldLock | None:
+    def _acquire(self, wait: Seconds | None, block: Block | None = None) -> HeldLock | None:
+        """Acquire the lock, for a `with` block if there is one."""
         owner, target = self._owner(), self._target
         state, party = self._states.of(owner), party_of(owner)
-        if (state or party.lender) and (held := self._acquire_again(party, state)) is not None:
-            return held
+        if state or party.lender:
+            held = self._acquire_again(party, state, block)
+            if held is not None:
+                return held
         if wait is None and target.options.detect_deadlocks and target.options.thread_local:
             own = party.blocking_locks(target.keys, target.kind)
             stopped = party.locks_of_other_tasks(target.keys, target.kind)
             could_block = len(own) + len(stopped) >= target.limit
             if could_block and find_waiter() is owner:  # if another task waits, the owner can release
                 self._check_own_locks(party, own, stopped)
-        operation = target.acquire(token or target.make_token(party.id), wait, stored_as)
+        operation = target.acquire(target.make_token(party.id), wait)
         try:
             native = target.run(operation)
         except DeadlockError as error:
@@ -108,7 +99,6 @@ class BaseLock(NotPicklable):
         if native is None:
             return None
         try:
-            block = self._new_block()
             held = self._store(native, owner, state, block)
         except BaseException:
             native.give_back()
@@ -116,20 +106,9 @@ class BaseLock(NotPicklable):
         native.kept = block is None  # rules "native guard" and "store last" in architecture.md
         return held
 
-    def _party(self) -> Party:
-        """Return the party of the caller."""
-        return party_of(self._owner())
-
     def _caller_id(self) -> str:
         """Return what distinguishes the caller's permits from others of the same owner."""
         return find_owner().id if self._takes_several and not self._target.options.thread_local else ""
-
-    def _new_block(self) -> Block | None:
-        """Return the `with` block for which the caller acquires the lock.
-
-        It belongs to the running task, not to the owner, for which other tasks may acquire at the same time.
-        """
-        return self._states.of(find_waiter()).new_block
 
     def _store(self, native: _core.HeldLock, owner: Owner, state: State, block: Block | None) -> HeldLock:
         """Remember that the owner holds the lock. `state` is that of the owner."""
@@ -168,7 +147,7 @@ class BaseLock(NotPicklable):
                 held = f"permits of {name!r}" if target.kind == "p" else f"lock {name!r}"
                 raise stopped_loop_error(f"holds {held}", target.make_token(party.id), target.label)
 
-    def _acquire_again(self, party: Party, state: State) -> HeldLock | None:
+    def _acquire_again(self, party: Party, state: State, block: Block | None) -> HeldLock | None:
         """Acquire a lock again that its owner holds; return None if it is not held or not reentrant."""
         latest: HeldLock | None = state.latest()
         # The permit of another caller stays, so that this caller can repeat its release.
@@ -184,7 +163,7 @@ class BaseLock(NotPicklable):
         if latest not in party.acquired(self._target.keys[0]):
             return None  # this thread acquired it for another request or task
         self._ensure_lease(latest, latest._first or latest._target)
-        held, block = HeldLock(self._target, latest._native, state, latest), self._new_block()
+        held = HeldLock(self._target, latest._native, state, latest)
         held._references = self._states, latest  # `latest` has the on_lost callback
         try:
             if not held._begin_again():
@@ -217,7 +196,7 @@ class BaseLock(NotPicklable):
                     "pass auto_renew=True the first time, or auto_renew=False now",
                 )
             certain = granted if first.options.auto_renew else native.remaining or 0.0
-            if lease > certain + _ROUNDING and not first.run(first.extend(native, lease, add=False)):
+            if lease > certain + _ROUNDING and not first.run(first.extend(native, lease)):
                 raise first.not_owned("acquire again", native)
         if native.lost:
             raise target.error(LockLostError, "Cannot acquire again a lock that was lost")
@@ -264,26 +243,18 @@ class BaseLock(NotPicklable):
         return [tokens & {holder["token"] for holder in lock["holders"]} for lock in listing]
 
     def __enter__(self) -> HeldLock:
-        block = Block(sys._getframe().f_back)
-        self._enter(block, self._acquire, self._target.options.wait)
-        held: HeldLock = block.held
-        return held
-
-    def _enter(self, block: Block, acquire: Callable[..., object], *arguments: object) -> None:
-        """Open a block with the lock that `acquire` gets. After an exception, it is not held."""
-        caller = self._states.of(find_waiter())
+        block, caller = Block(sys._getframe().f_back), self._states.of(find_waiter())
         try:
-            caller.new_block = block
-            if acquire(*arguments):
+            held = self._acquire(self._target.options.wait, block)
+            if held is not None:
                 caller.blocks[block] = None  # rule "store last" in architecture.md
-                return
+                return held
         except BaseException:
             if block.held is not None:
                 block.held._abandon()
             raise
-        finally:
-            caller.new_block = None
-        raise explained(self._target, self._target.error(LockError, NOT_ACQUIRED))
+        error = self._target.error(LockError, "Unable to acquire lock within the time specified")
+        raise explained(self._target, error)
 
     def _abandon_block(self, call: GuardedCall, *_: object) -> None:
         held: HeldLock | None = self._states.leave_block(find_waiter(), call)
@@ -302,7 +273,7 @@ class BaseLock(NotPicklable):
         if held is None:
             self._exit_without_lock(error)
         else:
-            held._exit_by(held.release, error)
+            held._exit(error)
 
     def _exit_without_lock(self, error: BaseException | None) -> None:
         """Report that a block, which has raised `error`, has no lock to release."""
@@ -316,7 +287,7 @@ class BaseLock(NotPicklable):
         return f"<{type(self).__module__}.{type(self).__qualname__} {self.name!r}, {held} here>"
 
 
-class Mutex(BaseLock):
+class Lock(BaseLock):
     """A lock with one holder at a time, among threads, processes and machines.
 
     Made by `Client.lock`, which describes the options. Any number of threads or tasks may share it::
@@ -391,7 +362,7 @@ class RWLock(NotPicklable):
     def _with(self, wait: Seconds | EllipsisType | None) -> LockOptions:
         if isinstance(wait, EllipsisType):
             return self._options
-        return self._options._replace(wait=to_wait("wait", wait))
+        return self._options._replace(wait=to_wait(wait))
 
     def __repr__(self) -> str:
         return f"<{type(self).__module__}.{type(self).__qualname__} {self.name!r}>"
