@@ -32,6 +32,7 @@ FIGURES: Final = {
     "round_trips": Figure("round trips", is_timing=False),
     "commands": Figure("commands", is_timing=False),
     "lost": Figure("money lost", 100, "%", is_timing=False),
+    "backlog": Figure("entries not yet copied", is_timing=False),
     "memory": Figure("memory", 1, " bytes", is_timing=False),
     "keys": Figure("keys", is_timing=False),
 }

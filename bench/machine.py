@@ -11,7 +11,10 @@ import os
 import platform
 import time
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 PACKAGES: Final = (
     "redis",
@@ -39,6 +42,20 @@ def pin_server(pid: int, core: int | None) -> None:
     if core is not None:
         for thread in Path(f"/proc/{pid}/task").iterdir():
             os.sched_setaffinity(int(thread.name), {core})
+
+
+@contextlib.contextmanager
+def on_all_cores() -> Iterator[None]:
+    """Let the processes that a client starts in this block use all cores of the runner."""
+    if not hasattr(os, "sched_getaffinity"):
+        yield
+        return
+    own = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, os.sched_getaffinity(os.getppid()))
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, own)
 
 
 def busy_seconds() -> float | None:

@@ -1,4 +1,4 @@
-"""How much memory of the server a request takes until its `idempotency_ttl` has passed."""
+"""How much memory of the server stored results, accounts and their histories take."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from bench.job import Job, Sample
 
 COUNT: Final = 10_000
+HISTORY_LIMIT: Final = 1000
 
 
 def _requests(client: Client) -> dict[str, Callable[[str], Any]]:
@@ -31,7 +32,12 @@ def _requests(client: Client) -> dict[str, Callable[[str], Any]]:
         amounts = {tees: 2, tees.limit(buyer(order), 4): 2, caps: 1, "alice": AMOUNT}
         return client.reserve(amounts, order).confirm()
 
+    def open_account(user: str) -> Any:
+        client.init(user, 0)
+        return client.deposit(user, AMOUNT)  # creates the history
+
     return {
+        "account": open_account,
         "withdrawal": lambda key: client.withdraw("alice", AMOUNT, idempotency_key=key),
         "transfer": lambda key: client.transfer("alice", "bob", AMOUNT, idempotency_key=key),
         "reservation": lambda key: client.reserve("alice", AMOUNT, key).confirm(),
@@ -42,10 +48,17 @@ def _requests(client: Client) -> dict[str, Callable[[str], Any]]:
     }
 
 
+def _measure_history(client: Client, raw: redis.Redis) -> Sample:
+    """Return the size of one entry. `used_memory` would also count the stored results."""
+    history = client.keys("alice")["history"]
+    return {"memory": raw.memory_usage(history, samples=0) / raw.llen(history), "keys": 0}
+
+
 def run_memory(job: Job) -> Sample:
-    """Empty the server, and return by how much `used_memory` and the number of keys grow per request."""
+    """Empty the server, and return by how much its memory and the number of keys grow per request."""
     ids, kind = [str(uuid.uuid4()) for _ in range(COUNT)], job.options["request"]
-    with Client(job.url, history_limit=0, timeout=60) as client, redis.Redis.from_url(job.url) as raw:
+    limit = HISTORY_LIMIT if kind in ("account", "history") else 0
+    with Client(job.url, history_limit=limit, timeout=60) as client, redis.Redis.from_url(job.url) as raw:
         raw.flushall()
         requests = _requests(client)
 
@@ -56,6 +69,9 @@ def run_memory(job: Job) -> Sample:
         def measure() -> Sample:
             return {"memory": raw.info("memory")["used_memory"], "keys": raw.dbsize()}
 
+        if kind == "history":
+            send("withdrawal", ids)
+            return _measure_history(client, raw)
         if kind == "refund":
             send("withdrawal", ids)
             send("refund", ids)

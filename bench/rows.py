@@ -14,6 +14,7 @@ _MODULES: Final = {
     "locust_run": ("redis", "locust"),
     "memory": ("redis",),
     "pgbench": ("psycopg", "sqlalchemy"),
+    "relay": ("redis", "psycopg", "sqlalchemy", "typer"),
     "server_cost": ("redis",),
 }
 
@@ -117,6 +118,14 @@ def _safe_settings(title: str, users: int) -> Row:
         client("no persistence", "redis"),
         client("`appendfsync always`", "disk"),
         client(RECOMMENDED, "replicated disk", acks=1),
+        Client(
+            "... with the change stream and a relay",
+            "relay",
+            "with_relay",
+            {"keyed": True},
+            server="replicated disk",
+            parameters="?acks=1&change_stream=yes",
+        ),
     )
     return Row(title, clients, users, check_balance=False)
 
@@ -182,6 +191,8 @@ def _memory() -> Row:
         "... with the limit of a new buyer": "order_with_limit",
         "order of two items, with this limit and credits": "mixed_order",
         "each further refund of a withdrawal": "refund",
+        "new account": "account",
+        "entry of a history": "history",
     }
     clients = (Client(name, "memory", "memory", {"request": request}) for name, request in requests.items())
     return Row("one request", tuple(clients), users=1, check_balance=False, length="10,000 requests")
@@ -215,9 +226,6 @@ _SERVER: Final = {
         users=1,
     ),
     "server-key": _batches("a withdrawal with an idempotency key", "client", client={}, keyed=True),
-    "server-stream": _batches(
-        "a withdrawal with a change stream", "client", client={"change_stream": True}, keyed=False
-    ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
     "server-reserve": Row(
@@ -249,6 +257,11 @@ GROUPS: Final = {
     "clients": _CLIENTS,
     "keys": {"keys": _with_idempotency_keys()},
     "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
+    "stream": {
+        "server-stream": _batches(
+            "a withdrawal with a change stream", "client", client={"change_stream": True}, keyed=False
+        ),
+    },
     "open": {"open": _strategies("20,000 withdrawals due per second", users=256, rate=20_000)},
     "databases": {
         "databases": _databases("16 callers, one account", 1),

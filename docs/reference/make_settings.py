@@ -33,7 +33,7 @@ def rows():
         meaning, _, default = text.partition("Default: ")
         yield (
             f"`{name}`",
-            "yes" if name in options.CONNECTION_OPTIONS else "no",
+            "yes" if name in (*options.CONNECTION_OPTIONS, "change_stream") else "no",
             default.removesuffix("."),
             meaning.strip(),
         )

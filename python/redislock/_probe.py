@@ -80,8 +80,9 @@ class Probe:
         self._client = client
         self._run: Callable[..., Any] = client._run
         self._make = _core.Probe(client._options)
+        self._accounts = _core.Accounts(client._options, prefix=client._prefix, change_stream=False)
         self._name = f"health-{secrets.token_hex(16)}"
-        self._key = client.keys(self._name)["balance"]
+        self._key = self._accounts.keys(self._name)["balance"]
         tag = f"{{{self._name}}}:" if health.details.get("redis_mode") == "cluster" else ""
         self._waits = f"{client._locks.start}{tag}redislock:waits:{self._name}"
         self._refusal = functools.cache(self._try)
@@ -148,8 +149,7 @@ class Probe:
         self._command("CLIENT", "KILL", "ID", str(2**62))  # no client has this id
 
     def _try_withdrawal(self, strategy: Literal["lua", "watch"]) -> None:
-        # Without the client's other options, so that the trial adds nothing to the change stream.
-        accounts = _core.Accounts(self._client._options, prefix=self._client._prefix)
+        accounts = self._accounts
         run = functools.partial(self._run, acks=0)
         tomorrow = 1000 * (int(time.time()) + 86_400)  # in case it cannot be deleted
         run(accounts.init(self._name, 1, expires_at_ms=tomorrow))
@@ -161,7 +161,7 @@ class Probe:
 
     def _try_lock(self) -> None:
         locks = self._client._locks
-        name = self._client.keys(self._name)["lock"]  # with the client's prefix, which an ACL may demand
+        name = self._accounts.keys(self._name)["lock"]  # with the client's prefix, which an ACL may demand
         try:
             # A semaphore uses the commands of a mutex, and more.
             held = self._run(locks.acquire([name], "p", self._name, 30, 0, as_keys=True), 0)

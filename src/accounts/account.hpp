@@ -9,7 +9,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <variant>
 #include <vector>
 
 #include "types/amount.hpp"
@@ -26,9 +25,8 @@ struct client_state {
     std::string stream;  ///< the key of the change stream; empty if it is not used
 };
 
-/// `change_stream` is false, true, or the name of a stream.
-std::shared_ptr<const client_state> make_client_state(
-    key_scheme scheme, const std::variant<bool, std::string>& change_stream = false);
+std::shared_ptr<const client_state> make_client_state(key_scheme scheme,
+                                                      const stream_choice& change_stream = false);
 
 /// Settings of a call.
 struct settings {

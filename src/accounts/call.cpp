@@ -67,8 +67,7 @@ bool is_refusal(const wire::reply& reply) {
 
 }  // namespace
 
-std::shared_ptr<const client_state> make_client_state(key_scheme scheme,
-                                                      const std::variant<bool, std::string>& change_stream) {
+std::shared_ptr<const client_state> make_client_state(key_scheme scheme, const stream_choice& change_stream) {
     std::string stream;
     if (const auto* name = std::get_if<std::string>(&change_stream)) stream = scheme.changes(*name);
     else if (std::get<bool>(change_stream)) stream = scheme.changes();

@@ -36,9 +36,9 @@ public:
         : operation_factory(options) {
         auto scheme = unwrap(key_scheme::make(to_text(prefix, "prefix"), to_text(balance_key, "balance_key"),
                                               to_text(stock_key, "stock_key")));
-        std::variant<bool, std::string> stream;
+        stream_choice stream = options.server.change_stream;
         if (py::isinstance<py::str>(change_stream)) stream = to_user(change_stream, "change_stream");
-        else stream = change_stream.cast<bool>();
+        else if (!change_stream.is_none()) stream = change_stream.cast<bool>();
         settings_.client = accounts::make_client_state(std::move(scheme), stream);
         settings_.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
         override_setting(settings_, "ttl", idempotency_ttl);

@@ -142,6 +142,10 @@ void register_options(py::module_& m) {
                                [](const client_options& self) { return seconds(self.server.timeout); })
         .def_property_readonly("max_connections",
                                [](const client_options& self) { return self.server.max_connections; })
+        .def_property_readonly(
+            "change_stream", [](const client_options& self) { return self.server.change_stream; },
+            "The URL's parameter of this name, or False.")
+        .def_property_readonly("acks", [](const client_options& self) { return self.server.acks; })
         .def("statistics", &read_statistics, "Return what `Statistics` contains, as a dict.")
         .def("reset_statistics", &reset_statistics, "Begin at 0, in a forked child.")
         .def("__repr__",

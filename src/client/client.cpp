@@ -1,8 +1,6 @@
 // Converts arguments and drives operations, as the bindings do for Python. accounts/checks.hpp has the rules.
 #include "client/client.hpp"
 
-#include <bit>
-
 #include "accounts/call_operation.hpp"
 #include "accounts/checks.hpp"
 #include "accounts/operations.hpp"
@@ -11,23 +9,6 @@
 
 namespace redislock {
 namespace {
-
-// As in RFC 3629. Python's clients cannot name anything else.
-bool is_utf8(std::string_view text) {
-    int missing = 0;  // bytes of the current character
-    unsigned previous = 0;
-    for (const char character : text) {
-        const auto byte = static_cast<unsigned char>(character);
-        const bool continues = std::countl_one(byte) == 1;
-        if (continues != (missing > 0) || byte == 0xC0 || byte == 0xC1 || byte > 0xF4) return false;
-        if ((previous == 0xE0 && byte < 0xA0) || (previous == 0xF0 && byte < 0x90)) return false;  // too long
-        // Surrogates, and numbers above U+10FFFF.
-        if ((previous == 0xED && byte > 0x9F) || (previous == 0xF4 && byte > 0x8F)) return false;
-        missing = continues ? missing - 1 : std::max(std::countl_one(byte) - 1, 0);
-        previous = byte;
-    }
-    return missing == 0;
-}
 
 // Names and ids in a message can contain control characters. They become escapes like \x1b.
 error escape_message(const error& failure) {
@@ -86,16 +67,18 @@ struct client::state {
 };
 
 result<client> client::open(std::string_view url, const client_settings& settings) {
-    const auto* stream = std::get_if<std::string>(&settings.change_stream);
-    if (!is_utf8(url) || !is_utf8(settings.prefix) || (stream != nullptr && !is_utf8(*stream)))
-        return {errc::invalid_argument, "the URL, prefix and change_stream must be valid UTF-8"};
+    if (!is_utf8(url) || !is_utf8(settings.prefix))
+        return {errc::invalid_argument, "the URL and prefix must be valid UTF-8"};
     auto server = wire::parse_url(url);
     const auto scheme = key_scheme::make(settings.prefix);
     if (!server || !scheme) return server ? scheme.error() : server.error();
+    const stream_choice stream = settings.change_stream.value_or(server->change_stream);
+    if (const auto* name = std::get_if<std::string>(&stream); name != nullptr && !is_utf8(*name))
+        return {errc::invalid_argument, "change_stream must be valid UTF-8"};
     server->library_version = REDISLOCK_VERSION;
     const bool is_in_memory = server->scheme == wire::scheme::memory;
     accounts::settings rules;
-    rules.client = accounts::make_client_state(*scheme, settings.change_stream);
+    rules.client = accounts::make_client_state(*scheme, stream);
     rules.history_limit = settings.history_limit;
     if (auto checked = accounts::check_settings(rules); !checked) return checked.error();
     auto reactor = engine::reactor::make(

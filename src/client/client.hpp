@@ -4,7 +4,6 @@
 
 #include <concepts>
 #include <utility>
-#include <variant>
 
 #include "accounts/account.hpp"
 #include "client/change_result.hpp"
@@ -30,7 +29,7 @@ struct whole_number {
 struct client_settings {
     std::string prefix{defaults::prefix};
     std::uint32_t history_limit = defaults::history_limit;
-    std::variant<bool, std::string> change_stream = false;
+    std::optional<stream_choice> change_stream = {};  ///< default: as in the URL
 };
 
 struct change_options {

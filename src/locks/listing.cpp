@@ -62,6 +62,7 @@ engine::task<result<std::set<std::string>>> find_names(engine::context& ctx, con
     for (engine::backend* server : *masters) {
         std::string cursor = "0";
         do {
+            ctx.restart_timeout(ctx.timeout());
             auto replies =
                 co_await ctx.send(*server, ctx.make_request(engine::resend::read, "SCAN", cursor, "MATCH",
                                                             pattern, "COUNT", keys_per_scan));
@@ -83,12 +84,13 @@ engine::task<result<std::set<std::string>>> find_names(engine::context& ctx, con
 }  // namespace
 
 engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks,
-                                                     selection wanted) {
+                                                     selection wanted, bool is_scan) {
     std::vector<lock_info> found;
     std::size_t locks_per_call = 50;
     while (!locks.empty()) {
         const auto part = locks.first(std::min(locks_per_call, locks.size()));
         const auto keys = all_keys(part);
+        if (is_scan) ctx.restart_timeout(ctx.timeout());
         auto page = co_await ctx.execute_script(engine::resend::read, scripts::inspect, keys,
                                                 wanted.max_holders, wanted.max_waiters, wanted.tokens);
         if (is_cross_slot(page) && locks_per_call > 1) {
@@ -116,7 +118,7 @@ engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_spac
         std::vector<lock_keys> part;
         for (std::size_t i = from; i < std::min(from + names_per_part, names.size()); ++i)
             part.emplace_back(names[i], space);
-        auto found = co_await inspect(ctx, part, wanted);
+        auto found = co_await inspect(ctx, part, wanted, all);
         if (!found) co_return found;
         for (auto& lock : *found) {
             if (!all || lock.holding > 0 || lock.waiting > 0) listed.push_back(std::move(lock));

@@ -47,11 +47,12 @@ struct selection {
 inline constexpr std::size_t described_holders = 3;
 
 /// Returns these locks, even if they are free or belong to redis-py. `locks` must outlive the task.
+/// `is_scan`: the timeout applies to each step, because the number of locks has no limit.
 engine::task<result<std::vector<lock_info>>> inspect(engine::context& ctx, std::span<const lock_keys> locks,
-                                                     selection wanted);
+                                                     selection wanted, bool is_scan = false);
 
 /// The same for the locks in `names`. If `names` is empty, returns all locks of this library and this prefix
-/// that are held or waited for.
+/// that are held or waited for. Then the timeout applies to each step.
 engine::task<result<std::vector<lock_info>>> list(engine::context& ctx, key_space space,
                                                   std::vector<std::string> names, selection wanted);
 

@@ -1,6 +1,7 @@
 #include "types/keys.hpp"
 
 #include <algorithm>
+#include <bit>
 #include <charconv>
 
 #include "types/amount.hpp"
@@ -54,6 +55,22 @@ std::optional<std::string> find_delimited(std::string_view key, std::string_view
 }
 
 }  // namespace
+
+bool is_utf8(std::string_view text) {
+    int missing = 0;  // bytes of the current character
+    unsigned previous = 0;
+    for (const char character : text) {
+        const auto byte = static_cast<unsigned char>(character);
+        const bool continues = std::countl_one(byte) == 1;
+        if (continues != (missing > 0) || byte == 0xC0 || byte == 0xC1 || byte > 0xF4) return false;
+        if ((previous == 0xE0 && byte < 0xA0) || (previous == 0xF0 && byte < 0x90)) return false;  // too long
+        // Surrogates, and numbers above U+10FFFF.
+        if ((previous == 0xED && byte > 0x9F) || (previous == 0xF4 && byte > 0x8F)) return false;
+        missing = continues ? missing - 1 : std::max(std::countl_one(byte) - 1, 0);
+        previous = byte;
+    }
+    return missing == 0;
+}
 
 result<done> check_name_length(std::string_view name, std::string_view argument) {
     if (name.size() <= 1024) return done{};

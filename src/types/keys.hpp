@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <variant>
 
 #include "types/result.hpp"
 
@@ -15,6 +16,11 @@ namespace redislock {
 /// only `load_quota` creates it, or "limit:PER:BUYER" if it is a buyer's limit in a stock.
 inline constexpr std::string_view stock_kind = "stock";
 
+/// The option `change_stream`: false, true for the default stream, or the name of another one.
+using stream_choice = std::variant<bool, std::string>;
+
+/// As in RFC 3629. Python's clients cannot name anything else.
+bool is_utf8(std::string_view text);
 /// Names and ids have at most 1,024 bytes. `argument` is what the message calls the name.
 result<done> check_name_length(std::string_view name, std::string_view argument);
 /// For the name that a caller gives to a lock, an entity, a rate limit or `once`. Such a name can be its own

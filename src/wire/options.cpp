@@ -1,5 +1,7 @@
 #include "wire/options.hpp"
 
+#include <algorithm>
+#include <array>
 #include <cmath>
 #include <locale>
 #include <sstream>
@@ -80,6 +82,29 @@ result<done> set_client_name(options& settings, std::string_view text) {
     return done{};
 }
 
+// Whether the text was probably meant as a boolean, like "Yes" or "off".
+bool resembles_bool(std::string text) {
+    constexpr std::array<std::string_view, 9> words{"true", "false", "yes", "no",  "y",
+                                                    "n",    "on",    "off", "none"};
+    for (char& letter : text) letter = std::tolower(letter, std::locale::classic());
+    return std::find(words.begin(), words.end(), text) != words.end();
+}
+
+result<done> set_change_stream(options& settings, std::string_view text) {
+    if (const auto is_on = parse_bool("change_stream", text)) {
+        settings.change_stream = *is_on;
+        return done{};
+    }
+    // As a name, a misspelled boolean would choose a stream that no relay copies.
+    if (text.empty() || resembles_bool(std::string(text)) || !is_utf8(text))
+        return configuration_error(
+            "change_stream must be yes, no, or the name of a stream in UTF-8, e.g. {eu}");
+    if (auto checked = check_name_length(text, "change_stream"); !checked)
+        return configuration_error(std::move(checked.error().message));
+    settings.change_stream = std::string(text);
+    return done{};
+}
+
 // Sets an option for connections to Sentinels, without its prefix "sentinel_".
 result<done> set_sentinel_option(options& sentinel, std::string_view name, std::string_view value) {
     if (name == "ssl") {
@@ -157,6 +182,7 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
     }
     if (name == "db") return set_db(settings, value);
     if (name == "client_name") return set_client_name(settings, value);
+    if (name == "change_stream") return set_change_stream(settings, value);
     if (name == "address_map") return set_address_map(settings, value);
     if (name == "max_connections") {
         return set_integer(settings.max_connections, value, 1, 10'000,
@@ -181,9 +207,9 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
     return configuration_error(
         "unknown option '" + std::string(name) +
         "'; known are timeout, connect_timeout, username, password, db, client_name, max_connections, "
-        "fail_fast, acks, acks_timeout, cluster, address_map, ssl_ca_certs, ssl_ca_path, ssl_certfile, "
-        "ssl_keyfile, ssl_cert_reqs, ssl_check_hostname, sentinel_username, sentinel_password and "
-        "sentinel_ssl_*");
+        "fail_fast, acks, acks_timeout, change_stream, cluster, address_map, ssl_ca_certs, ssl_ca_path, "
+        "ssl_certfile, ssl_keyfile, ssl_cert_reqs, ssl_check_hostname, sentinel_username, "
+        "sentinel_password and sentinel_ssl_*");
 }
 
 options options::for_server(const server_address& address) const {
@@ -205,6 +231,7 @@ options options::destination() const {
     found.fail_fast = defaults.fail_fast;
     found.acks = defaults.acks;
     found.acks_timeout = defaults.acks_timeout;
+    found.change_stream = defaults.change_stream;
     return found;
 }
 

@@ -124,6 +124,23 @@ def test_refused_write_of_the_short_path_undoes_the_others(start_server, connect
             assert contents(raw) == before, rules
 
 
+def test_refused_entry_of_the_stream_leaves_no_stored_result_without_its_payment(start_server, connect):
+    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
+    client = connect(server.url, username="u", password="pw", change_stream=True)
+    client.init("ann", 100)
+    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
+        before = contents(raw)
+        for rule in ("-xadd", "-del"):
+            raw.execute_command("ACL", "SETUSER", "u", rule)
+            with pytest.raises(redislock.PermissionDeniedError):
+                client.withdraw("ann", 1, idempotency_key="key")
+            assert contents(raw) == before, rule
+        raw.execute_command("ACL", "SETUSER", "u", "-pexpireat")
+        with pytest.raises(redislock.PartlyAppliedError, match="ann"):
+            client.withdraw("ann", 1, idempotency_key="key")
+    assert client.outcome("ann", "key").balance == client.balance("ann") == 99
+
+
 @pytest.mark.parametrize("strategy", ["lua", "lock"])
 def test_refused_write_of_a_withdrawal_undoes_the_others(start_server, connect, strategy):
     server = start_server(port=0, config={"user": "u on >pw ~* +@all"})

@@ -12,10 +12,11 @@ import uuid
 
 import pytest
 import redis
-from shared.examples import payer
+from shared.examples import changes_guide, payer
 from shared.examples.acl_rules import documented_rule
 from shared.examples.procedures import (
     EXPORT_SENTINEL_URL,
+    EXPORT_URL,
     SENTINEL_PORT,
     SERVER_PORT,
     SET_UP,
@@ -25,12 +26,14 @@ from shared.examples.procedures import (
 )
 from shared.processes import programs
 from shared.processes.command_line import OK, REFUSED, invoke
+from shared.relay.relay_steps import STREAM, changes
 from shared.timing.waiting import in_background
 
 import redislock
 
 [PAYMENTS] = blocks(SET_UP, "python")
 BALANCE = 10**9
+WITH_STREAM = "&change_stream=yes"
 
 pytestmark = pytest.mark.ci
 
@@ -38,7 +41,8 @@ pytestmark = pytest.mark.ci
 class Application:
     """Three processes that pay, and what they have reported."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, parameters):
+        self._parameters = parameters  # for each URL
         self.events = collections.defaultdict(list)
         self.undone = set()  # by a restore
         self._log = folder / "application.log"
@@ -68,7 +72,8 @@ class Application:
         self.wait_until(lambda: len(self.events["done"]) == expected)
 
     def connect(self, url):
-        self.tell(f"connect {url}&timeout=1.5")  # a pause waits for the calls that cannot succeed
+        # The timeout is short, because a pause waits for the calls that cannot succeed.
+        self.tell(f"connect {url}{self._parameters}&timeout=1.5")
 
     def wait_for_payments(self):
         """Wait until each process has paid several more orders."""
@@ -89,6 +94,40 @@ class Application:
         for process, reader in zip(self._processes, self._readers, strict=True):
             assert process.wait(programs.LIMIT) == 0, self._log.read_text()
             reader.result(programs.LIMIT)
+
+
+class Relays:
+    """Two relays of docs/how-to/changes.md."""
+
+    def __init__(self, database, folder):
+        self._database, self._log = database, folder / "relays.log"
+        self._processes = []
+
+    def connect(self, url):
+        for process in self._processes:
+            process.kill()
+        relay = programs.redislock_command("relay", "--database", self._database, "--url", url)
+        with self._log.open("a") as log:
+            self._processes = [programs.start(relay, stdout=log, stderr=log) for _ in range(2)]
+
+    def use_sentinels(self, operator, _):
+        url = operator.url(EXPORT_SENTINEL_URL).replace("shop:shop-", "relay:relay-")
+        self.connect(url + WITH_STREAM)
+
+    def check_table(self, operator, application):
+        application.tell("pause")
+        with redislock.Client(operator.url(), timeout=60, acks_timeout=30) as client:
+            assert client.reserve("ann", 40, "open", hold=3600)
+            pay_as_ann(operator)
+            poll(lambda: operator.run(f"redis-cli XLEN {STREAM}", operator.master) == "0\n")
+            changes_guide.check_table(self._database, client, ["ann", payer.ACCOUNT])
+            assert client.cancel("ann", "open")
+        rows = changes(self._database, "account, request")
+        copied = [key.removeprefix("order-") for account, key in rows if account == payer.ACCOUNT and key]
+        assert sorted(copied) == sorted(charged_orders(operator, application))
+        assert set(copied) >= set(application.events["paid"])
+        assert all(process.poll() is None for process in self._processes), self._log.read_text()
+        application.tell("resume")
 
 
 @pytest.fixture
@@ -185,7 +224,7 @@ def crash_master_and_damage_its_files(operator, application):
     assert re.search(r"master_link_down_since_seconds:\d", printed.by("INFO"))
     assert bytes_to_remove(printed) > 1000
     assert key in printed.by("LRANGE")
-    new_url = operator.url(master=operator.replica)
+    new_url = operator.url(EXPORT_URL, master=operator.replica)
     operator.actions["Restart the application with the replica's address"] = lambda: application.connect(
         new_url
     )
@@ -244,6 +283,7 @@ def back_up_and_restore(operator, application):
         "Move the file": lambda: on_master.rename(elsewhere),
         "Bring the backup": lambda: elsewhere.rename(on_master),
         "Stop the application": lambda: application.tell("pause"),
+        "If you keep every change": lambda: None,  # see tests/python/relay/test_guide.py
         "Start the application": lambda: note_undone_orders_and_resume(operator, application),
     }
     operator.perform("Make a backup")
@@ -284,23 +324,32 @@ def change_passwords(operator):
 
 
 @pytest.mark.timeout(400)
-def test_procedures_keep_every_payment_that_the_pages_promise_to_keep(operator, tmp_path):
+@pytest.mark.parametrize("has_stream", [False, True])
+def test_procedures_keep_every_payment_that_the_pages_promise_to_keep(
+    operator, tmp_path, database, has_stream
+):
+    relays = Relays(database, tmp_path)
+    if has_stream:
+        relays.connect(operator.url(changes_guide.EXPORT_RELAY_URL))
+        operator.export_url = changes_guide.EXPORT_APPLICATION_URL
     for setting, value in {"save": "", "repl-diskless-sync-delay": "0"}.items():
         assert operator.run(f"redis-cli CONFIG GET {setting}", operator.master) == f"{setting}\n{value}\n"
     for account in ("ann", payer.ACCOUNT):
         command(operator, "init", account, BALANCE)
-    application = Application(tmp_path)
-    application.connect(operator.url())
+    application = Application(tmp_path, WITH_STREAM if has_stream else "")
+    application.connect(operator.url(EXPORT_URL))
     application.wait_for_payments()
     for procedure in (
         restart_replica,
         fill_memory,
         crash_both_and_lose_files_of_replica,
         set_up_sentinels,
+        *([relays.use_sentinels] if has_stream else []),
         restart_master,
         crash_master_and_damage_its_files,
         undo_failover_to_empty_replica,
         let_sentinels_replace_master,
+        *([relays.check_table] if has_stream else []),
         back_up_and_restore,
         plan_failover,
     ):
@@ -363,6 +412,7 @@ def test_no_command_reveals_a_password_to_the_application(operator):
     operator.set_up_sentinels()
     users = [(SENTINEL_PORT, "watcher:watcher-password", documented_rule("watcher", "how-to/own-server.md"))]
     users += [(SERVER_PORT, "shop:shop-password", documented_rule("shop", "production.md"))]
+    users += [(SERVER_PORT, "relay:relay-password", documented_rule("relay", "production.md"))]
     for name in ("shop", "worker"):
         users += [(SERVER_PORT, f"other-{name}:secret", documented_rule(name))]
         operator.run(
@@ -375,7 +425,7 @@ def test_no_command_reveals_a_password_to_the_application(operator):
         assert all(isinstance(reply, redis.ResponseError) for reply in replies_to(REVEALING, url)), login
         seen.append(str(replies_to_allowed_commands(rule, url)))
         assert "PONG" in seen[-1]
-    for password in ("admin-password", "shop-password", "watcher-password"):
+    for password in ("admin-password", "shop-password", "relay-password", "watcher-password"):
         digest = hashlib.sha256(password.encode()).hexdigest()
         assert not [text for text in seen if password in text or digest in text]
 
@@ -386,7 +436,7 @@ def test_pages_combine_the_rules_of_the_reference():
     def commands(rule):
         return {word for word in rule if word.startswith(("+", "&"))}
 
-    expected = commands([*documented_rule("shop"), *documented_rule("worker"), "+wait"])
+    expected = commands([*documented_rule("shop"), *documented_rule("worker"), "+wait", "+xadd", "+xlen"])
     assert commands(documented_rule("shop", "production.md")) == expected
     assert commands(documented_rule("watcher", "how-to/own-server.md")) == commands(
         documented_rule("watcher")

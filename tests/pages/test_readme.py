@@ -301,13 +301,14 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 def test_documented_acl_suffices_for_the_change_stream(tmp_path, monkeypatch):
     rule = " ".join(["ACL SETUSER shop", *documented_rule("shop")])
     (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", SERVERS)
-    (relay_commands,) = re.findall(r"The relay also\s+needs\s+`([^`]+)`", CHANGES)
     (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", CHANGES)
     database = f"sqlite:///{tmp_path}/bank.db"
     with TemporaryServer(port=0) as server, redis.Redis(port=server.port) as redis_client:
         commands = f"{rule} {stream_commands}"
         redis_client.execute_command(*commands.split())
-        redis_client.execute_command(*f"{commands} {relay_commands}".replace("shop", "relay").split())
+        redis_client.execute_command(
+            "ACL SETUSER relay", *documented_rule("relay", "production.md"), ">secret"
+        )
         redis_client.execute_command(*f"{commands} {health_commands}".replace("shop", "monitor").split())
 
         def invoke_as(user, *arguments):

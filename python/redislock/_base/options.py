@@ -94,9 +94,9 @@ class ClientOptions(TypedDict, total=False):
     floor: int | None
     """Lowest balance that withdrawals may leave, at most 0: -500 is a credit limit of 500. Default: 0."""
     change_stream: bool | str | None
-    """Append each change of a balance to the stream ``{prefix}:changes``. If this is a name, the stream is
-    ``{prefix}:[NAME]:changes``: on a cluster, use the hash tag of the accounts, such as ``"{eu}"``.
-    Default: False."""
+    """Append each change of a balance to the stream ``{prefix}:changes``. A name chooses another stream.
+    On a cluster, the name must be the hash tag of the accounts, such as ``"{eu}"``.
+    Default: from the URL, as in ``?change_stream=yes``, else False."""
     backlog: int | None
     """Maximum number of entries in the change stream. Further changes return ``retry_later``, except
     `confirm`, `init` and `delete`, which are always applied. Default: 1,000,000."""

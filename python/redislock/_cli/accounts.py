@@ -73,15 +73,19 @@ app = typer.Typer()
 def _open_account_client(
     url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
 ) -> redislock.Client:
-    """Return a client whose changes `redislock relay` copies to its database, if this server has a relay."""
+    """Return a client with the change stream of --stream or the URL, else the default one if it is used."""
     with open_client(url, prefix, timeout, **options) as client:
-        try:
-            has_relay = read_status(client, stream) is not None
-        except redislock.Error:
-            # Assume a relay, so that no change bypasses it. The command checks its arguments,
-            # and only then gets this error from its own request.
-            has_relay = True
-    return open_client(url, prefix, timeout, change_stream=stream or has_relay, **options)
+        change_stream = stream or client._options.change_stream or _is_default_stream_used(client)  # noqa: SLF001
+    return open_client(url, prefix, timeout, change_stream=change_stream, **options)
+
+
+def _is_default_stream_used(client: redislock.Client) -> bool:
+    try:
+        return read_status(client) is not None
+    except redislock.Error:
+        # Assume so, so that no change bypasses it: the application's user may append to the stream, but not
+        # read it. After other errors, the command checks its arguments, and then its own request fails.
+        return True
 
 
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:

@@ -24,6 +24,7 @@ from redislock._cli._common import (
     option,
 )
 from redislock._cli._group import FAULT, UsageError, end_on_signals, print_error, print_text
+from redislock._relay.stream import name_in_url
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -49,7 +50,7 @@ def relay(
         list[str] | None,
         option(
             "NAME",
-            "The name that the clients pass as change_stream, e.g. '{eu}', if any. "
+            "The name that the clients pass as change_stream, e.g. '{eu}'. Default: from the URL. "
             "Repeat the option for several streams.",
         ),
     ] = None,
@@ -63,7 +64,8 @@ def relay(
 ) -> None:
     """Move orders and other changes from the change stream into a database, until Ctrl-C.
 
-    Changes are recorded by clients with the option change_stream.
+    Changes are recorded by clients with the option change_stream. Give the relay's URL the same acks as
+    theirs: it then copies only changes that the replicas have, and pauses while a replica is missing.
 
     Each entry arrives exactly once. Several relay processes can run at the same time, and each can be killed
     at any time: another one continues. While the database or Redis is down, the command waits.
@@ -81,7 +83,9 @@ def relay(
         workers = []
         for name in dict.fromkeys(stream or [""]):
             client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
-            opened = _open_relay(client, database, stream=name, batch=batch, timeout=timeout)
+            opened = _open_relay(
+                client, database, stream=name or name_in_url(client), batch=batch, timeout=timeout
+            )
             workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
         first = workers[0].relay
         print_text(f"moving changes from {first.stream.client.url} to {first.database.url}")

@@ -26,7 +26,7 @@ from redislock._cli._common import (
 from redislock._cli._group import FAULT, OK, REFUSED, end_on_signals, print_error, with_advice
 from redislock._probe import Probe
 from redislock._relay.status import read_status
-from redislock._relay.stream import find_streams
+from redislock._relay.stream import find_streams, name_in_url
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -181,7 +181,8 @@ def health(
     """Check a server and the relay, and warn of what can lose money.
 
     With acks in the URL, it also checks that enough replicas are in sync. It checks named streams only with
-    --stream or --all-streams. Exit code 3 if the server cannot be reached, or cannot write to its disk.
+    --stream, --all-streams, or a name in the URL's change_stream. A stream needs a relay while its key
+    exists. Exit code 3 if the server cannot be reached, or cannot write to its disk.
 
     Examples:
         redislock health
@@ -192,6 +193,8 @@ def health(
     """
     if all_streams and stream is not None:
         invalid("--all-streams", "cannot be combined with --stream; use one of them")
+    if stream is None and not all_streams:
+        stream = name_in_url(client)
     found = client.health()
     data = {"url": client.url, **found.as_dict()}
     if not found:
@@ -231,16 +234,23 @@ def _add_relay(
         lines.append(relay.describe())
         warnings += relay.warnings(stream)
     elif stream is not None:
-        warnings.append(
-            f"the stream {stream!r} has no running relay; start one, or check --stream and --prefix"
-        )
+        warnings.append(_describe_unused(stream))
+    elif client._options.change_stream is True:  # noqa: SLF001
+        warnings.append("the change stream has no running relay; start one, or check --prefix")
+
+
+def _describe_unused(stream: str) -> str:
+    return f"the stream {stream!r} has no running relay; start one, or check --stream and --prefix"
 
 
 def _add_named_streams(
     client: redislock.Client, data: dict[str, Any], lines: list[str], warnings: list[str]
 ) -> None:
     """Add the status of each stream that has a name. This scans all keys."""
-    for name in find_streams(client):
+    names, expected = find_streams(client), name_in_url(client)
+    if expected and expected not in names:
+        warnings.append(_describe_unused(expected))
+    for name in names:
         if relay := read_status(client, name):
             data.setdefault("streams", {})[name] = relay._asdict()
             lines.append(f"stream {name}: {relay.describe()}")

@@ -32,7 +32,7 @@ class Relay:
     """Moves the entries of one change stream to a database. Use it in one thread only.
 
     Args:
-        client: a client of the server, with the `prefix` of the accounts.
+        client: a client of the server, with the `prefix` and the `acks` of the accounts.
         database: ``postgresql://...`` or ``sqlite:///file``. The first step connects to it.
         stream: what the clients pass as `change_stream`, if it is a name.
         batch: maximum number of entries per transaction.

@@ -49,7 +49,7 @@ FROM (
       action = 'naive' AS is_naive,
       CASE WHEN action = 'refund' THEN amount ELSE 0 END AS refund,
       count(nullif(action, 'refund'))
-        OVER (PARTITION BY stream, account, request, action = 'naive' ORDER BY at, entry_id) AS nth
+        OVER (PARTITION BY stream, account, request, action = 'naive' ORDER BY entry_id) AS nth
     FROM redislock_account_changes
     WHERE kind = 'stock'
       AND (action = 'refund' OR amount < 0 AND action IN ('lua', 'lock', 'watch', 'naive', 'move', 'confirm'))

@@ -39,7 +39,7 @@ class RelayStatus(NamedTuple):
 
 
 def read_status(client: redislock.Client, stream: str | None = None) -> RelayStatus | None:
-    """Return the status of a change stream, or None if no relay runs.
+    """Return the status of a change stream, or None if its key does not exist and no relay runs.
 
     `stream` is the name that its clients pass as `change_stream`, if any.
     """

@@ -25,8 +25,21 @@ class Stream:
         self._make = _core.Relay(client._options)
 
     def read(self, count: int) -> list[Entry]:
-        """Return the oldest entries, at most `count`."""
-        return [parse_entry(*entry) for entry in self.call("read", count=count)]
+        """Return the oldest entries, at most `count`, when the replicas of the client's `acks` have them.
+
+        Otherwise a failover could undo a change whose row is already stored.
+        """
+        acks = self.client._options.acks
+        if acks and not self.call("read", count=1):  # waiting for replicas costs a write
+            return []
+        try:
+            return [parse_entry(*entry) for entry in self.call("read", acks=acks, count=count)]
+        except redislock.NotReplicatedError as error:
+            # The rest of the message is for callers that have changed something.
+            reason = str(error).split(", but ", 1)[-1].partition("; repeating")[0]
+            raise redislock.NotReplicatedError(
+                f"copying pauses, because a failover could undo the next change: {reason}"
+            ) from None
 
     def trim(self, last: Entry) -> bool:
         """Delete the entries up to this one. If it is gone, delete nothing, and return False."""
@@ -37,12 +50,12 @@ class Stream:
         # As JSON text, the message can contain any character.
         self.call("report", relay=relay, problem=json.dumps(problem))
 
-    def call(self, operation: str, **fields: object) -> Any:
-        """Call an operation of the script, and return its result. This does not wait for replicas."""
+    def call(self, operation: str, *, acks: int = 0, **fields: object) -> Any:
+        """Call an operation of the script, and return its result. Wait for `acks` replicas."""
         request = json.dumps({"operation": operation, **fields})
         call = self._make.call([self.key, f"{self.key}:status"], request)
         try:
-            reply = self.client._run(call, acks=0)
+            reply = self.client._run(call, acks=acks)
         except ValueError:  # the keys are in different slots
             raise redislock.ConfigurationError(
                 "on a cluster, each stream has a hash tag; pass it with --stream, e.g. --stream '{eu}'"
@@ -50,9 +63,15 @@ class Stream:
         return json.loads(reply.decode("latin-1"))
 
 
+def name_in_url(client: redislock.Client) -> str | None:
+    """Return the URL's `change_stream` if it is a name."""
+    stream = client._options.change_stream
+    return stream if isinstance(stream, str) else None
+
+
 def find_streams(client: redislock.Client) -> list[str]:
-    """Return the names of the streams that have a running relay. This reads all keys."""
-    pattern = _quote_pattern(Stream(client).key.removesuffix("changes")) + "*:changes:status"
+    """Return the names of the streams that exist or have a running relay. This reads all keys."""
+    pattern = _quote_pattern(Stream(client).key.removesuffix("changes")) + "*:changes*"
     names, cursor = set(), ""
     while True:
         keys, cursor = client._run(client._accounts.scan_keys(pattern, cursor))

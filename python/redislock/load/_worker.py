@@ -25,6 +25,7 @@ def open_client(url: str | None, settings: LoadSettings) -> Client:
         prefix=settings.prefix,
         timeout=settings.timeout,
         acks=settings.acks or None,  # None: from the URL
+        change_stream=False,  # the stream of the URL is for real changes
         max_connections=_max_connections(url, settings),
     )
 

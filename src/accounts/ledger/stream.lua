@@ -10,14 +10,20 @@ local function buyer_of(request, stock)
   end
 end
 
+-- Empty while the account has reservations: their money can return without an entry, and the balance would then be wrong.
+local function known_balance(account)
+  if account.is_replaced then return digits(account.balance or 0) end  -- this ends its reservations
+  local is_total = account.balance and call('EXISTS', account.reservations_key) == 0
+  return is_total and digits(account.balance) or ''
+end
+
 -- Quotas do not appear. Neither do reservations, because they do not change the total.
 local function describe_change(request, account, entry)
   local is_changed = account.added ~= 0 or account.has_new_expiry or account.is_replaced and (account.existed or account.balance)
   if not is_changed or account.is_quota then return end
   local user, kind = percent_decode(string.match(account.name, '^[^~]*')), account.kind and percent_decode(account.kind)
-  local balance = account.balance and digits(account.balance) or account.is_replaced and '0' or ''
   local buyer = kind == 'stock' and buyer_of(request, account)
-  local fields = {'user', user, 'amount', digits(account.added), 'balance', balance, 'kind', kind or false,
+  local fields = {'user', user, 'amount', digits(account.added), 'balance', known_balance(account), 'kind', kind or false,
                   'expires_at', account.expires_at or false, 'buyer', buyer and percent_decode(buyer) or false}
   for i = 1, #fields, 2 do
     if fields[i + 1] then entry[#entry + 1], entry[#entry + 2] = fields[i], fields[i + 1] end

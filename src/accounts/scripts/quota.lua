@@ -8,7 +8,7 @@ local function use_briefly()
   local balance_key, _, _, record_key = unpack(KEYS)
   local begins_at, ends_at = string.match(name, '~(%d+)~(%d+)$')
   -- Neither reservations nor the record may exist.
-  if options or not ends_at or redis.pcall('EXISTS', unpack(KEYS, 3)) ~= 0 then return nil end
+  if options or not ends_at or redis.pcall('EXISTS', unpack(KEYS, 3, 4)) ~= 0 then return nil end
   local stored = redis.pcall('GET', balance_key)
   if type(stored) ~= 'string' or #stored > 15 or not string.find(stored, '^%-[1-9]%d*$') then return nil end
   local seconds, microseconds = unpack(redis.call('TIME'))

@@ -5,11 +5,12 @@
 
 namespace redislock::accounts {
 
-// All steps of this strategy are in withdraw_lua.lua. An order from a stock has the same steps, in
-// change.lua.
+// All steps of this strategy are in withdraw_lua.lua. change.lua has the same steps, and also records the
+// buyer of an order and the entry of a change stream.
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change) {
     call withdrawing = change_call(settings, "lua", change.idempotency_key);
-    if (!change.keys.is_stock()) withdrawing.script = &scripts::withdraw_lua;
+    if (!change.keys.is_stock() && settings.client->stream.empty())
+        withdrawing.script = &scripts::withdraw_lua;
     return change_by_script(ctx, settings, change, -change.amount, std::move(withdrawing));
 }
 

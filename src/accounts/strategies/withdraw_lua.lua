@@ -27,12 +27,11 @@ end
 -- In ARGV, `negative_amount` is '-3' to withdraw 3, and `label` is the word 'lua', which appears in the history.
 local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is unused without an idempotency key
 local label, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
-local needs_ledger = #ARGV > 8  -- further arguments ask for features of the ledger, such as a stream of all changes
 local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
 local is_subtracted, history_length  -- how far the writes have come
 
 -- Step 1: read. In the usual case, none of the keys from the third on exists, except for reservations that are still open.
-local is_usual = not needs_ledger and is_usual_account(redis.pcall('EXISTS', unpack(KEYS, 3)), KEYS[3])
+local is_usual = is_usual_account(redis.pcall('EXISTS', unpack(KEYS, 3)), KEYS[3])
 local old_balance = is_usual and read_balance(balance_key)
 
 -- Step 2: check.

@@ -12,6 +12,7 @@ namespace {
 struct snapshot {
     std::optional<amount> balance;
     std::int64_t time_ms = 0;
+    bool has_reservations = false;
 };
 
 engine::task<result<snapshot>> read(engine::context& ctx, const settings& settings, const change& change) {
@@ -31,11 +32,12 @@ engine::task<result<snapshot>> read(engine::context& ctx, const settings& settin
         balance = co_await accounts::balance(ctx, settings, change.keys);
         if (!balance) co_return std::move(balance.error());
     }
-    co_return snapshot{*balance, *time_ms};
+    co_return snapshot{*balance, *time_ms, *has_reservations > 0};
 }
 
 // Overwrites changes that other callers have made since the read.
-outcome write(engine::context& ctx, const settings& settings, const change& change, history_entry entry) {
+outcome write(engine::context& ctx, const settings& settings, const change& change, history_entry entry,
+              bool has_reservations) {
     auto request = ctx.make_request(engine::resend::never, "SET", change.keys.balance, entry.balance);
     auto& out = request->batch.commands;
     if (settings.history_limit > 0) {
@@ -47,9 +49,10 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
         if (!entry.memo.empty()) memo = {"memo", entry.memo};
         std::vector<std::string_view> buyer;
         if (settings.has_buyer()) buyer = {"buyer", *settings.buyer};
+        const std::string known_balance = has_reservations ? "" : std::to_string(entry.balance);
         out.add("XADD", settings.client->stream, "*", "strategy", entry.strategy, "id", entry.idempotency_key,
                 "at", entry.time_ms, memo, "user", change.keys.name, "amount", entry.amount, "balance",
-                entry.balance, "kind", change.keys.kind, buyer);
+                known_balance, "kind", change.keys.kind, buyer);
     }
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());
@@ -67,7 +70,7 @@ outcome withdraw_naive(engine::context& ctx, const settings& settings, const cha
     if (balance < settings.floor + change.amount) co_return receipt{status::insufficient, balance};
     history_entry entry{-change.amount, balance - change.amount, snapshot->time_ms,
                         "naive",        change.idempotency_key,  settings.memo};
-    co_return co_await write(ctx, settings, change, std::move(entry));
+    co_return co_await write(ctx, settings, change, std::move(entry), snapshot->has_reservations);
 }
 
 outcome deposit_naive(engine::context& ctx, const settings& settings, const change& change) {
@@ -77,7 +80,7 @@ outcome deposit_naive(engine::context& ctx, const settings& settings, const chan
     const amount balance = *snapshot->balance;
     if (balance > max_balance - change.amount) co_return receipt{status::overflow, balance};
     history_entry entry{change.amount, balance + change.amount, snapshot->time_ms, "deposit_naive", {}, {}};
-    co_return co_await write(ctx, settings, change, std::move(entry));
+    co_return co_await write(ctx, settings, change, std::move(entry), snapshot->has_reservations);
 }
 
 }  // namespace redislock::accounts

@@ -78,9 +78,9 @@ function operations.report()
   return redis.call('PEXPIRE', status, integer(STATUS_TTL))
 end
 
--- Returns false if no relay runs.
+-- Returns false if the stream is not used: it does not exist, and no relay runs.
 function operations.status()
-  if redis.call('EXISTS', status) == 0 then return false end
+  if redis.call('EXISTS', stream, status) == 0 then return false end
   return {now = now(), reports = (read_reports()), length = redis.call('XLEN', stream), oldest = read_entries(1)}
 end
 

@@ -14,7 +14,6 @@ import redislock
 
 DOCS = Path(__file__).parents[3] / "docs"
 SERVERS = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
-GUIDE = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
 READS = [
     "balance ann",
     "history ann",
@@ -51,8 +50,8 @@ class Shop:
 
     def allow_relay(self):
         [for_clients] = re.findall(r"accounts also need `(.*?)`", SERVERS)
-        [for_relays] = re.findall(r"The relay also needs `(.*?)`", GUIDE)
-        self.allow(*for_clients.split(), *for_relays.split())
+        for_relays = [word for word in documented_rule("relay", "production.md") if word[0] in "~+"]
+        self.allow(*for_clients.split(), *for_relays)
 
     def run(self, command, code=OK):
         return invoke(*command.split(), code=code, REDISLOCK_URL=self.url).output
@@ -103,7 +102,7 @@ def test_unlock(shop, has_replica):
 
 
 @pytest.mark.parametrize("has_replica", [True, False])
-def test_relay_never_waits_for_replicas(shop, has_replica, tmp_path):
+def test_relay_copies_only_what_the_replica_has(shop, has_replica, tmp_path):
     database = f"--database sqlite:///{tmp_path}/copy.db"
     shop.allow_relay()
     if not has_replica:
@@ -113,7 +112,11 @@ def test_relay_never_waits_for_replicas(shop, has_replica, tmp_path):
     for command in READS:
         assert "relay is unknown" not in shop.run(command)
     assert json.loads(shop.run("health --json"))["relay"]["behind"] == 1
-    assert "total: 1 moved" in shop.run(f"relay --once --timeout 30 {database}")
+    if has_replica:
+        assert "total: 1 moved" in shop.run(f"relay --once --timeout 30 {database}")
+    else:
+        assert "0 of 1 replicas" in shop.run(f"relay --once --timeout 2 {database}", FAULT)
+    assert shop.admin.xlen("redislock:changes") == (0 if has_replica else 1)
     assert shop.run("balance ann").split()[-1] == "75"
 
 

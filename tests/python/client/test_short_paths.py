@@ -1,7 +1,4 @@
-"""The short paths have the same results and write the same data as the ledger's general code.
-
-A client with a change stream never takes the short path.
-"""
+"""The short paths have the same results and write the same data as the ledger's general code."""
 
 import collections
 import random
@@ -53,8 +50,27 @@ def result_of(client, method, arguments):
         if method in ("add", "order"):
             return getattr(client.stock(NAME), method)(**arguments)
         return getattr(client, method)(NAME, **arguments)
-    except redislock.IdempotencyMismatchError:
-        return "mismatch"
+    except (redislock.IdempotencyMismatchError, redislock.PermissionDeniedError) as error:
+        return type(error)
+
+
+def result_of_general_code(raw, client, budget, call):
+    """Make a call while the budget has an expired reservation of 0, which no short path handles."""
+    reservations = client.keys(budget)["reservations"]
+    raw.zadd(reservations, {"0 expired": 1})
+    result = result_of(client, *call)
+    left = raw.zrem(reservations, "0 expired")
+    if isinstance(result, redislock.Result) and result and not result.replayed:
+        assert not left, "the general code has removed it"
+    return result
+
+
+def entries_of(raw, prefix):
+    """Return the fields of each entry of the change stream, in their order. Times become their length."""
+    return [
+        [(name, len(value) if name == "at" else value) for name, value in fields.items()]
+        for _, fields in raw.xrange(f"{prefix}:changes")
+    ]
 
 
 def data_of(raw, prefix):
@@ -85,7 +101,7 @@ def test_short_path_agrees_with_the_general_code(own_server, is_stock):
             options = {"history_limit": limit, "timeout": 60, "lock_lease": 60}
             with (
                 redislock.Client(own_server.url, prefix="fast", **options) as fast,
-                redislock.Client(own_server.url, prefix="general", change_stream=True, **options) as general,
+                redislock.Client(own_server.url, prefix="general", **options) as general,
             ):
                 budget = fast.stock(NAME) if is_stock else NAME
                 for balance in (100, 0, -5, *rng.choices(BALANCES, k=100 if LONG else 2)):
@@ -94,13 +110,72 @@ def test_short_path_agrees_with_the_general_code(own_server, is_stock):
                     general.init(budget, balance)
                     for _ in range(15):
                         call = (random_call_on_stock if is_stock else random_call)(rng, fast.balance(budget))
-                        expected, before = result_of(general, *call), count_general_calls(raw)
+                        expected = result_of_general_code(raw, general, budget, call)
+                        before = count_general_calls(raw)
                         assert result_of(fast, *call) == expected, (seed, call)
-                        is_new = expected != "mismatch" and not expected.replayed
+                        is_new = isinstance(expected, redislock.Result) and not expected.replayed
                         fast_calls[call[1].get("strategy")] += is_new and count_general_calls(raw) == before
                     assert data_of(raw, "fast") == data_of(raw, "general"), seed
     assert fast_calls.total() > 20
     assert all(fast_calls[each] > 0 for each in (None, *STRATEGIES)), (seed, fast_calls)  # None: deposits
+
+
+@pytest.mark.timeout(1200 if LONG else 600)
+@pytest.mark.parametrize("is_stock", [False, True], ids=["account", "stock"])
+def test_short_path_appends_the_same_entries_as_the_general_code(start_server, is_stock):
+    """Also while XADD is forbidden, while a reservation is open, and with a full stream."""
+    seed = random.randrange(2**32)
+    rng = random.Random(seed)
+    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
+    options = {"username": "u", "password": "pw", "change_stream": True, "backlog": 30, "timeout": 60}
+    with (
+        redis.Redis.from_url(server.url, decode_responses=True) as raw,
+        redislock.Client(server.url, prefix="fast", lock_lease=60, **options) as fast,
+        redislock.Client(server.url, prefix="general", lock_lease=60, **options) as general,
+    ):
+        budget = fast.stock(NAME) if is_stock else NAME
+
+        def compare(phase):
+            """Return the result of the usual payment, and whether it has taken the short path."""
+            order = "order", {"qty": 1, "order_id": phase, "user": NAME}
+            withdrawal = "withdraw", {"amount": 1, "idempotency_key": phase, "memo": NAME}
+            first = compare_call(*(order if is_stock else withdrawal))
+            for _ in range(6):
+                compare_call(*(random_call_on_stock if is_stock else random_call)(rng, 3))
+            return first
+
+        def compare_call(*call):
+            expected = result_of_general_code(raw, general, budget, call)
+            before = count_general_calls(raw)
+            assert result_of(fast, *call) == expected, (seed, call)
+            return expected, count_general_calls(raw) == before
+
+        def refill():
+            raw.mset({client.keys(budget)["balance"]: 1000 for client in (fast, general)})
+
+        for _ in range(100 if LONG else 3):
+            raw.flushall()
+            refill()
+            raw.execute_command("ACL", "SETUSER", "u", "-xadd")
+            assert compare("forbidden")[0] is redislock.PermissionDeniedError
+            raw.execute_command("ACL", "SETUSER", "u", "+xadd")
+            assert data_of(raw, "fast") == data_of(raw, "general"), seed
+            assert all(compare("usual"))
+
+            refill()
+            for client in (fast, general):
+                raw.zadd(client.keys(budget)["reservations"], {"5 open": 10**13})
+            assert all(compare("reserved"))
+            assert ("balance", "") in entries_of(raw, "fast")[-1]
+
+            refill()
+            for client in (fast, general):
+                raw.delete(client.keys(budget)["reservations"])
+                while raw.xlen(f"{client.prefix}:changes") < options["backlog"]:
+                    assert client.withdraw(budget, 1)
+            assert compare("full")[0].status == "retry_later"
+            assert data_of(raw, "fast") == data_of(raw, "general"), seed
+            assert entries_of(raw, "fast") == entries_of(raw, "general"), seed
 
 
 @pytest.mark.threads

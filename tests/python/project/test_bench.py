@@ -84,7 +84,7 @@ def test_memory_of_each_request_is_measured(bench, monkeypatch, start_server):
     for each in rows.ROWS["memory"].clients:
         task = job.Job("", "", url, [], None, 0, 0, users=1, accounts=1, cluster=False, options=each.options)
         keys.append(memory.run_memory(task)["keys"])
-    assert keys == [1, 2, 1, 1, 3, 5, 0]
+    assert keys == [1, 2, 1, 1, 3, 5, 0, 2, 0]
 
 
 def test_two_builds_are_compared():

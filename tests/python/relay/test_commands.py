@@ -3,9 +3,11 @@
 import json
 
 import pytest
-from shared.processes.command_line import OK, USAGE, error_message, invoke
+from shared.processes.command_line import OK, REFUSED, USAGE, error_message, invoke
 from shared.relay.relay_steps import STREAM, changes, execute, finish
 from shared.timing.waiting import wait_until
+
+import redislock
 
 
 @pytest.fixture
@@ -42,6 +44,20 @@ def test_health_finds_the_streams(cli, start_relay, make_relay):
     assert set(json.loads(cli("health", "--all-streams", "--json"))["streams"]) == {"{eu}", "{us}", "lamps"}
     assert "stream {eu}: a relay cannot work" in cli("health", "--all-streams")
     assert "{us}" not in cli("health", "--stream", "{eu}")
+
+
+@pytest.mark.parametrize("name", [None, "{eu}"])
+def test_stream_is_used_while_its_key_exists(cli, own_server, make_relay, raw, name):
+    with redislock.Client(own_server.url, change_stream=name or True) as client:
+        client.init("{eu}:changes", 100)
+    relay = make_relay(stream=name)
+    finish(relay)  # leaves an empty stream and no report, like a relay that has stopped long ago
+    assert cli("health", "--strict", "--all-streams", code=REFUSED).count("no relay runs") == 1
+    cli("deposit", "{eu}:changes", "5")
+    assert raw.xlen(STREAM) == (0 if name else 1)
+    raw.delete(relay.stream.key)
+    cli("deposit", "{eu}:changes", "5")
+    assert "no relay runs" not in cli("health", "--all-streams")
 
 
 @pytest.mark.ci

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from shared.examples.acl_rules import documented_rule
 from shared.relay.relay_steps import (
     STREAM,
     before_next,
@@ -150,27 +149,6 @@ def test_database_error_stops_copying_until_it_is_gone(bank, relay, raw, databas
     assert changes(database, "amount") == [(100,), (-60,)]
 
 
-def test_documented_permissions_are_enough(make_relay, own_server, raw, database, cli):
-    def add_user(name, rights):
-        raw.execute_command("ACL", "SETUSER", name, *documented_rule("shop"), *rights.split())
-        return own_server.url.replace("://", f"://{name}:secret@")
-
-    guarantees = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
-    [for_clients] = re.findall(r"accounts also need `(\+xadd.*?)`", guarantees)
-    [for_relays] = re.findall(r"The relay also needs `(.*?)`", PAGE)
-    [for_commands] = re.findall(r"Other commands also need `(.*?)`", PAGE)
-    with redislock.Client(add_user("shop", for_clients), change_stream=True) as client:
-        client.init("ann", 100)
-        assert client.reserve("ann", 60, "job", hold=100).confirm()
-    raw.hset(f"{STREAM}:status", "ended relay", '{"at": 0}')
-    relay = make_relay(add_user("relay", f"{for_clients} {for_relays}"))
-    assert relay.drain(30), relay.error
-    assert changes(database, "amount") == [(100,), (-60,)]
-    assert raw.pttl(f"{STREAM}:status") > 0
-    operator = add_user("operator", f"{for_clients} {for_commands}")
-    assert "1 running, up to date" in cli("health", "--url", operator)
-
-
 def test_batch_is_limited_in_entries(relay, raw):
     for _ in range(250):
         raw.xadd(STREAM, {"user": "ann"})
@@ -214,7 +192,7 @@ def test_documented_query_finds_a_past_balance(bank, relay, database):
     time.sleep(0.002)
     assert bank.withdraw("ann", 5)
     finish(relay)
-    assert query(database, re.sub(r"\d{13}", str(at), documented("SELECT balance"))) == [(34,)]
+    assert query(database, re.sub(r"\d{13}", str(at), documented("WITH changes"))) == [(34,)]
 
 
 @on_both_databases

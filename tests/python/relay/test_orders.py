@@ -6,7 +6,7 @@ import time
 import pytest
 from shared.processes import programs
 from shared.processes.command_line import FAULT, invoke
-from shared.relay.relay_steps import finish, on_both_databases
+from shared.relay.relay_steps import STREAM, finish, on_both_databases
 from shared.servers.sql_query import query
 from shared.timing.waiting import wait_until
 
@@ -123,3 +123,14 @@ def test_stream_with_an_error_does_not_stop_another(own_server, raw, database):
     result = programs.finish(program, FAULT)
     assert result.stdout.endswith("total: 1 moved\n")
     assert result.stderr == error
+
+
+@on_both_databases
+def test_refund_belongs_to_its_order_after_the_clock_was_set_back(shop, raw):
+    _, orders = shop
+    for action, amount, at in (("lua", -3, 2000), ("refund", 2, 1000)):
+        raw.xadd(
+            STREAM,
+            {"strategy": action, "id": "a", "at": at, "user": "mug", "amount": amount, "kind": "stock"},
+        )
+    assert orders("qty, returned_qty") == [(3, 2)]

@@ -94,6 +94,7 @@ class Operator:
         machines = [Machine(folder / f"machine-{number}", ports[number::3]) for number in range(3)]
         self.master, self.replica, self._third = machines
         self.sentinels = []
+        self.export_url = EXPORT_URL  # the block that sets the application's URL
         [self.password] = re.findall(r"`export REDISCLI_AUTH=(\S+)`\.\sThey", PROCEDURES)
         # What to do for the steps without a command, by their first words.
         self.actions = {
@@ -118,9 +119,9 @@ class Operator:
         self._write_sentinel_files()
         self.perform("Set up Sentinels")
 
-    def url(self, export=EXPORT_URL, master=None):
+    def url(self, export=None, master=None):
         """Return the URL that a block of the pages sets."""
-        url = shlex.split(export)[1].removeprefix("REDISLOCK_URL=")
+        url = shlex.split(export or self.export_url)[1].removeprefix("REDISLOCK_URL=")
         return self.localize(url, self.master, master)
 
     def health(self):

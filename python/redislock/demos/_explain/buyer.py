@@ -105,6 +105,7 @@ def open_buyers(url: str, names: tuple[str, ...], *, prefix: str, timeout: float
                 _replace_address(url, path),
                 db=server.db,
                 prefix=prefix,
+                change_stream=False,
                 timeout=_WAIT,
                 history_limit=HISTORY_LIMIT,
                 max_retries=MAX_BUYERS,  # enough, because one buyer's EXEC succeeds in each round

@@ -88,7 +88,7 @@ def run(
     race = Race(strategy, balance, amount, name_buyers(buyers), lost_reply=lost_reply)
     base = environment_prefix() if prefix is None else prefix
     working_prefix = f"{base}:explain-{secrets.token_hex(6)}"
-    with Client(url, prefix=working_prefix, timeout=timeout) as client:
+    with Client(url, prefix=working_prefix, timeout=timeout, change_stream=False) as client:
         check_url(client.url)
         # This loads the script, and writes nothing, because the account does not exist yet.
         client.withdraw_lua(USER, amount)

@@ -222,7 +222,7 @@ def open_backend(sale: Sale) -> Iterator[Backend]:
             yield SqlBackend(sale, database, _open_table(stack, sale.url, sale.timeout))
             return
         connect = functools.partial(Client, sale.url, prefix=sale.prefix, max_connections=1000, **limits)
-        client = seller = stack.enter_context(connect())
+        client = seller = stack.enter_context(connect(change_stream=False))
         table = None
         if sale.delivery == "outbox":
             seller = stack.enter_context(connect(change_stream=sale.stream, backlog=sale.max_backlog))

@@ -184,7 +184,7 @@ async def _connect(
 ) -> AsyncIterator[_Bank]:
     options: dict[str, Any] = {"max_retries": MAX_RETRIES, "lock_wait": timeout, "timeout": timeout}
     if not is_sql(strategy, url):
-        async with Client(url, prefix=prefix, **options) as redis:
+        async with Client(url, prefix=prefix, change_stream=False, **options) as redis:
             yield redis
     elif url is None:
         raise ConfigurationError(f"{strategy} needs a SQL database; pass its URL")

@@ -1,0 +1,99 @@
+"""With `acks`, the relay copies only changes that the replica has."""
+
+import contextlib
+import re
+
+import pytest
+import redis
+from shared.examples.acl_rules import DOCS, documented_rule
+from shared.processes.command_line import OK, invoke
+from shared.relay.relay_steps import STREAM, before_next, changes, finish
+from shared.timing.waiting import wait_until
+
+import redislock
+
+PATIENT = "?acks=1&acks_timeout=20"
+IMPATIENT = "?acks=1&acks_timeout=0.01"
+
+
+@pytest.fixture
+def own_server(start_server):
+    return start_server(port=0, config={"repl-diskless-sync-delay": 0})
+
+
+@pytest.fixture
+def replica(start_server, own_server, raw):
+    server = start_server(config={"replicaof": f"127.0.0.1 {own_server.port}"})
+    wait_until(lambda: raw.set("written", 1) and raw.wait(1, 50))
+    return server
+
+
+def promote(replica):
+    with redis.Redis.from_url(replica.url) as raw:
+        raw.replicaof("NO", "ONE")
+
+
+@pytest.mark.parametrize(("options", "total"), [(IMPATIENT, 70), ("", 40)], ids=["acks", "no acks"])
+def test_payment_that_is_repeated_after_a_failover(own_server, replica, make_relay, database, options, total):
+    with redislock.Client(own_server.url + PATIENT, change_stream=True, timeout=30) as client:
+        client.init("ann", 100)
+        promote(replica)
+        assert client.withdraw("ann", 30, idempotency_key="order", acks=0)
+    with contextlib.suppress(redislock.NotReplicatedError):
+        make_relay(own_server.url + options).step()
+    own_server.kill()
+    with redislock.Client(replica.url, change_stream=True) as client:
+        assert client.withdraw("ann", 30, idempotency_key="order").balance == 70
+    finish(make_relay(replica.url))
+    assert sum(amount for (amount,) in changes(database, "amount")) == total
+
+
+def test_copying_pauses_while_the_replica_is_missing(own_server, bank, make_relay, database, cli, request):
+    relay = make_relay(own_server.url + IMPATIENT)
+    assert relay.drain(0), "an empty stream needs no replica"
+    bank.init("ann", 100)
+    assert not relay.drain(0)
+    assert "0 of 1 replicas" in relay.error
+    assert "idempotency_key" not in relay.error
+    assert relay.error in cli("health")
+    assert changes(database, "amount") == []
+    request.getfixturevalue("replica")
+    assert relay.drain(30), relay.error
+    assert changes(database, "amount") == [(100,)]
+
+
+def test_trimming_needs_no_replica(own_server, replica, ann_has_100, make_relay, raw, monkeypatch):
+    relay = make_relay(own_server.url + PATIENT)
+    before_next(monkeypatch, relay.stream, "trim", replica.kill)
+    finish(relay)
+    assert (relay.moved, raw.xlen(STREAM)) == (1, 0)
+
+
+def test_full_server_is_trimmed(own_server, replica, ann_has_100, make_relay, raw, database):
+    raw.config_set("maxmemory", 1)
+    finish(make_relay(own_server.url + PATIENT))
+    assert (raw.xlen(STREAM), changes(database, "amount")) == (0, [(100,)])
+
+
+def test_documented_permissions_are_enough(own_server, replica, make_relay, raw, database):
+    def add_user(name, rule):
+        raw.execute_command("ACL", "SETUSER", name, *rule)
+        return own_server.url.replace("://", f"://{name}:{name}-password@") + PATIENT
+
+    shop = add_user("shop", documented_rule("shop", "production.md"))
+    with redislock.Client(f"{shop}&change_stream=yes") as client:
+        client.init("ann", 100)
+        assert client.reserve("ann", 60, "job", hold=100).confirm()
+    invoke("deposit", "ann", 1, "--url", f"{shop}&change_stream=yes", code=OK)
+    invoke("deposit", "ann", 2, "--url", shop, code=OK)
+    with pytest.raises(redislock.Error):
+        make_relay(shop).step()
+    raw.hset(f"{STREAM}:status", "ended relay", '{"at": 0}')
+    relay = make_relay(add_user("relay", documented_rule("relay", "production.md")))
+    assert relay.drain(10), relay.error
+    assert changes(database, "amount") == [(100,), (-60,), (1,), (2,)]
+    assert raw.pttl(f"{STREAM}:status") > 0
+    guide = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
+    [for_commands] = re.findall(r"Other commands also need `(.*?)`", guide)
+    add_user("shop", for_commands.split())
+    assert "1 running, up to date" in invoke("health", "--url", shop).output

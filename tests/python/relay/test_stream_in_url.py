@@ -1,0 +1,87 @@
+"""Who follows the URL's `change_stream`, and who never writes to that stream."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from shared.processes.command_line import OK, invoke
+from shared.relay.relay_steps import STREAM, changes
+
+LOCUSTFILES = Path(__file__).parents[3] / "locust"
+PROGRAM = """
+import asyncio, redislock, redislock.asyncio
+
+async def main():
+    async with redislock.asyncio.Client() as client:
+        await client.withdraw("ann", 2)
+
+redislock.init("ann", 100)
+redislock.withdraw_lua("ann", 1)
+asyncio.run(main())
+redislock.Client(change_stream=None).withdraw("ann", 3)
+redislock.Client(change_stream=False).withdraw("ann", 4)
+"""
+
+
+def run_python(server, *arguments):
+    env = os.environ | {"REDISLOCK_URL": f"{server.url}?change_stream=yes"}
+    subprocess.run([sys.executable, *arguments], env=env, check=True, timeout=120)
+
+
+def test_functions_and_clients_follow_the_url_unless_they_have_the_option(own_server, raw):
+    run_python(own_server, "-c", PROGRAM)
+    assert [int(fields["amount"]) for _, fields in raw.xrange(STREAM)] == [100, -1, -2, -3]
+
+
+@pytest.mark.parametrize(("value", "key"), [("yes", STREAM), ("{eu}", "redislock:[{eu}]:changes")])
+def test_commands_follow_the_url_unless_they_have_the_option(own_server, database, value, key):
+    def run(command):
+        return invoke(
+            *command.split(), REDISLOCK_URL=f"{own_server.url}?change_stream={value}", code=OK
+        ).stdout
+
+    assert "no running relay" in run("health")
+    assert "no running relay" in run("health --all-streams")
+    run("init {eu}:ann 100")
+    run("stock set {eu}:mug 3")
+    run("init {us}:bob 5 --stream {us}")
+    assert json.loads(run("health --json"))["relay"]["behind"] == 2
+    assert json.loads(run("health --json --stream {us}"))["relay"]["behind"] == 1
+    run(f"relay --once --timeout 30 --database {database}")
+    assert changes(database, "stream, amount") == [(key, 100), (key, 3)]
+    assert "total: 1 moved" in run(f"relay --once --timeout 30 --database {database} --stream {{us}}")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "command",
+    [
+        "health --features",
+        "compare --count 20 --warmup 0 --users 2",
+        "compare --count 20 --warmup 0 --users 2 --processes 2 --strategies lua",
+        "explain naive",
+        "explain lua --lose-reply",
+        "bank",
+        "locks",
+    ],
+)
+@pytest.mark.parametrize("value", ["yes", "{eu}"])
+def test_trials_and_demonstrations_write_no_entry(own_server, raw, command, value):
+    invoke(*command.split(), REDISLOCK_URL=f"{own_server.url}?change_stream={value}", code=OK)
+    assert raw.keys("*:changes") == []
+
+
+@pytest.mark.ci
+def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
+    invoke("flash-sale", REDISLOCK_URL=f"{own_server.url}?change_stream=yes", code=OK)
+    assert raw.keys("*:changes") == ["redislock:{flash-sale}:changes"]
+
+
+@pytest.mark.ci
+def test_load_test_writes_no_entry(own_server, raw):
+    run_python(own_server, "-m", "locust", "-f", LOCUSTFILES / "locustfile.py", "--headless", "-t", "1")
+    assert raw.keys("*:balance")
+    assert not raw.exists(STREAM)

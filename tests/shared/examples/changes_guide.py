@@ -1,0 +1,55 @@
+"""Run the queries and functions of docs/how-to/changes.md."""
+
+from shared.examples.acl_rules import DOCS
+from shared.examples.procedures import blocks
+from shared.relay.relay_steps import execute
+from shared.servers.sql_query import query
+
+PAGE = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
+EXPORT_RELAY_URL, EXPORT_APPLICATION_URL = blocks(PAGE, "sh")
+CREATE_VIEW, PAST_TOTAL, HOLES, DELETE_OLD_ROWS, DELETE_PERSON = blocks(PAGE, "sql")
+EXAMPLE_TIME = "1798070400000"
+
+
+def function(name):
+    names = {}
+    exec("\n".join(blocks(PAGE, "python")), names)
+    return names[name]
+
+
+def create_view(database):
+    execute(database, "DROP VIEW IF EXISTS account_totals", CREATE_VIEW)
+
+
+def totals(database):
+    create_view(database)
+    rows = query(database, "SELECT kind, account, total FROM account_totals")
+    return {(kind, account): total for kind, account, total in rows}
+
+
+def past_total(database, at):
+    [(total,)] = query(database, PAST_TOTAL.replace(EXAMPLE_TIME, str(at)))
+    return total
+
+
+def holes(database):
+    return [(account, unexplained) for _, account, _, _, unexplained in query(database, HOLES)]
+
+
+def delete_old_rows(database, before):
+    execute(database, *DELETE_OLD_ROWS.replace(EXAMPLE_TIME, str(before)).split(";"))
+
+
+def total_on_redis(client, budget):
+    reserved = client.reservations(budget)
+    return None if reserved.balance is None else reserved.balance + reserved.total
+
+
+def check_table(database, client, budgets):
+    """Check that the table has no hole, and the right total for each of these budgets that exists."""
+    assert holes(database) == []
+    in_table = totals(database)
+    for budget in budgets:
+        key = ("account", budget) if isinstance(budget, str) else ("stock", budget.name)
+        if (total := total_on_redis(client, budget)) is not None:
+            assert in_table[key] == total, (key, in_table[key], total)
