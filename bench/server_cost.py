@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 BATCH: Final = 64
 USER: Final = user_name(0)
-# It writes the same history entry as redislock: amount, balance, time and strategy.
+# It writes the same history entry as redislock: amount, balance, time and action.
 # KEYS: the balance and the history. ARGV: the amount.
 WITHDRAW: Final = f"""
 if tonumber(redis.call('GET', KEYS[1])) < tonumber(ARGV[1]) then return 'insufficient' end

@@ -15,4 +15,4 @@ with Client() as client, ThreadPoolExecutor(16) as threads:
     print(f"{paid} paid, {len(results) - paid} refused")
     print(f"alice has {client.balance('alice')}")
     for entry in client.history("alice", limit=2):
-        print(f"{entry.strategy}: {entry.amount:+}, balance {entry.balance}")
+        print(f"{entry.action}: {entry.amount:+}, balance {entry.balance}")

@@ -78,7 +78,7 @@ struct history_entry {
     redislock::amount amount = 0;  ///< the change: negative for a withdrawal
     redislock::amount balance = 0;
     std::int64_t time_ms = 0;  ///< the server's time
-    std::string strategy;
+    std::string action;        ///< the strategy of a withdrawal, or e.g. "deposit" or "refund"
     std::string idempotency_key;
     std::string memo;
 };

@@ -101,7 +101,7 @@ error wrong_type_error(std::string_view key) {
 error mismatch_error(std::string_view id) {
     return {errc::idempotency_mismatch, "'" + std::string(id) +
                                             "' was used for another request; nothing was changed; use a new "
-                                            "idempotency key or reservation id"};
+                                            "idempotency key or request id"};
 }
 
 error script_error(const wire::reply& reply, std::string_view id) {
@@ -171,7 +171,7 @@ std::string encode_entry(const history_entry& entry) {
     std::string text(digits(entry.amount).view());
     text.append(" ").append(digits(entry.balance).view());
     text.append(" ").append(digits(entry.time_ms).view());
-    text.append(" ").append(entry.strategy);
+    text.append(" ").append(entry.action);
     if (!entry.memo.empty()) text.append(":").append(encode_memo(entry.memo));
     if (!entry.idempotency_key.empty()) text.append(" ").append(entry.idempotency_key);
     return text;
@@ -181,11 +181,11 @@ std::optional<history_entry> decode_entry(std::string_view text) {
     const auto value = parse_integer(take_until(' ', text));
     const auto balance = parse_integer(take_until(' ', text));
     const auto time = parse_integer(take_until(' ', text));
-    std::string_view action = take_until(' ', text);
-    const std::string strategy(take_until(':', action));
-    const auto memo = decode_name(action);
+    std::string_view action_and_memo = take_until(' ', text);
+    const std::string action(take_until(':', action_and_memo));
+    const auto memo = decode_name(action_and_memo);
     if (!value || !balance || !time || !memo) return std::nullopt;
-    return history_entry{*value, *balance, *time, strategy, std::string(text), *memo};
+    return history_entry{*value, *balance, *time, action, std::string(text), *memo};
 }
 
 result<std::optional<amount>> decode_balance(const wire::reply& reply, const account_keys& keys) {

@@ -22,7 +22,7 @@ void make_valid(std::string& text) {
 
 py::object history_as_list(std::vector<accounts::history_entry> entries) {
     for (auto& entry : entries) {
-        make_valid(entry.strategy);
+        make_valid(entry.action);
         make_valid(entry.idempotency_key);
         make_valid(entry.memo);
     }
@@ -117,16 +117,16 @@ public:
     // ---- stock
 
     // Only so that errors name the arguments of `Stock`.
-    static void check_order(const py::object& qty, const py::object& order_id, const py::object& user) {
+    static void check_order(const py::object& qty, const py::object& request_id, const py::object& user) {
         to_amount(qty, "qty", allowed::payment, "an int");
-        to_name(order_id, "order_id");
+        to_name(request_id, "request_id");
         if (!user.is_none()) unwrap(accounts::check_buyer(to_name(user, "user")));
     }
 
-    operation_ptr add(const py::object& stock, const py::object& qty, const py::object& delivery_id,
+    operation_ptr add(const py::object& stock, const py::object& qty, const py::object& request_id,
                       const py::object& timeout, const py::dict& overrides) const {
         change change{keys_of(stock), to_amount(qty, "qty", allowed::change, "an int"),
-                      to_name(delivery_id, "delivery_id")};
+                      to_name(request_id, "request_id")};
         auto settings = settings_with(overrides);
         unwrap(accounts::prepare_add(settings, change));
         return make(timeout, accounts::add, std::move(settings), std::move(change));
@@ -249,7 +249,7 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
         .def("deposit", &accounts_factory::deposit, "user"_a, "amount"_a, key, timeout, overrides, "Deposit.")
         .def("deposit_naive", &accounts_factory::deposit_naive, "user"_a, "amount"_a, timeout,
              "Deposit with separate GET and SET, which loses concurrent changes; for comparison only.")
-        .def("add", &accounts_factory::add, "stock"_a, "qty"_a, "delivery_id"_a, timeout, overrides,
+        .def("add", &accounts_factory::add, "stock"_a, "qty"_a, "request_id"_a, timeout, overrides,
              "Add to a stock, or subtract from it.")
         .def("init", &accounts_factory::init, "user"_a, "balance"_a, "if_missing"_a = false,
              "expires_at_ms"_a = 0, timeout, overrides,
@@ -275,23 +275,23 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Add to the usage of a quota. The result is a BudgetReply.")
         .def("check_quota", &accounts_factory::check_quota, "quota"_a,
              "Raise an error if its name is invalid.")
-        .def_static("check_order", &accounts_factory::check_order, "qty"_a, "order_id"_a, "user"_a,
+        .def_static("check_order", &accounts_factory::check_order, "qty"_a, "request_id"_a, "user"_a,
                     "Only check these arguments.");
 
-    type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "reservation_id"_a, "hold"_a,
+    type.def("reserve", &accounts_factory::reserve, "budgets"_a, "amount"_a, "request_id"_a, "hold"_a,
              "token"_a, timeout, overrides,
              "Reserve for `hold` seconds. `budgets` is one budget, or a dict with an amount for each.\n"
              "`token` is random and hexadecimal. Returns the operation and the budgets in the order of its\n"
              "result, as the following methods do. The result is a BudgetReply.")
-        .def("confirm", &accounts_factory::confirm, "budgets"_a, "reservation_id"_a, "amount"_a = none,
-             timeout, overrides, "Charge `amount`, by default the reserved amounts, and return the rest.")
-        .def("refund", &accounts_factory::refund, "budgets"_a, "id"_a, "amount"_a = none, key, timeout,
-             overrides, "Give back `amount` of a charge, by default all that is left.")
-        .def("cancel", &accounts_factory::cancel, "budgets"_a, "reservation_id"_a, "token"_a = "", timeout,
+        .def("confirm", &accounts_factory::confirm, "budgets"_a, "request_id"_a, "amount"_a = none, timeout,
+             overrides, "Charge `amount`, by default the reserved amounts, and return the rest.")
+        .def("refund", &accounts_factory::refund, "budgets"_a, "request_id"_a, "amount"_a = none, key,
+             timeout, overrides, "Give back `amount` of a charge, by default all that is left.")
+        .def("cancel", &accounts_factory::cancel, "budgets"_a, "request_id"_a, "token"_a = "", timeout,
              "Return what is reserved; with a token, only what this call of `reserve` has reserved.")
-        .def("extend", &accounts_factory::extend, "budgets"_a, "reservation_id"_a, "hold"_a, timeout,
+        .def("extend", &accounts_factory::extend, "budgets"_a, "request_id"_a, "hold"_a, timeout,
              "Let a reservation last for at least `hold` seconds from now.")
-        .def("outcome", &accounts_factory::outcome, "budgets"_a, "id"_a, timeout,
+        .def("outcome", &accounts_factory::outcome, "budgets"_a, "request_id"_a, timeout,
              "Find any request. The result is `replayed` if it is known.")
         .def("move", &accounts_factory::move, "changes"_a, key, timeout, overrides,
              "Change several budgets: all or none.");

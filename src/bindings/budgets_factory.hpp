@@ -62,7 +62,7 @@ public:
                       const py::dict& overrides) const {
         const auto settings = settings_with(overrides);
         auto passed = to_request(client(), amounts::payments, budgets, amount, settings.floor);
-        passed.request.id = to_name(id, "reservation_id");
+        passed.request.id = to_name(id, "request_id");
         passed.request.token = std::move(token);
         passed.request.hold = to_expiry(hold, "hold");
         return make_request(timeout, accounts::reserve, settings, std::move(passed));
@@ -71,7 +71,7 @@ public:
     py::tuple confirm(const py::object& budgets, const py::object& id, const py::object& amount,
                       const py::object& timeout, const py::dict& overrides) const {
         auto charges = to_charges(client(), amount, allowed::charge);
-        auto passed = to_stored_request(budgets, id, "reservation_id");
+        auto passed = to_stored_request(budgets, id);
         const auto settings = settings_with(overrides);
         if (!overrides.attr("get")("floor").is_none()) charges.floor = settings.floor;
         unwrap(accounts::check_confirm(passed.request, charges));
@@ -86,26 +86,26 @@ public:
         if (is_mapping(amount)) refunds.others = 0;
         auto settings = settings_with(overrides);
         unwrap(accounts::prepare_refund(settings, refunds, key, settings_.idempotency_ttl));
-        return make_request(timeout, accounts::refund, settings, to_stored_request(budgets, id, "id"),
+        return make_request(timeout, accounts::refund, settings, to_stored_request(budgets, id),
                             std::move(refunds), std::move(key));
     }
 
     py::tuple cancel(const py::object& budgets, const py::object& id, std::string token,
                      const py::object& timeout) const {
-        auto passed = to_stored_request(budgets, id, "reservation_id");
+        auto passed = to_stored_request(budgets, id);
         passed.request.token = std::move(token);
         return make_request(timeout, accounts::cancel, settings_, std::move(passed));
     }
 
     py::tuple extend(const py::object& budgets, const py::object& id, const py::object& hold,
                      const py::object& timeout) const {
-        auto passed = to_stored_request(budgets, id, "reservation_id");
+        auto passed = to_stored_request(budgets, id);
         passed.request.hold = to_expiry(hold, "hold");
         return make_request(timeout, accounts::extend, settings_, std::move(passed));
     }
 
     py::tuple outcome(const py::object& budgets, const py::object& id, const py::object& timeout) const {
-        return make_request(timeout, accounts::find, settings_, to_stored_request(budgets, id, "id"));
+        return make_request(timeout, accounts::find, settings_, to_stored_request(budgets, id));
     }
 
     py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& timeout,
@@ -166,10 +166,9 @@ private:
             make(timeout, function, settings, std::move(passed.request), std::move(more)...), passed.budgets);
     }
 
-    passed_request to_stored_request(const py::object& budgets, const py::object& id,
-                                     const char* label) const {
+    passed_request to_stored_request(const py::object& budgets, const py::object& id) const {
         auto passed = to_request(client(), amounts::earlier, budgets);
-        passed.request.id = to_name(id, label);
+        passed.request.id = to_name(id, "request_id");
         return passed;
     }
 };

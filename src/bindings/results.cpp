@@ -144,9 +144,8 @@ constexpr auto entry_memo = text_or_none<&history_entry::memo>;
 
 py::dict entry_as_dict(const history_entry& self) {
     return py::dict("amount"_a = self.amount, "balance"_a = self.balance,
-                    "time"_a = time_of(self).attr("isoformat")("T", "milliseconds"),
-                    "strategy"_a = self.strategy, "idempotency_key"_a = entry_key(self),
-                    "memo"_a = entry_memo(self));
+                    "time"_a = time_of(self).attr("isoformat")("T", "milliseconds"), "action"_a = self.action,
+                    "idempotency_key"_a = entry_key(self), "memo"_a = entry_memo(self));
 }
 
 py::dict health_as_dict(const health_report& self) {
@@ -161,8 +160,8 @@ void register_entry(py::module_& m) {
                       "The change of the balance: negative for a withdrawal, positive for a deposit.")
         .def_readonly("balance", &history_entry::balance, "The balance after the change.")
         .def_property_readonly("time", &time_of, "The time of the change in UTC, by the server's clock.")
-        .def_readonly("strategy", &history_entry::strategy,
-                      "How the balance was changed, e.g. ``lua`` or ``deposit``.")
+        .def_readonly("action", &history_entry::action,
+                      "The strategy of a withdrawal, such as ``lua``, or e.g. ``deposit`` or ``refund``.")
         .def_property_readonly("idempotency_key", entry_key,
                                "The idempotency key or id of the request; for a refund, that of the charge. "
                                "None if there was none.")
@@ -177,7 +176,7 @@ void register_entry(py::module_& m) {
              [](const history_entry& self) { return repr_of("HistoryEntry", entry_as_dict(self)); });
     define_equality(type, &entry_as_dict);
     define_pickling(m, type, "_make_entry", &history_entry::amount, &history_entry::balance,
-                    &history_entry::time_ms, &history_entry::strategy, &history_entry::idempotency_key,
+                    &history_entry::time_ms, &history_entry::action, &history_entry::idempotency_key,
                     &history_entry::memo);
 }
 

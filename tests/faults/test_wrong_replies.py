@@ -44,7 +44,7 @@ def test_text_that_is_not_utf8_is_escaped(connect):
         client = connect(peer.url)
         assert client.entity("a").get().etag == r"\xff"
         (entry,) = client.history("alice")
-        assert (entry.strategy, entry.idempotency_key) == (r"\xff4", r"\xff5")
+        assert (entry.action, entry.idempotency_key) == (r"\xff4", r"\xff5")
         health = client.health()
         assert (health.version, health.role, health.details["os"]) == (r"\xff7", r"\xffmaster", r"\xffLinux")
 

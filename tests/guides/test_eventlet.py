@@ -79,7 +79,7 @@ def test_calls_that_never_wait_work(run_patched):
             assert client.change("alice", lambda account: -1)
             no_wait = datetime.timedelta(0) if number % 2 else 0
             assert client.change("alice", lambda account: -1, strategy="lock", wait=no_wait)
-            with client.reserve("alice", 5, reservation_id=name) as reservation:
+            with client.reserve("alice", 5, request_id=name) as reservation:
                 eventlet.sleep(0.01)
                 assert reservation.confirm(1)
 

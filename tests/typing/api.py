@@ -92,7 +92,7 @@ def entries(client: Client) -> list[tuple[int, int, str | None]]:
     rows = []
     for each in client.history("alice"):
         assert_type(each.time, datetime)
-        assert_type(each.strategy, str)
+        assert_type(each.action, str)
         assert_type(each.idempotency_key, str | None)
         rows.append((each.amount, each.balance, each.idempotency_key))
     return rows

@@ -63,7 +63,7 @@ IfMissing = Annotated[bool, flag("Change nothing if it already exists.", "--if-m
 Memo = Annotated[str | None, option("TEXT", "A note for the history, at most 256 bytes.")]
 Name = Annotated[str, argument("NAME", "Owner of the account, or with --stock, name of the item.")]
 RequestId = Annotated[
-    str, argument("ID", "Idempotency key of the request, or id of the reservation or order.")
+    str, argument("REQUEST_ID", "Idempotency key of the request, or id of the reservation or order.")
 ]
 IsStock = Annotated[bool, flag("NAME is a stock, not an account.", "--stock")]
 
@@ -138,10 +138,10 @@ def balance(client: redislock.Client, user: User) -> Output:
         print_text(str(found))
         if reservations:
             rows = (
-                (f"{reservation.amount:,}", brief_duration(reservation.expires_in), reservation.id)
+                (f"{reservation.amount:,}", brief_duration(reservation.expires_in), reservation.request_id)
                 for reservation in reservations
             )
-            print_table(("reserved", "expires in"), ("id",), rows)
+            print_table(("reserved", "expires in"), ("request id",), rows)
 
     data = {
         "user": user,
@@ -229,7 +229,7 @@ def history(
     missing = not entries and client.balance(user) is None
 
     def print_entries() -> None:
-        headings = ("change", "balance"), ("time", "strategy", "idempotency key", "memo")
+        headings = ("change", "balance"), ("time", "action", "idempotency key", "memo")
         print_table(*headings, map(_history_row, entries))
 
     text = print_entries if entries else f"{user} has no deposits or withdrawals yet"
@@ -385,5 +385,5 @@ def _list_amounts(amounts: Mapping[Any, int], template: str) -> str:
 
 def _history_row(entry: redislock.HistoryEntry) -> tuple[str, ...]:
     time = entry.time.astimezone().isoformat(sep=" ", timespec="milliseconds")
-    texts = time, entry.strategy, entry.idempotency_key or "", entry.memo or ""
+    texts = time, entry.action, entry.idempotency_key or "", entry.memo or ""
     return f"{entry.amount:+,}", f"{entry.balance:,}", *texts

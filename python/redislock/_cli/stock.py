@@ -69,14 +69,16 @@ def add(
     units: Annotated[
         int, argument("N", "Number of units; negative for lost ones.", integer(-MAX_AMOUNT, MAX_AMOUNT))
     ],
-    delivery_id: Annotated[str, argument("ID", "Id of the delivery, which is added only once.", _name)],
+    request_id: Annotated[
+        str, argument("REQUEST_ID", "Id of the delivery, which is added only once.", _name)
+    ],
 ) -> Output:
     """Add delivered units to the stock.
 
     Examples:
         redislock stock add tee 50 delivery-7
     """
-    result = client.stock(sku).add(units, delivery_id)
+    result = client.stock(sku).add(units, request_id)
     added = f"added {units:,} to {sku}, {result.balance or 0:,} of {sku} left"
     return show_change(result, sku, ok=added, missing=_no_stock(client, sku))
 

@@ -19,7 +19,7 @@ class Account(NamedTuple):
 class OpenReservation(NamedTuple):
     """Money that is reserved on an account, or units of a stock."""
 
-    id: str
+    request_id: str
     amount: int
     expires_in: float
     """Seconds until it expires."""

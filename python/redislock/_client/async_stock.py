@@ -77,14 +77,14 @@ class Stock(OnlyCopyable, BudgetName):
     async def add(
         self,
         qty: int,
-        delivery_id: str | int,
+        request_id: str | int,
         *,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Add the units of a delivery, once for each `delivery_id`.
+        """Add the units of a delivery, once for each `request_id`.
 
         `qty` is negative for goods that are lost; then the level can fall below 0. This is no order: its ids
         are separate from those of orders, and it cannot be refunded.
@@ -95,10 +95,10 @@ class Stock(OnlyCopyable, BudgetName):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
-                `delivery_id`, and never after `PartlyAppliedError`.
+                `request_id`, and never after `PartlyAppliedError`.
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
-        operation = self._client._accounts.add(self, qty, delivery_id, timeout, overrides)
+        operation = self._client._accounts.add(self, qty, request_id, timeout, overrides)
         return await self._client._run(operation, acks)
 
     async def level(self, *, timeout: Seconds | None = None) -> int | None:
@@ -124,7 +124,7 @@ class Stock(OnlyCopyable, BudgetName):
     async def order(
         self,
         qty: int,
-        order_id: str | int,
+        request_id: str | int,
         *,
         strategy: Strategy = "lua",
         user: str | int | None = None,
@@ -140,7 +140,7 @@ class Stock(OnlyCopyable, BudgetName):
 
         Args:
             qty: units to take.
-            order_id: identifies the order; a repetition takes nothing.
+            request_id: identifies the order; a repetition takes nothing.
             strategy: "lua", "lock" or "watch", as for `Client.withdraw`. Or "naive", which oversells and does
                 not recognize repetitions; it is for comparison only.
             user: the buyer, at most 256 bytes. The change stream shows it.
@@ -160,10 +160,10 @@ class Stock(OnlyCopyable, BudgetName):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
-                `order_id`, and never after `PartlyAppliedError`.
+                `request_id`, and never after `PartlyAppliedError`.
             IdempotencyMismatchError: the id was used for another quantity, another user or a reservation.
         """
-        budgets = self._budgets_of(qty, order_id, user, limit)
+        budgets = self._budgets_of(qty, request_id, user, limit)
         if limit is None:
             overrides = {
                 "ttl": idempotency_ttl,
@@ -172,14 +172,14 @@ class Stock(OnlyCopyable, BudgetName):
                 "memo": memo,
                 "buyer": _to_buyer(user),
             }
-            operation = self._client._accounts.withdraw(strategy, self, qty, order_id, timeout, overrides)
+            operation = self._client._accounts.withdraw(strategy, self, qty, request_id, timeout, overrides)
             check_supports_acks(strategy, acks)
             return await self._client._run(operation, acks)
         if strategy != "lua":
             raise ValueError(f'limit needs the strategy "lua", not {strategy!r}')
         return await self._client.move(
             dict.fromkeys(budgets, -qty),  # the limit names its buyer
-            idempotency_key=order_id,
+            idempotency_key=request_id,
             idempotency_ttl=idempotency_ttl,
             memo=memo,
             acks=acks,
@@ -189,7 +189,7 @@ class Stock(OnlyCopyable, BudgetName):
     def reserve(
         self,
         qty: int,
-        order_id: str | int,
+        request_id: str | int,
         *,
         hold: Seconds = DEFAULT_HOLD,
         user: str | int | None = None,
@@ -207,11 +207,11 @@ class Stock(OnlyCopyable, BudgetName):
             OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
                 work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
         """
-        budgets = dict.fromkeys(self._budgets_of(qty, order_id, user, limit), qty)
+        budgets = dict.fromkeys(self._budgets_of(qty, request_id, user, limit), qty)
         buyer = _to_buyer(user) if limit is None else None  # a limit names its buyer
         overrides = {"ttl": idempotency_ttl, "memo": memo, "buyer": buyer}
         return self._client._reserve(
-            budgets, None, order_id, overrides, hold=hold, acks=acks, timeout=timeout
+            budgets, None, request_id, overrides, hold=hold, acks=acks, timeout=timeout
         )
 
     async def delete(self, *, acks: int | None = None, timeout: Seconds | None = None) -> Result:
@@ -250,9 +250,9 @@ class Stock(OnlyCopyable, BudgetName):
         return f"<{type(self).__qualname__} {self.name!r}>"
 
     def _budgets_of(
-        self, qty: int, order_id: str | int, user: str | int | None, limit: int | None
+        self, qty: int, request_id: str | int, user: str | int | None, limit: int | None
     ) -> list[BudgetName]:
-        self._client._accounts.check_order(qty, order_id, user)
+        self._client._accounts.check_order(qty, request_id, user)
         if limit is None:
             return [self]
         if user is None:

@@ -541,7 +541,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def reserve(
         self,
         budget: Mapping[Any, int],
-        reservation_id: str | int,
+        request_id: str | int,
         /,
         *,
         hold: Seconds = DEFAULT_HOLD,
@@ -556,7 +556,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Budget,
         amount: int,
-        reservation_id: str | int,
+        request_id: str | int,
         *,
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
@@ -569,7 +569,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Any,
         amount: Any,
-        reservation_id: Any = None,
+        request_id: Any = None,
         *,
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
@@ -601,7 +601,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             budget: what pays, or a dict with an amount for each budget.
             amount: what to reserve, in whole units such as cents or tokens, at most 10^15-1. Omit it after a
                 dict.
-            reservation_id: names the request for each of its budgets, like an idempotency key. After a
+            request_id: names the request for each of its budgets, like an idempotency key. After a
                 refusal, you can use it for any request. After a cancellation or the end of `hold`, only
                 `reserve` with the same budgets can use it; for an order, only with the same amounts, and not
                 after `cancel`. Otherwise a repetition returns the first result, with ``replayed=True``. The
@@ -630,17 +630,17 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
         """
         if not isinstance(budget, str) and isinstance(budget, Mapping):  # the second check is slow
-            if reservation_id is not None:
-                raise TypeError("after a dict of budgets, pass only the reservation id")
-            budget, amount, reservation_id = dict(budget), None, amount  # the caller may change its dict
+            if request_id is not None:
+                raise TypeError("after a dict of budgets, pass only the request id")
+            budget, amount, request_id = dict(budget), None, amount  # the caller may change its dict
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
-        return self._reserve(budget, amount, reservation_id, overrides, hold=hold, acks=acks, timeout=timeout)
+        return self._reserve(budget, amount, request_id, overrides, hold=hold, acks=acks, timeout=timeout)
 
     def _reserve(
         self,
         budget: Any,
         amount: int | None,
-        reservation_id: str | int,
+        request_id: str | int,
         overrides: dict[str, Any],
         *,
         hold: Seconds,
@@ -651,16 +651,16 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         core = self._accounts
 
         def make(timeout: Seconds | None) -> tuple[_core.Operation, list[Any]]:
-            return core.reserve(budget, amount, reservation_id, hold, token, timeout, overrides)
+            return core.reserve(budget, amount, request_id, hold, token, timeout, overrides)
 
         first = make(timeout)  # checks the arguments
         check_payers(list(budget) if isinstance(budget, dict) else [budget])
 
         def undo(timeout: float | None = None) -> _core.Operation:
-            return core.cancel(budget, reservation_id, token, timeout)[0]
+            return core.cancel(budget, request_id, token, timeout)[0]
 
         def finish(result: Result) -> Reservation:
-            return Reservation(self, budget, reservation_id, result, undo=undo, acks=acks)
+            return Reservation(self, budget, request_id, result, undo=undo, acks=acks)
 
         call = functools.partial(self._run_request, first, make, acks, timeout)
         return run_reserve(self, call, undo, finish)
@@ -772,7 +772,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def confirm(
         self,
         budget: Budget | Mapping[Any, int],
-        reservation_id: str | int,
+        request_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
         *,
         floor: int | None = None,
@@ -805,7 +805,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Args:
             budget: one of the request's budgets, or the dict that was given to `reserve`.
-            reservation_id: the id that was given to `reserve`.
+            request_id: the id that was given to `reserve`.
             amount: what to charge; it can be 0, or more than was reserved. Default: the reserved amount. If
                 the budgets have different units, or an order has several stocks, a dict: ``{tokens: 900}``.
                 Budgets that it does not name are charged what was reserved, except that the amount of a stock
@@ -833,7 +833,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 those of `reserve`, or an order got a `floor`.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
-        call, was_closed = (budget, reservation_id, amount, overrides, acks, timeout), self._waiter._closed
+        call, was_closed = (budget, request_id, amount, overrides, acks, timeout), self._waiter._closed
         try:
             return self._run_confirm(call)
         except BaseException as error:
@@ -842,8 +842,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             raise
 
     def _run_confirm(self, call: ConfirmCall) -> Result:
-        budget, reservation_id, amount, overrides, acks, timeout = call
-        operation, budgets = self._accounts.confirm(budget, reservation_id, amount, timeout, overrides)
+        budget, request_id, amount, overrides, acks, timeout = call
+        operation, budgets = self._accounts.confirm(budget, request_id, amount, timeout, overrides)
         return read_result(self._run(operation, acks), budgets)
 
     def _finish_confirm(self, call: ConfirmCall, error: BaseException) -> None:
@@ -851,22 +851,22 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         is_closed = self._waiter._closed and type(error) in (ClosedError, OutcomeUnknownError)
         if isinstance(error, (Error, *ARGUMENT_ERRORS)) and not is_closed:
             return
-        budget, reservation_id, amount, overrides, acks, timeout = call
+        budget, request_id, amount, overrides, acks, timeout = call
         # The caller may change its dicts.
         budget, amount = (
             dict(argument) if isinstance(argument, Mapping) else argument for argument in (budget, amount)
         )
 
         def make_operation(time_left: float) -> _core.Operation:
-            operation, _ = self._accounts.confirm(budget, reservation_id, amount, time_left, overrides)
+            operation, _ = self._accounts.confirm(budget, request_id, amount, time_left, overrides)
             return operation.with_acks(acks)
 
         make_operation(1.0)  # checks the arguments, in case the interruption came first
         payer = list(budget) if isinstance(budget, dict) else budget
         charge = "as reserved" if amount is None else amount
         confirmation = Confirmation(
-            names=names_of_request(budget, reservation_id),
-            description=f"{reservation_id!r} (budget {payer!r}, amount {charge})",
+            names=names_of_request(budget, request_id),
+            description=f"{request_id!r} (budget {payer!r}, amount {charge})",
             make_operation=make_operation,
             deadline=deadline_of(timeout, self._options.timeout),
         )
@@ -880,7 +880,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def cancel(
         self,
         budget: Budget | Mapping[Any, int],
-        reservation_id: str | int,
+        request_id: str | int,
         *,
         acks: int | None = None,
         timeout: Seconds | None = None,
@@ -899,13 +899,13 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
                 `PartlyAppliedError`.
         """
-        operation, budgets = self._accounts.cancel(budget, reservation_id, "", timeout)
+        operation, budgets = self._accounts.cancel(budget, request_id, "", timeout)
         return read_result(self._run(operation, acks), budgets)
 
     def extend(
         self,
         budget: Budget | Mapping[Any, int],
-        reservation_id: str | int,
+        request_id: str | int,
         hold: Seconds,
         *,
         acks: int | None = None,
@@ -920,13 +920,13 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
                 `PartlyAppliedError`.
         """
-        operation, budgets = self._accounts.extend(budget, reservation_id, hold, timeout)
+        operation, budgets = self._accounts.extend(budget, request_id, hold, timeout)
         return read_result(self._run(operation, acks), budgets)
 
     def refund(
         self,
         budget: Budget | Mapping[Any, int],
-        id: str | int,  # noqa: A002
+        request_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
         *,
         idempotency_key: str | int | None = None,
@@ -961,7 +961,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Args:
             budget: one of the charge's budgets, or the dict that was given to `reserve` or `move`.
-            id: the idempotency key of the charge, or the id of its reservation or order.
+            request_id: the idempotency key of the charge, or the id of its reservation or order.
             amount: a number for each budget, if all have paid the same, and at most one is a stock. Or a
                 dict: budgets that it does not name get nothing, except that the amount of a stock also
                 applies to the buyer's limit.
@@ -990,13 +990,15 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             ValueError: `amount` does not fit the charge, or the charge has 100 keys.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
-        operation, budgets = self._accounts.refund(budget, id, amount, idempotency_key, timeout, overrides)
+        operation, budgets = self._accounts.refund(
+            budget, request_id, amount, idempotency_key, timeout, overrides
+        )
         return read_result(self._run(operation, acks), budgets)
 
     def outcome(
         self,
         budget: Budget | Mapping[Any, int],
-        id: str | int,  # noqa: A002
+        request_id: str | int,
         *,
         timeout: Seconds | None = None,
     ) -> Result | None:
@@ -1010,7 +1012,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Args:
             budget: one of the request's budgets.
-            id: its idempotency key, or the id of its reservation or order.
+            request_id: its idempotency key, or the id of its reservation or order.
             timeout: total time of the call, in seconds.
 
         Returns:
@@ -1018,7 +1020,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             is false for a reservation that has expired or was cancelled, and after a complete refund. Its
             balances are those after the request, not the present ones.
         """
-        operation, budgets = self._accounts.outcome(budget, id, timeout)
+        operation, budgets = self._accounts.outcome(budget, request_id, timeout)
         found = read_result(self._run(operation), budgets)
         return found if found.replayed else None
 

@@ -72,7 +72,7 @@ class Reservation(OnlyCopyable):
         self,
         client: Client,
         budget: Any,
-        reservation_id: str | int,
+        request_id: str | int,
         result: Result,
         *,
         undo: Undo,
@@ -82,7 +82,7 @@ class Reservation(OnlyCopyable):
         self._requested = budget
         # Without the amounts, because the id may have been reserved again with other ones after its expiry.
         self._budget: Any = dict.fromkeys(budget) if isinstance(budget, dict) else budget
-        self._id = reservation_id
+        self._id = request_id
         self._undo = undo
         self._acks = acks  # for all changes of the reservation
         self._ended = False  # whether `confirm` or `cancel` was called, or the block has ended

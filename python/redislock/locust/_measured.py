@@ -134,30 +134,30 @@ class MeasuredClient:
         return self._meter.call("change", request, changes, **options)
 
     def reserve(
-        self, budget: Budget | Mapping[Any, int], amount: Any, reservation_id: Any = None, **options: Any
+        self, budget: Budget | Mapping[Any, int], amount: Any, request_id: Any = None, **options: Any
     ) -> MeasuredReservation:
         """Reserve, as `redislock.Client.reserve` does. The reservation is also false after an error."""
         reserve: Callable[..., redislock.Reservation] = self._target.reserve
-        request = partial(reserve, budget, amount, reservation_id, **options)
+        request = partial(reserve, budget, amount, request_id, **options)
         if isinstance(budget, Mapping):  # the second argument is the id
             return MeasuredReservation(self._meter, "reserve", request, budget, amount)
-        return MeasuredReservation(self._meter, "reserve", request, {budget: amount}, reservation_id)
+        return MeasuredReservation(self._meter, "reserve", request, {budget: amount}, request_id)
 
     def confirm(
         self,
         budget: Budget | Mapping[Any, int],
-        reservation_id: str | int,
+        request_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
         **options: Any,
     ) -> Result | None:
         """Charge a reservation, as `redislock.Client.confirm` does."""
-        request = partial(self._target.confirm, budget, reservation_id, amount, **options)
-        return self._meter.confirm(request, budget, reservation_id, amount, options.get("floor"))
+        request = partial(self._target.confirm, budget, request_id, amount, **options)
+        return self._meter.confirm(request, budget, request_id, amount, options.get("floor"))
 
     def refund(
         self,
         budget: Budget | Mapping[Any, int],
-        id: str | int,  # noqa: A002
+        request_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
         **options: Any,
     ) -> Result | None:
@@ -166,10 +166,10 @@ class MeasuredClient:
         def changes() -> Changes:
             if isinstance(amount, Mapping):
                 return amount
-            return self._meter.largest_changes(budget, id, amount, 1)
+            return self._meter.largest_changes(budget, request_id, amount, 1)
 
-        request = partial(self._target.refund, budget, id, amount, **options)
-        return self._meter.call("refund", request, changes, id=id, **options)
+        request = partial(self._target.refund, budget, request_id, amount, **options)
+        return self._meter.call("refund", request, changes, request_id=request_id, **options)
 
     def stock(self, sku: str | int) -> MeasuredStock:
         """Return the stock of an item, as `redislock.Client.stock` does."""
@@ -197,16 +197,16 @@ class MeasuredStock(BudgetName):
     delete = _measured(redislock.Stock.delete, _no_change, prefix="stock_")
     level = _measured(redislock.Stock.level, prefix="stock_")
 
-    def order(self, qty: int, order_id: str | int, **options: Any) -> Result | None:
+    def order(self, qty: int, request_id: str | int, **options: Any) -> Result | None:
         """Take units permanently, as `redislock.Stock.order` does."""
-        self._meter.add_reservation({self: qty}, order_id)  # so a later `refund` changes no account
-        request = partial(self._target.order, qty, order_id, **options)
+        self._meter.add_reservation({self: qty}, request_id)  # so a later `refund` changes no account
+        request = partial(self._target.order, qty, request_id, **options)
         return self._meter.call("stock_order", request, _no_change)
 
-    def reserve(self, qty: int, order_id: str | int, **options: Any) -> MeasuredReservation:
+    def reserve(self, qty: int, request_id: str | int, **options: Any) -> MeasuredReservation:
         """Reserve units, as `redislock.Stock.reserve` does."""
-        request = partial(self._target.reserve, qty, order_id, **options)
-        return MeasuredReservation(self._meter, "stock_reserve", request, {self: qty}, order_id)
+        request = partial(self._target.reserve, qty, request_id, **options)
+        return MeasuredReservation(self._meter, "stock_reserve", request, {self: qty}, request_id)
 
 
 class MeasuredReservation:

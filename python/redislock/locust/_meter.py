@@ -43,9 +43,10 @@ def _by_source(amounts: Mapping[Any, R]) -> dict[str | BudgetName, R]:
 
 def _key_of(name: str, options: Mapping[str, Any]) -> str | None:
     """Return what a repetition of this request has in common with it, or None if there can be none."""
-    key = options.get("idempotency_key", options.get("reservation_id"))
+    key = options.get("idempotency_key")
     if name == "refund":  # its key belongs to the charge, and it is repeatable without one
-        return f"refund\0{options['id']}\0{'' if key is None else key}"
+        return f"refund\0{options['request_id']}\0{'' if key is None else key}"
+    key = options.get("request_id", key)
     return None if key is None else str(key)
 
 
@@ -126,18 +127,18 @@ class Meter:
         self,
         request: Callable[[], Result],
         budget: Any,
-        reservation_id: str | int,
+        request_id: str | int,
         amount: Any,
         floor: int | None,
     ) -> Result | None:
         """Make a request that charges a reservation."""
-        changes = partial(self.largest_changes, budget, reservation_id, amount, -1)
-        return self.call("confirm", request, changes, reservation_id=reservation_id, floor=floor)
+        changes = partial(self.largest_changes, budget, request_id, amount, -1)
+        return self.call("confirm", request, changes, request_id=request_id, floor=floor)
 
-    def add_reservation(self, budgets: Mapping[Any, int], reservation_id: str | int) -> None:
+    def add_reservation(self, budgets: Mapping[Any, int], request_id: str | int) -> None:
         """Record which budgets a later `confirm` or `refund` of this request can change."""
         amounts = _by_source(budgets)
-        self._recorder.add_payments(self._owner, reservation_id, amounts)
+        self._recorder.add_payments(self._owner, request_id, amounts)
         for user in amounts:
             if isinstance(user, str):
                 self._recorder.money(self._owner, user).reservations += 1

@@ -76,14 +76,14 @@ class BaseClient(OnlyCopyable):
     def _make_request(
         self,
         changes: Mapping[Any, int],
-        strategy: str,
+        action: str,
         key: str | int | None,
         ttl: Seconds | None,
         floor: int | None = None,
     ) -> Request:
         return Request(
             changes={check_name("user", user): change for user, change in changes.items()},
-            strategy=strategy,
+            action=action,
             floor=self._floor if floor is None else check_floor(floor),
             history_limit=self._history_limit,
             key=None if key is None else check_name("idempotency_key", key),

@@ -38,7 +38,7 @@ def add(transaction: Transaction, request: Request, user: str, balance: int, ver
         "version": version,
         "amount": request.changes[user],
         "balance": balance,
-        "strategy": request.strategy,
+        "strategy": request.action,
         "idempotency_key": request.key,
     }
     transaction.write(_ADD, entry)

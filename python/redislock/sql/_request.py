@@ -18,7 +18,7 @@ class Request:
 
     changes: Mapping[str, int]
     """What to add to the balance of each account. The account that pays comes first."""
-    strategy: str
+    action: str
     """The name in the history: a strategy, "deposit" or "transfer"."""
     floor: int
     history_limit: int

@@ -88,7 +88,7 @@ local function read_request()
     amounts = amounts,  -- one for each budget; in a record, they are called `requested`
     floors = floors,    -- one for each account
     history_limit = tonumber(history_limit),
-    id = id ~= '' and id,  -- the idempotency key or reservation id
+    id = id ~= '' and id,  -- the idempotency key or request id
     ttl = ttl,             -- of the record, in ms
     memo = memo ~= '' and memo,  -- percent-encoded
     lock_token = lock_token ~= '' and lock_token, holds_lock = nil,  -- only for change.lua

@@ -50,7 +50,7 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
         std::vector<std::string_view> buyer;
         if (settings.has_buyer()) buyer = {"buyer", *settings.buyer};
         const std::string known_balance = has_reservations ? "" : std::to_string(entry.balance);
-        out.add("XADD", settings.client->stream, "*", "strategy", entry.strategy, "id", entry.idempotency_key,
+        out.add("XADD", settings.client->stream, "*", "strategy", entry.action, "id", entry.idempotency_key,
                 "at", entry.time_ms, memo, "user", change.keys.name, "amount", entry.amount, "balance",
                 known_balance, "kind", change.keys.kind, buyer);
     }

@@ -102,7 +102,7 @@ TEST(codec, history_entries_can_be_encoded_and_decoded) {
         EXPECT_EQ(decoded->amount, entry.amount);
         EXPECT_EQ(decoded->balance, entry.balance);
         EXPECT_EQ(decoded->time_ms, entry.time_ms);
-        EXPECT_EQ(decoded->strategy, entry.strategy);
+        EXPECT_EQ(decoded->action, entry.action);
         EXPECT_EQ(decoded->idempotency_key, entry.idempotency_key);
         EXPECT_EQ(decoded->memo, entry.memo);
     }

@@ -107,7 +107,7 @@ TEST_F(client_test, history_names_the_strategies_and_memos) {
     EXPECT_EQ(show(bank.deposit("alice", 5, {.memo = "für 5 € 🎁"})), "ok 102");
     const auto entries = bank.history("alice");
     std::string text;
-    for (const auto& each : *entries) text += each.strategy + " " + each.memo + ";";
+    for (const auto& each : *entries) text += each.action + " " + each.memo + ";";
     EXPECT_EQ(text, "deposit für 5 € 🎁;watch ;lock ;lua ;");
     EXPECT_EQ(bank.history("alice", 2)->size(), 2U);
 }

@@ -106,12 +106,12 @@ def test_history(cli, user, user_has_10):
     cli("withdraw", "USER", "3", "--idempotency-key", "k-1")
     cli("deposit", "USER", "5")
     entries = json.loads(cli("history", "USER", "--json").stdout)
-    assert [(each["amount"], each["balance"], each["strategy"]) for each in entries] == [
+    assert [(each["amount"], each["balance"], each["action"]) for each in entries] == [
         (5, 12, "deposit"),
         (-3, 7, "lua"),
     ]
     title, *lines = cli("history", "USER").stdout.splitlines()
-    assert title.split() == ["change", "balance", "time", "strategy", "idempotency", "key", "memo"]
+    assert title.split() == ["change", "balance", "time", "action", "idempotency", "key", "memo"]
     assert [line.split()[:2] for line in lines] == [["+5", "12"], ["-3", "7"]]
     assert lines[1].split()[-2:] == ["lua", "k-1"]
     assert len(cli("history", "USER", "--limit", "1").stdout.splitlines()) == 2

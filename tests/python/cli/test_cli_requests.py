@@ -25,11 +25,11 @@ def test_balance_shows_open_reservations(cli, application, user):
     application.reserve(user, 5, "r-2", hold=60)
     balance, title, *lines = cli("balance", "USER").stdout.splitlines()
     assert balance == "65"
-    assert title.split() == ["reserved", "expires", "in", "id"]
+    assert title.split() == ["reserved", "expires", "in", "request", "id"]
     assert [(line.split()[0], line.split()[-1]) for line in lines] == [("5", "r-2"), ("30", "r-1")]
     found = json.loads(cli("balance", "USER", "--json").stdout)
     assert (found["balance"], found["reserved"]) == (65, 35)
-    expires_in = {each["id"]: each["expires_in"] for each in found["reservations"]}
+    expires_in = {each["request_id"]: each["expires_in"] for each in found["reservations"]}
     assert 0 < expires_in["r-2"] <= 60 < expires_in["r-1"] <= 600
 
 

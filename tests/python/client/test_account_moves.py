@@ -36,7 +36,7 @@ def test_move_in_another_order_is_the_same_request(client, user):
     for name, balance in first.balances.items():
         assert client.balance(name) == balance
         [entry] = client.history(name)
-        assert (entry.amount, entry.strategy, entry.idempotency_key) == (changes[name], "move", "k")
+        assert (entry.amount, entry.action, entry.idempotency_key) == (changes[name], "move", "k")
 
 
 def test_move_names_the_account_that_refused_it(client, user):
@@ -122,5 +122,5 @@ def test_refused_move_is_undone_exactly(raw, user, amount, blocking_client):
 
 def test_dict_is_followed_only_by_the_id(client, user):
     for amount in (None, 5):
-        with pytest.raises(TypeError, match="only the reservation id"):
+        with pytest.raises(TypeError, match="only the request id"):
             client.reserve({user: 10}, amount, "a")

@@ -103,10 +103,10 @@ def test_rules_are_applied_to_the_balance_that_they_have_read(client, strategy, 
     assert len(history) == len(results)
     assert client.balance(user) == 10_000 + sum(each.amount for each in history)
     for each in history:
-        if each.strategy == strategy:
+        if each.action == strategy:
             assert each.amount == fee(each.balance - each.amount)
         else:
-            assert each.strategy == "deposit"
+            assert each.action == "deposit"
 
 
 @pytest.mark.parametrize("strategy", ["watch", "lock"])

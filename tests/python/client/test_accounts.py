@@ -30,7 +30,7 @@ def test_withdraw(client, strategy, user, user_has_100):
 @with_strategies
 def test_withdraw_with_the_strategy_as_argument(client, strategy, user, user_has_100):
     assert client.withdraw(user, 3, strategy=strategy).balance == 97
-    assert client.history(user)[0].strategy == strategy
+    assert client.history(user)[0].action == strategy
 
 
 @with_strategies
@@ -172,7 +172,7 @@ def test_history_lists_all_changes_newest_first(client, user, user_has_100):
     client.withdraw_naive(user, 5)
     client.deposit_naive(user, 6)
     entries = client.history(user)
-    assert [(e.amount, e.balance, e.strategy, e.idempotency_key) for e in entries] == [
+    assert [(e.amount, e.balance, e.action, e.idempotency_key) for e in entries] == [
         (6, 99, "deposit_naive", None),
         (-5, 93, "naive", None),
         (4, 98, "deposit", "k4"),

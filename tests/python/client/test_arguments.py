@@ -101,7 +101,7 @@ def test_invalid_idempotency_keys(client, nothing_sent, change):
     method = getattr(client, change)
     check_errors("idempotency_key", IDEMPOTENCY_KEYS, lambda key: method("alice", 5, idempotency_key=key))
     keys = [*IDEMPOTENCY_KEYS, (None, TypeError)]
-    check_errors("id", keys, lambda key: client.outcome("alice", key))
+    check_errors("request_id", keys, lambda key: client.outcome("alice", key))
 
 
 @on_server

@@ -1,4 +1,4 @@
-"""Idempotency keys and reservation ids are the same names of a budget, and `outcome` finds each request."""
+"""Idempotency keys and request ids are the same names of a budget, and `outcome` finds each request."""
 
 import time
 

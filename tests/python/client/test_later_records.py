@@ -27,8 +27,8 @@ CALLS = {
     "refund": lambda shop: shop.refund("ann", "k"),
     "refund_part": lambda shop: shop.refund("ann", "k", 1, idempotency_key="r"),
     "outcome": lambda shop: shop.outcome("ann", "k"),
-    "order": lambda shop: shop.stock("tee").order(3, order_id="k"),
-    "order_with_limit": lambda shop: shop.stock("tee").order(3, order_id="k", user="ann", limit=5),
+    "order": lambda shop: shop.stock("tee").order(3, request_id="k"),
+    "order_with_limit": lambda shop: shop.stock("tee").order(3, request_id="k", user="ann", limit=5),
     "reserve_stock": lambda shop: shop.stock("tee").reserve(3, "k"),
     "add": lambda shop: shop.stock("tee").add(3, "k"),
 }

@@ -33,7 +33,7 @@ def reserve_and_expire(shop, order):
 def test_goods_and_money_are_taken_in_one_step(shop, mugs, order, left):
     with shop.reserve(order, "o1"):  # ends without `confirm`
         assert left() == (8, 2, 60)
-        assert [(each.id, each.amount) for each in shop.reservations(mugs)] == [("o1", 2)]
+        assert [(each.request_id, each.amount) for each in shop.reservations(mugs)] == [("o1", 2)]
     assert left() == (10, 4, 100)
     with shop.reserve(order, "o1") as reservation:
         assert reservation.confirm().amounts == order

@@ -33,7 +33,7 @@ def test_charge_is_refunded_once_and_is_not_made_again(shop, charge):
         assert (rest.status, rest.state, rest.amount, rest.replayed) == ("ok", "refunded", 1, replayed)
     again = charge(shop)
     assert (bool(again), again.status, again.replayed) == (False, "refunded", True)
-    history = [(each.amount, each.strategy, each.idempotency_key) for each in shop.history("ann")]
+    history = [(each.amount, each.action, each.idempotency_key) for each in shop.history("ann")]
     assert (history[:-1], shop.balance("ann")) == ([(1, "refund", "c"), (29, "refund", "c")], 100)
 
 

@@ -72,7 +72,7 @@ def test_each_reservation_appears_once(list_in_pages, raw, key, with_equal_score
         "one begins": lambda last: raw.zadd(key, {last + b" new": LATER - 1}),
     }
     found = list_in_pages(changes[change])
-    assert [each.id for each in found] == ids
+    assert [each.request_id for each in found] == ids
     assert [each.expires_in for each in found] == sorted(each.expires_in for each in found)
 
 
@@ -115,4 +115,4 @@ def test_pages_in_memory(user):
         client.init(user, 2 * PAGE)
         for each in range(PAGE + 10):
             client.reserve(user, 1, each, hold=600)
-        assert sorted(int(each.id) for each in client.reservations(user)) == list(range(PAGE + 10))
+        assert sorted(int(each.request_id) for each in client.reservations(user)) == list(range(PAGE + 10))

@@ -225,13 +225,13 @@ def test_history_entries_are_values(client, user, ok):
     assert len({new, old, *client.history(user)}) == 2
     assert new != old
     assert new != "x"
-    assert (new.amount, new.balance, new.strategy, new.idempotency_key) == (5, 102, "deposit", "k")
+    assert (new.amount, new.balance, new.action, new.idempotency_key) == (5, 102, "deposit", "k")
     assert old.idempotency_key is None
     assert old.as_dict() == {
         "amount": -3,
         "balance": 97,
         "time": old.time.isoformat(timespec="milliseconds"),
-        "strategy": "lua",
+        "action": "lua",
         "idempotency_key": None,
         "memo": None,
     }

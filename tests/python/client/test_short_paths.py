@@ -40,9 +40,9 @@ def random_call_on_stock(rng, level):
     qty = min(max(1, rng.choice((1, 2, level, level + 1, MAX_AMOUNT))), MAX_AMOUNT)
     request = rng.choice(("often", f"id {rng.randrange(1000)}"))
     if rng.random() < 0.3:
-        return "add", {"qty": rng.choice((qty, -qty)), "delivery_id": request, "memo": rng.choice(MEMOS)}
+        return "add", {"qty": rng.choice((qty, -qty)), "request_id": request, "memo": rng.choice(MEMOS)}
     strategy = rng.choice(STRATEGIES)
-    return "order", {"qty": qty, "order_id": request, "user": rng.choice(MEMOS), "strategy": strategy}
+    return "order", {"qty": qty, "request_id": request, "user": rng.choice(MEMOS), "strategy": strategy}
 
 
 def result_of(client, method, arguments):
@@ -137,7 +137,7 @@ def test_short_path_appends_the_same_entries_as_the_general_code(start_server, i
 
         def compare(phase):
             """Return the result of the usual payment, and whether it has taken the short path."""
-            order = "order", {"qty": 1, "order_id": phase, "user": NAME}
+            order = "order", {"qty": 1, "request_id": phase, "user": NAME}
             withdrawal = "withdraw", {"amount": 1, "idempotency_key": phase, "memo": NAME}
             first = compare_call(*(order if is_stock else withdrawal))
             for _ in range(6):

@@ -41,7 +41,7 @@ def test_order_is_sold_once(shop, mugs, strategy):
     again = mugs.order(3, "5", strategy=strategy, user="7")
     assert (again.status, again.balance, again.replayed, mugs.level()) == ("ok", 7, True, 6)
     entry = shop.history(mugs)[1]
-    assert (entry.amount, entry.strategy, entry.idempotency_key, entry.memo) == (-3, strategy, "5", "gift")
+    assert (entry.amount, entry.action, entry.idempotency_key, entry.memo) == (-3, strategy, "5", "gift")
 
 
 def test_refused_order_is_not_stored(shop, mugs, strategy):
@@ -269,9 +269,9 @@ def invalid_calls():
         yield call(method, LARGEST + 1, "o"), OverflowError, "qty must be at most"
         yield call(method, 1.0, "o"), TypeError, "qty must be an int"
         yield call(method, True, "o"), TypeError, "qty must be an int"
-        yield call(method, 1, ""), ValueError, "order_id must not be empty"
-        yield call(method, 1, "x" * 1025), ValueError, "order_id .* 1024 bytes"
-        yield call(method, 1, None), TypeError, "order_id .* str or an int"
+        yield call(method, 1, ""), ValueError, "request_id must not be empty"
+        yield call(method, 1, "x" * 1025), ValueError, "request_id .* 1024 bytes"
+        yield call(method, 1, None), TypeError, "request_id .* str or an int"
         yield call(method, 1, "o", user=""), ValueError, "user must not be empty"
         yield call(method, 1, "o", user=1.5), TypeError, "user .* str or an int"
         yield call(method, 1, "o", user="x" * 257), ValueError, "user .* 256 bytes"
@@ -287,8 +287,8 @@ def invalid_calls():
     yield call("add", 0, "d"), ValueError, "qty must not be 0"
     yield call("add", -LARGEST - 1, "d"), ValueError, "qty must be at least"
     yield call("add", 1.5, "d"), TypeError, "qty must be an int"
-    yield call("add", 1, ""), ValueError, "delivery_id must not be empty"
-    yield call("add", 1, None), TypeError, "delivery_id must be a str or an int"
+    yield call("add", 1, ""), ValueError, "request_id must not be empty"
+    yield call("add", 1, None), TypeError, "request_id must be a str or an int"
     yield call("limit", "u", 1, per="ever"), ValueError, "per must be"
 
 

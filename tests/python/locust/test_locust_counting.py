@@ -50,6 +50,28 @@ buyer.on_stop()
 """)
 
 
+def test_repetitions_are_recognized_with_ids_passed_by_keyword(run_with_buyer, user):
+    run_with_buyer(f"""
+ann, buyer = {user!r}, Buyer(environment)
+with redislock.Client() as client:
+    client.init(ann, 100)
+measured, stock = buyer.client, buyer.client.stock(ann)
+assert stock.set(0) and stock.add(2, request_id="delivery")
+assert stock.order(1, request_id="order") and stock.reserve(1, request_id="open")
+assert measured.extend(stock, request_id="open", hold=60) and measured.cancel(stock, request_id="open")
+for name in ("a", "b"):
+    assert measured.reserve(ann, 20, request_id=name)
+    assert measured.confirm(ann, request_id=name)
+    assert measured.confirm(ann, request_id=name).replayed and measured.confirm(ann, name).replayed
+    assert measured.refund(ann, request_id=name, amount=3, idempotency_key="part")
+    assert measured.refund(ann, name, 3, idempotency_key="part").replayed
+    assert measured.outcome(ann, request_id=name).state == "confirmed"
+record = recorder.money("Buyer", ann)
+assert (record.ok, record.deposits) == (40, 6) and not record.unknown, record
+buyer.on_stop()
+""")
+
+
 def test_money_record_includes_reservations_and_transfers(run_with_buyer, user):
     run_with_buyer(f"""
 ann, bob = {user!r}, {user!r} + "-bob"

@@ -110,7 +110,7 @@ def to_plain(result):
     if isinstance(result, redislock.Result):
         return str(result.status), result.balance, result.attempts, result.replayed
     if isinstance(result, list):
-        return [(each.amount, each.balance, each.strategy, each.idempotency_key) for each in result]
+        return [(each.amount, each.balance, each.action, each.idempotency_key) for each in result]
     return result
 
 

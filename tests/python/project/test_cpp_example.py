@@ -88,7 +88,7 @@ def test_cpp_and_python_share_an_account(start_server, libraries):
             while any(sum(entry[0] == kind for entry in seen) < 50 for kind in kinds):
                 assert program.poll() is None, program.stderr.read()
                 assert not any(each.done() and each.result() is not None for each in callers)
-                seen |= {((each.memo, each.strategy), each.balance) for each in client.history("alice")}
+                seen |= {((each.memo, each.action), each.balance) for each in client.history("alice")}
             paid = 0
             while (balance := client.balance("alice")) >= 3:  # the program ends when the account is empty
                 paid += balance // 2 * bool(client.withdraw("alice", balance // 2))

@@ -259,7 +259,7 @@ def test_each_route_uses_its_strategy(web, bank, user):
     for path in web.get("/openapi.json").json()["paths"]:
         if path.startswith("/withdraw"):
             assert web.post(path, json={"user": user, "amount": 1}).status_code == 200
-            used[path] = bank.history(user, limit=1)[0].strategy
+            used[path] = bank.history(user, limit=1)[0].action
     assert used == {
         "/withdraw": "lua",
         "/withdraw_lua": "lua",

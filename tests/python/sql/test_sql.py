@@ -86,7 +86,7 @@ def test_init_balance_history_and_delete(client, user):
     client.deposit(user, 7)
     now = time.time()
     entries = client.history(user)
-    assert [(e.amount, e.balance, e.strategy, e.idempotency_key) for e in entries] == [
+    assert [(e.amount, e.balance, e.action, e.idempotency_key) for e in entries] == [
         (7, 9, "deposit", None),
         (-2, 2, "version", None),
         (-1, 4, "atomic", "k"),

@@ -28,7 +28,7 @@ def test_a_transfer_changes_both_balances(client, accounts):
     assert (client.balance(a), client.balance(b)) == (70, 130)
     for account, amount in [(a, -30), (b, 30)]:
         [entry] = client.history(account)
-        assert (entry.amount, entry.balance, entry.strategy) == (amount, 100 + amount, "transfer")
+        assert (entry.amount, entry.balance, entry.action) == (amount, 100 + amount, "transfer")
 
 
 def test_a_refused_transfer_changes_nothing_and_names_the_account_that_refused(client, accounts):

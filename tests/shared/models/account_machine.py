@@ -73,7 +73,7 @@ class AccountMachine(RuleBasedStateMachine):
         """Check that the account is as in the model."""
         account, name = self.account(user), self.full_name(user)
         assert self.client.balance(name) == account.balance
-        entries = [(e.amount, e.balance, e.strategy, e.idempotency_key) for e in self.client.history(name)]
+        entries = [(e.amount, e.balance, e.action, e.idempotency_key) for e in self.client.history(name)]
         moves = ("move", "transfer")
         assert [(*e[:2], "move", None) if e[2] in moves else e for e in entries] == account.history
 

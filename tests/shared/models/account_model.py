@@ -58,9 +58,9 @@ class Account:
             if each.expires_at <= now:
                 each.state = "expired"
 
-    def reopen(self, reservation_id, now):
+    def reopen(self, request_id, now):
         """Continue an expired reservation: the clock was set back before its money was returned."""
-        reservation = self.reservations[reservation_id]
+        reservation = self.reservations[request_id]
         assert (reservation.state, reservation.expires_at > now) == ("expired", True)
         reservation.state = "reserved"
 

@@ -43,9 +43,11 @@ class ReservationMachine(AccountMachine):
         super().compare(user)
         account = self.account(user)
         found, expected = self.client.reservations(self.full_name(user)), account.open_reservations
-        assert {each.id: each.amount for each in found} == {name: r.amount for name, r in expected.items()}
+        assert {each.request_id: each.amount for each in found} == {
+            name: r.amount for name, r in expected.items()
+        }
         for each in found:
-            assert abs(each.expires_in - (expected[each.id].expires_at - self.now)) < 100
+            assert abs(each.expires_in - (expected[each.request_id].expires_at - self.now)) < 100
         self.compare_reservations(user)
         assert found.balance == account.balance
         assert (account.balance or 0) + found.total == (account.money or 0)
@@ -67,8 +69,8 @@ class ReservationMachine(AccountMachine):
         for user, account in self.accounts.items():
             account.expire(self.now)
             for each in self.client.reservations(self.full_name(user)):
-                if account.reservations[each.id].state == "expired":
-                    account.reopen(each.id, self.now)
+                if account.reservations[each.request_id].state == "expired":
+                    account.reopen(each.request_id, self.now)
             self.compare_reservations(user)
 
     # ---- Moves and rules
@@ -124,10 +126,10 @@ class ReservationMachine(AccountMachine):
 
     # ---- Reservations
 
-    def find(self, user, reservation_id):
+    def find(self, user, request_id):
         """Return account, reservation (or None) and the reservation's state (or None)."""
         account = self.account(user)
-        reservation = account.reservations.get(reservation_id)
+        reservation = account.reservations.get(request_id)
         return account, reservation, reservation and reservation.state
 
     @staticmethod
@@ -137,23 +139,23 @@ class ReservationMachine(AccountMachine):
 
     @rule(
         user=users,
-        reservation_id=ids,
+        request_id=ids,
         amount=amounts,
         hold=st.sampled_from([*HOLDS, SHORT_HOLD]),
         floor=floors,
         repeat=st.booleans(),
     )
-    def reserve(self, user, reservation_id, amount, hold, floor, repeat):
-        account, reservation, state = self.find(user, reservation_id)
+    def reserve(self, user, request_id, amount, hold, floor, repeat):
+        account, reservation, state = self.find(user, request_id)
         succeeded = state in ("reserved", "confirmed")
         if repeat or not succeeded:
             # Every attempt to reserve has the same amount.
-            amount = account.amounts.setdefault(reservation_id, amount)
+            amount = account.amounts.setdefault(request_id, amount)
         call = functools.partial(
-            self.client.reserve, self.full_name(user), amount, reservation_id, hold=hold, floor=floor
+            self.client.reserve, self.full_name(user), amount, request_id, hold=hold, floor=floor
         )
         if not succeeded:
-            self.reserve_once(account, reservation_id, amount, hold, self.floor_of(floor), call)
+            self.reserve_once(account, request_id, amount, hold, self.floor_of(floor), call)
         elif amount == reservation.amount:
             result = call().result
             status = reservation.confirmation[1][0] if state == "confirmed" else "ok"
@@ -164,7 +166,7 @@ class ReservationMachine(AccountMachine):
         if hold != SHORT_HOLD:  # otherwise the next call has to return the money
             self.compare(user)
 
-    def reserve_once(self, account, reservation_id, amount, hold, floor, call):
+    def reserve_once(self, account, request_id, amount, hold, floor, call):
         reservation = call()
         result = reservation.result
         status = account.decide(-amount, floor)
@@ -172,23 +174,23 @@ class ReservationMachine(AccountMachine):
         if status == "ok":
             assert result.state == "reserved"
             expires_at = self.now if hold == SHORT_HOLD else self.now + hold
-            account.reservations[reservation_id] = Reservation(amount, expires_at, floor)
+            account.reservations[request_id] = Reservation(amount, expires_at, floor)
         assert result.balance == account.balance
         if status == "ok" and hold == SHORT_HOLD:
             time.sleep(0.003)  # the server counts in whole milliseconds
             account.expire(self.now)
 
-    @rule(user=users, reservation_id=ids, amount=st.none() | amounts, repeat=st.booleans())
-    def confirm(self, user, reservation_id, amount, repeat):
-        account, reservation, state = self.find(user, reservation_id)
+    @rule(user=users, request_id=ids, amount=st.none() | amounts, repeat=st.booleans())
+    def confirm(self, user, request_id, amount, repeat):
+        account, reservation, state = self.find(user, request_id)
         if state == "confirmed" and (repeat or amount is None):
             confirmed = reservation.confirmation[0]
             amount = None if confirmed == reservation.amount else confirmed
-        call = functools.partial(self.client.confirm, self.full_name(user), reservation_id, amount)
+        call = functools.partial(self.client.confirm, self.full_name(user), request_id, amount)
         if state in (None, "cancelled") or (account.money is None and state != "confirmed"):
             self.check_missing(account, call(), state)
         elif state != "confirmed":
-            self.confirm_once(user, reservation_id, amount, call)
+            self.confirm_once(user, request_id, amount, call)
         elif (amount or reservation.amount) == reservation.confirmation[0]:
             result = call()
             assert (result.status, result.balance, result.shortfall) == reservation.confirmation[1]
@@ -198,9 +200,9 @@ class ReservationMachine(AccountMachine):
                 call()
         self.compare(user)
 
-    def confirm_once(self, user, reservation_id, amount, call):
+    def confirm_once(self, user, request_id, amount, call):
         """Charge what is reserved, and more only as long as the balance is above the floor."""
-        account, reservation, state = self.find(user, reservation_id)
+        account, reservation, state = self.find(user, request_id)
         amount = amount or reservation.amount
         reserved = reservation.amount if state == "reserved" else 0
         charged = min(amount, reserved + max(0, account.balance - reservation.floor))
@@ -216,12 +218,12 @@ class ReservationMachine(AccountMachine):
         assert result.balance == account.balance
         newest = self.client.history(self.full_name(user), 1)
         if charged or (newest and newest[0].amount == 0):  # the history may omit a charge of nothing
-            account.log(-charged, result.balance, "confirm", reservation_id)
+            account.log(-charged, result.balance, "confirm", request_id)
 
-    @rule(user=users, reservation_id=ids)
-    def cancel(self, user, reservation_id):
-        account, reservation, state = self.find(user, reservation_id)
-        result = self.client.cancel(self.full_name(user), reservation_id)
+    @rule(user=users, request_id=ids)
+    def cancel(self, user, request_id):
+        account, reservation, state = self.find(user, request_id)
+        result = self.client.cancel(self.full_name(user), request_id)
         if state == "expired" or (state == "cancelled" and reservation.had_expired):
             reservation.state, reservation.had_expired = "cancelled", True
             assert (result.status, result.state, result.replayed) == ("missing", "expired", False)
@@ -234,10 +236,10 @@ class ReservationMachine(AccountMachine):
             self.check_missing(account, result, state)
         self.compare(user)
 
-    @rule(user=users, reservation_id=ids, hold=st.sampled_from(HOLDS))
-    def extend(self, user, reservation_id, hold):
-        account, reservation, state = self.find(user, reservation_id)
-        result = self.client.extend(self.full_name(user), reservation_id, hold)
+    @rule(user=users, request_id=ids, hold=st.sampled_from(HOLDS))
+    def extend(self, user, request_id, hold):
+        account, reservation, state = self.find(user, request_id)
+        result = self.client.extend(self.full_name(user), request_id, hold)
         if state == "reserved":
             reservation.expires_at = max(reservation.expires_at, self.now + hold)
             assert (result.status, result.state) == ("ok", "reserved")
