@@ -30,6 +30,9 @@ from redislock.locust._workload import STRATEGIES
 events.init_command_line_parser.add_listener(add_arguments)
 events.init_command_line_parser.add_listener(STRATEGIES.add_to)
 
+# Even if the URL has a change stream: this test could fill it, which would stop real payments.
+WITHOUT_STREAM = {"change_stream": False}
+
 
 def workload(environment: Environment, name: str) -> Workload:
     """Return the settings with the account load-test-<name>, unless --user-id names another one."""
@@ -40,6 +43,7 @@ class WithdrawingUser(RedisLockUser):
     """Withdraws without a pause, with the strategy whose turn it is."""
 
     weight = 15
+    client_options = WITHOUT_STREAM
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
@@ -62,6 +66,7 @@ class ReadingUser(RedisLockUser):
     """Shows how long reads take under this load. It pauses, so that it does not slow the others down."""
 
     wait_time = constant(0.1)
+    client_options = WITHOUT_STREAM
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:

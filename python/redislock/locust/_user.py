@@ -55,8 +55,8 @@ class RedisLockUser(locust.User):
 
     client_options: ClassVar[Mapping[str, Any]] = {}
     """Keyword arguments of `redislock.Client`. The default of `max_connections` is 1000 here, so that users
-    of `withdraw_watch` do not wait for a connection. `change_stream` is False even if the URL has it, because
-    a load test could fill the application's stream and stop its payments. Set it here to use a stream."""
+    of `withdraw_watch` do not wait for a connection. `change_stream` follows the URL. Set it to False here
+    if the test shares a server with real payments, because a full stream stops them."""
 
     failure_statuses: ClassVar[Collection[str]] = frozenset(
         {*CONTENTION, "missing", "overflow", "retry_later"}
@@ -138,8 +138,7 @@ class RedisLockUser(locust.User):
         """
         host = environment.host if environment is not None and environment.host else cls.host
         check_host(host)
-        defaults: dict[str, Any] = {"max_connections": 1000, "change_stream": False}
-        options = {**defaults, **client_options(environment), **cls.client_options, **more}
+        options = {"max_connections": 1000, **client_options(environment), **cls.client_options, **more}
         return redislock.Client(host, **options)
 
     @classmethod

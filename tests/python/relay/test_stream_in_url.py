@@ -24,6 +24,21 @@ asyncio.run(main())
 redislock.Client(change_stream=None).withdraw("ann", 3)
 redislock.Client(change_stream=False).withdraw("ann", 4)
 """
+BUYER = """
+import gevent, locust, redislock.locust
+
+class Buyer(redislock.locust.RedisLockUser):
+    wait_time = locust.constant(100)
+
+    @classmethod
+    def accounts(cls, environment):
+        return {"ann": 100}
+
+    @locust.task
+    def buy(self):
+        self.client.withdraw("ann", 1)
+        gevent.spawn(self.environment.runner.quit)
+"""
 
 
 def run_python(server, *arguments):
@@ -81,7 +96,17 @@ def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
 
 
 @pytest.mark.ci
-def test_load_test_writes_no_entry(own_server, raw):
-    run_python(own_server, "-m", "locust", "-f", LOCUSTFILES / "locustfile.py", "--headless", "-t", "1")
+@pytest.mark.parametrize("name", ["locustfile.py", "bank.py", "flash_sale.py"])
+def test_shipped_load_tests_write_no_entry(own_server, raw, name):
+    duration = "1" if name == "locustfile.py" else "100"  # the others end by themselves
+    arguments = ("--headless", "-u", "16", "-r", "16", "-t", duration)
+    run_python(own_server, "-m", "locust", "-f", LOCUSTFILES / name, *arguments)
     assert raw.keys("*:balance")
     assert not raw.exists(STREAM)
+
+
+@pytest.mark.ci
+def test_own_load_test_follows_the_url(own_server, raw, tmp_path):
+    (tmp_path / "buyer.py").write_text(BUYER)
+    run_python(own_server, "-m", "locust", "-f", tmp_path / "buyer.py", "--headless", "-t", "100")
+    assert [int(fields["amount"]) for _, fields in raw.xrange(STREAM)] == [100, -1]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import weakref
-from typing import TYPE_CHECKING, ClassVar, Final, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
 
 from locust import task
 
@@ -18,7 +18,7 @@ from redislock.locust._user import RedisLockUser
 from redislock.locust._workload import Argument
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from locust.argument_parser import LocustArgumentParser
     from locust.env import Environment
@@ -89,6 +89,8 @@ class SaleUser(RedisLockUser):
     """Sends orders until all are sent, and repeats an order while its result is undecided."""
 
     abstract = True
+    # The stream of the URL is for real changes.
+    client_options: ClassVar[Mapping[str, Any]] = {"change_stream": False}
 
     # For each shared client, one with the change stream. It sends only orders, so the stream has only these.
     _sellers: ClassVar[weakref.WeakKeyDictionary[object, redislock.Client]] = weakref.WeakKeyDictionary()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
 
 from locust import task
 
@@ -74,6 +74,8 @@ class PlanUser(RedisLockUser):
     """Executes operations of the plan until all are done, and repeats them after conflicts."""
 
     abstract = True
+    # The stream of the URL is for real changes.
+    client_options: ClassVar[Mapping[str, Any]] = {"change_stream": False}
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
