@@ -209,9 +209,6 @@ public:
         return count_false_as(statistics::lock_lost,
                               make(timeout, extend_held, lock, to_expiry(seconds, "lease")));
     }
-    operation_ptr holder(const py::object& name, const py::object& timeout) const {
-        return make<bytes_or_none>(timeout, locks::holder, space().key_of(to_bytes(name, "name")));
-    }
     operation_ptr list(const py::object& names, const py::object& timeout, const py::object& first,
                        const py::object& tokens) const {
         std::vector<std::string> bytes;
@@ -277,9 +274,7 @@ void register_lock_functions(py::module_& m) {
 
 void define_lock_queries(factory_class<locks_factory, 0>& type) {
     const auto none = py::none();
-    type.def("holder", &locks_factory::holder, "name"_a, "timeout"_a = none,
-             "Read the token that holds a mutex. The result is None if the mutex is free.")
-        .def("list", &locks_factory::list, "names"_a = none, "timeout"_a = none, py::kw_only(),
+    type.def("list", &locks_factory::list, "names"_a = none, "timeout"_a = none, py::kw_only(),
              "first"_a = none, "tokens"_a = py::tuple(),
              "List holders and waiters of these locks; None: of all locks that are held or waited for.\n\n"
              "With `first`, list only that many holders, those among `tokens`, and the holder of a mutex.\n"

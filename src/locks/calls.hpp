@@ -9,7 +9,6 @@
 
 #include "engine/loop/task.hpp"
 #include "engine/operations/context.hpp"
-#include "locks/held_lock.hpp"
 #include "locks/target.hpp"
 
 namespace redislock::locks {

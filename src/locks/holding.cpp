@@ -99,13 +99,6 @@ engine::task<result<bool>> release_for_client(engine::context& ctx, lock_service
     co_return true;
 }
 
-engine::task<result<std::optional<std::string>>> holder(engine::context& ctx, const std::string& key) {
-    auto reply = co_await ctx.execute(engine::resend::read, "GET", key);
-    if (!reply) co_return std::move(reply.error());
-    if (reply->is_nil()) co_return std::optional<std::string>{};
-    co_return std::optional<std::string>(reply->text);
-}
-
 engine::task<result<bool>> wait_lost(engine::context& ctx, std::shared_ptr<held_lock> lock, nanos timeout) {
     auto queue = engine::async_queue::make(ctx.loop());
     lock->watch(queue);

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <memory>
-#include <optional>
 #include <string>
 
 #include "engine/loop/task.hpp"
@@ -29,9 +28,6 @@ engine::task<result<bool>> extend(engine::context& ctx, lock_service_handle& ser
 
 /// Releases the renewed locks that end with this client, and waits for the replies. True.
 engine::task<result<bool>> release_for_client(engine::context& ctx, lock_service_handle& service);
-
-/// The token that a mutex stores, if it is held.
-engine::task<result<std::optional<std::string>>> holder(engine::context& ctx, const std::string& key);
 
 /// True when the lock is lost, false if it is released or the timeout expires first.
 engine::task<result<bool>> wait_lost(engine::context& ctx, std::shared_ptr<held_lock> lock, nanos timeout);

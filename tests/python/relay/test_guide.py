@@ -222,6 +222,16 @@ def test_deleting_old_rows_keeps_totals_and_expiry(bank, relay, raw, database):
     assert state(bank, expected) == expected
 
 
+@on_both_databases
+def test_deleting_old_rows_after_the_clock_has_stepped_back(raw, relay, database):
+    for at, amount, balance in [(5, 101, 101), (10, -1, 100), (50, -1, 99), (20, -2, 97), (30, -4, 93)]:
+        raw.xadd(STREAM, {"strategy": "lua", "at": at, "user": "ann", "amount": amount, "balance": balance})
+    finish(relay)
+    guide.delete_old_rows(database, 40)
+    assert guide.holes(database) == []
+    assert changes(database, "at") == [(10,), (50,), (20,), (30,)]
+
+
 def test_deleting_a_person_keeps_a_stock_of_the_same_name(bank, relay, database):
     bank.init("ann", 100)
     bank.stock("ann").set(3)

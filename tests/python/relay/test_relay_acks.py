@@ -5,12 +5,16 @@ import re
 
 import pytest
 import redis
-from shared.examples.acl_rules import DOCS, documented_rule
+from shared.cluster.server_changes import pause, resume
+from shared.examples import changes_guide
+from shared.examples.acl_rules import documented_rule
 from shared.processes.command_line import OK, invoke
 from shared.relay.relay_steps import STREAM, before_next, changes, finish
 from shared.timing.waiting import wait_until
 
 import redislock
+from redislock._servers.cluster import TemporaryCluster
+from redislock._servers.sentinel import TemporarySentinel
 
 PATIENT = "?acks=1&acks_timeout=20"
 IMPATIENT = "?acks=1&acks_timeout=0.01"
@@ -93,7 +97,34 @@ def test_documented_permissions_are_enough(own_server, replica, make_relay, raw,
     assert relay.drain(10), relay.error
     assert changes(database, "amount") == [(100,), (-60,), (1,), (2,)]
     assert raw.pttl(f"{STREAM}:status") > 0
-    guide = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
-    [for_commands] = re.findall(r"Other commands also need `(.*?)`", guide)
+    [for_commands] = re.findall(r"`(\+hgetall .*?)`", changes_guide.PAGE)
     add_user("shop", for_commands.split())
     assert "1 running, up to date" in invoke("health", "--url", shop).output
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("prefix", ["redislock", "shop-a"])
+@pytest.mark.parametrize(("kind", "stream"), [("sentinel", None), ("sentinel", "eu"), ("cluster", "{eu}")])
+def test_documented_user_waits_for_a_frozen_replica(stack, make_relay, database, kind, stream, prefix):
+    group = TemporaryCluster(1, replicas=1) if kind == "cluster" else TemporarySentinel(replicas=1)
+    master, replica = stack.enter_context(group).servers[:2]
+    rule = documented_rule("relay", "production.md")
+    rule += re.findall(rf"(?m)^\| `{stream}` .* `(~.*)` \|$", changes_guide.PAGE)
+    if kind == "cluster":
+        rule += ["+cluster|slots", "+asking", "+role"]
+    with redis.Redis(unix_socket_path=str(master.socket)) as raw:
+        raw.execute_command("ACL", "SETUSER", "relay", *(word.replace("redislock", prefix) for word in rule))
+    url = group.url.replace("://", "://relay:relay-password@") + IMPATIENT
+    relay = make_relay(url, prefix=prefix, stream=stream)
+    with redislock.Client(group.url, prefix=prefix, change_stream=stream or True, timeout=30) as client:
+        client.init("{eu}:ann", 100)
+        assert relay.drain(10), relay.error
+        pause(replica)
+        try:
+            client.withdraw("{eu}:ann", 30)
+            assert not relay.drain(0)
+            assert changes(database, "amount") == [(100,)]
+        finally:
+            resume(replica)
+    assert relay.drain(30), relay.error
+    assert changes(database, "amount") == [(100,), (-30,)]
