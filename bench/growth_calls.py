@@ -185,7 +185,7 @@ def other_keys(scene: Scene, key: str) -> Calls:
     yield from _hold(client.lock("free"))
     yield _method(client, "health")
     yield scene.command("health")
-    yield scene.command("init", "eve", "1")
+    yield scene.command("init", "eve", "1", "--force")
     yield "`accounts`", lambda: list(client.accounts())
     client.stock(key).set(1)
     yield _method(client.stock(key), "delete")

@@ -10,7 +10,7 @@
 #
 # `STRATEGY=naive docker compose up` oversells. To sell again, first add lamps:
 #
-#   docker compose run --rm redislock redislock stock set lamp 10
+#   docker compose run --rm redislock redislock stock set lamp 10 --force
 #
 # Locust's web UI is at http://localhost:8089, and the bank at http://localhost:8000/docs.
 # Only the other containers can reach Valkey and PostgreSQL.

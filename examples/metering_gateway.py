@@ -2,7 +2,7 @@
 
     pip install 'fastapi>=0.118' uvicorn
     redislock serve &                     # or set REDISLOCK_URL=redis://...
-    redislock init key-1 1000             # the API key key-1 has 1,000 credits
+    redislock init key-1 1000 --if-missing  # the API key key-1 has 1,000 credits
     uvicorn --app-dir examples metering_gateway:app
 
     curl -N --json '{"prompt": "Why is the sky blue?"}' -H "Idempotency-Key: $(date +%s)" \

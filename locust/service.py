@@ -85,9 +85,11 @@ class Service(Balances):
     def __init__(self, environment: Environment) -> None:
         self.environment = environment
 
-    def init(self, user: str, balance: int, *, if_missing: bool = False) -> None:
-        if if_missing and self.balance(user) is not None:
-            return
+    def create(self, user: str, balance: int) -> None:
+        if self.balance(user) is None:
+            self.init(user, balance)
+
+    def init(self, user: str, balance: int) -> None:
         fields = {BALANCE_FIELD.text(self.environment): balance}
         self.send("POST", *make_request(self.environment, INIT_PATH, user, fields))
 

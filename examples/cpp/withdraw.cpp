@@ -33,7 +33,7 @@ int drain(const client& bank, decltype(&client::withdraw_lua) withdraw) {
 
 int main(int count, char** arguments) try {
     const client bank = value_of(client::open(count > 1 ? arguments[1] : "redis://localhost"));
-    const auto opened = bank.init("alice", 1000, {.if_missing = true});
+    const auto opened = bank.create("alice", 1000);
     if (!opened) throw std::runtime_error(opened.reason());
 
     auto lua = std::async(std::launch::async, drain, bank, &client::withdraw_lua);

@@ -51,6 +51,7 @@ from redislock._client.account_types import (
 )
 from redislock._client.default import (
     balance,
+    create,
     default_client,
     deposit,
     health,
@@ -142,6 +143,7 @@ __all__ = [
     "__version__",
     "balance",
     "build_info",
+    "create",
     "default_client",
     "deposit",
     "health",

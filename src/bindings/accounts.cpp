@@ -95,14 +95,14 @@ public:
         return make(timeout, accounts::deposit_naive, settings_, std::move(change));
     }
 
-    operation_ptr init(const py::object& user, const py::object& balance, bool if_missing,
-                       std::int64_t expires_at_ms, const py::object& timeout,
-                       const py::dict& overrides) const {
+    template <bool IfMissing>
+    operation_ptr init(const py::object& user, const py::object& balance, std::int64_t expires_at_ms,
+                       const py::object& timeout, const py::dict& overrides) const {
         auto keys = keys_of(user);
         const auto value = to_amount(balance, keys.is_stock() ? "level" : "balance", allowed::balance,
                                      keys.is_stock() ? "an int" : amount_of_money);
         return make(timeout, accounts::init, settings_with(overrides), change{std::move(keys), value, {}},
-                    if_missing, expires_at_ms);
+                    IfMissing, expires_at_ms);
     }
 
     operation_ptr expire(const py::object& user, std::int64_t expires_at_ms, const py::object& timeout,
@@ -251,9 +251,10 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Deposit with separate GET and SET, which loses concurrent changes; for comparison only.")
         .def("add", &accounts_factory::add, "stock"_a, "qty"_a, "request_id"_a, timeout, overrides,
              "Add to a stock, or subtract from it.")
-        .def("init", &accounts_factory::init, "user"_a, "balance"_a, "if_missing"_a = false,
-             "expires_at_ms"_a = 0, timeout, overrides,
-             "Create an account. If it exists, overwrite its balance, unless `if_missing` is true.")
+        .def("create", &accounts_factory::init<true>, "user"_a, "balance"_a, "expires_at_ms"_a = 0, timeout,
+             overrides, "Create an account. If it exists, leave it as it is.")
+        .def("init", &accounts_factory::init<false>, "user"_a, "balance"_a, "expires_at_ms"_a = 0, timeout,
+             overrides, "Create an account. If it exists, overwrite its balance.")
         .def("expire", &accounts_factory::expire, "user"_a, "expires_at_ms"_a, timeout, overrides,
              "Change when an account expires; 0: never.")
         .def("delete", &accounts_factory::remove, "user"_a, timeout, overrides,

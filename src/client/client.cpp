@@ -89,10 +89,16 @@ result<client> client::open(std::string_view url, const client_settings& setting
     return client(std::make_shared<state>(state{rules, server->timeout, std::move(driver)}));
 }
 
-change_result client::init(text user, whole_number balance, init_options options) const {
+change_result client::create(text user, whole_number balance) const {
     const auto call = state_->to_call(user, balance, {}, "balance");
     if (!call) return call.error();
-    return state_->run(&accounts::init, call->settings, call->change, options.if_missing, 0);
+    return state_->run(&accounts::init, call->settings, call->change, /*if_missing=*/true, 0);
+}
+
+change_result client::init(text user, whole_number balance) const {
+    const auto call = state_->to_call(user, balance, {}, "balance");
+    if (!call) return call.error();
+    return state_->run(&accounts::init, call->settings, call->change, /*if_missing=*/false, 0);
 }
 
 change_result client::withdraw(strategy chosen, text user, whole_number value,

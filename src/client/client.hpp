@@ -41,10 +41,6 @@ struct change_options {
 };
 // NOLINTEND(readability-redundant-member-init)
 
-struct init_options {
-    bool if_missing = false;  ///< leave an existing account as it is
-};
-
 /// All methods are thread-safe, and copies share the connections. Do not use a client after a fork.
 ///
 /// Amounts are in the smallest unit, like cents, from 1 to 10^15-1. Texts are UTF-8. The result of a change
@@ -56,8 +52,11 @@ public:
     /// Does not connect yet. Options of the connection are in the URL: "redis://localhost?timeout=2".
     static result<client> open(std::string_view url, const client_settings& settings = {});
 
+    /// Creates an account. If it exists, leaves it as it is. The receipt has the balance, and `created`.
+    change_result create(text user, whole_number balance = 0) const;
+
     /// Creates an account. If it exists, overwrites its balance and clears its history.
-    change_result init(text user, whole_number balance, init_options options = {}) const;
+    change_result init(text user, whole_number balance) const;
 
     /// Withdraws with one script.
     change_result withdraw_lua(text user, whole_number value, const change_options& options = {}) const {

@@ -147,7 +147,7 @@ def test_server_dies_between_request_and_reply(operation, keyed, start_server, m
 def test_init_reports_after_a_cut_that_it_created_the_account(direction, proxy, user, proxied):
 
     def create(number):
-        return proxied.init(f"{user}-{number:04}", 5, if_missing=True)
+        return proxied.create(f"{user}-{number:04}", 5)
 
     create(0)  # loads the script
     length = proxy.count_bytes(lambda: create(1))[direction]

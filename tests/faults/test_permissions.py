@@ -132,7 +132,7 @@ def test_money_is_neither_lost_nor_created_if_a_command_is_forbidden(denied, adm
         (0, lambda: client.cancel("alice", "new")),
         (0, lambda: client.transfer("alice", "bob", 7)),
         (1, lambda: client.withdraw_lua("alice", 1)),
-        (0, lambda: client.init("bob", 0, if_missing=True)),
+        (0, lambda: client.create("bob", 0)),
     ):
         before = total()
         try:
@@ -197,9 +197,9 @@ def test_refused_init_creates_no_account(denied, acl_server, admin, log_in, forb
     forbid(denied)
     for options in ({}, {"change_stream": True}):
         client = log_in("bob", **options)
-        for if_missing in (False, True):
+        for open_account in (client.init, client.create):
             with pytest.raises(PermissionDeniedError) as caught:
-                client.init("new", 5, if_missing=if_missing)
+                open_account("new", 5)
             assert not caught.value.outcome_unknown
             assert admin.balance("new") is None
         admin.init("old", 100)

@@ -42,7 +42,7 @@ def test_documented_permissions_suffice_with_a_change_stream(shop):
     admin.execute_command("ACL", "SETUSER", "shop", *more.split())
     with Client(url, change_stream=True, backlog=100) as client:
         client.init("ann", 100)
-        client.init("bob", 0, if_missing=True)
+        client.create("bob", 0)
         assert client.deposit("ann", 10)
         assert client.reserve("ann", 10, "a").confirm()
         assert client.reserve("ann", 10, "b", hold=0.001)

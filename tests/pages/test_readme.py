@@ -98,7 +98,7 @@ def test_readme_locust(shell, server, tmp_path):
     locust_process = start(locust, **shell)
     users = int(locust[locust.index("-u") + 1])
     with Client(server.url) as client:  # Locust has counted a call when its user makes the next one
-        wait_until(lambda: client.balance("gina") < int(init[-1]) - 3 * users, seconds=60)
+        wait_until(lambda: client.balance("gina") < int(init[3]) - 3 * users, seconds=60)
     locust_process.terminate()
     output = finish(locust_process).stdout
     assert re.search(r"withdraw_lua +[1-9]\d* +0\(0\.00%\)", output)

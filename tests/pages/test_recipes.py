@@ -294,7 +294,7 @@ def test_each_fall_tops_up_once_with_concurrent_and_repeated_requests(recipes, c
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("method", ["init", "balance"])
+@pytest.mark.parametrize("method", ["create", "balance"])
 def test_caller_that_is_overtaken_after_a_read_adds_no_top_up(recipes, client, low, monkeypatch, method):
     read = getattr(Client, method)
 

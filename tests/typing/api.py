@@ -38,7 +38,7 @@ def results(client: Client) -> dict[str, Any]:
 def threads() -> None:
     with Client("redis://localhost", prefix="shop", timeout=1.5, max_retries=3, lock_wait=0, db=1) as client:
         assert_type(client, Client)
-        assert_type(client.init("alice", 100, if_missing=True), Result)
+        assert_type(client.create("alice", 100), Result)
         assert_type(client.balance(7), int | None)
         assert_type(client.deposit("alice", 5, idempotency_key="k", timeout=2), Result)
         assert_type(client.withdraw("alice", 5, strategy="watch", max_retries=1, wait=1.0), Result)
@@ -122,7 +122,7 @@ async def tasks() -> None:
 def stock(client: Client) -> None:
     shirts = client.stock("tee")
     assert_type(shirts, Stock)
-    assert_type(shirts.set(10, if_missing=True), Result)
+    assert_type(shirts.create(10), Result)
     assert_type(shirts.level(), int | None)
     reservation = shirts.reserve(1, "o1", hold=1.5, user=7, limit=2, timeout=1)
     assert_type(reservation, Reservation)

@@ -28,7 +28,7 @@ def blocking() -> None:
     with sql.connect(URL) as client:
         assert_type(client, sql.Client)
         client.migrate()
-        assert_type(client.init("alice", 100, if_missing=True), Result)
+        assert_type(client.create("alice", 100), Result)
         assert_type(client.balance(1), int | None)
         assert_type(client.withdraw_for_update("alice", 3, wait=1.0, lease=timedelta(seconds=5)), Result)
         assert_type(client.withdraw_version("alice", 3, max_retries=3), Result)

@@ -99,7 +99,7 @@ class ClientOptions(TypedDict, total=False):
     Default: from the URL, as in ``?change_stream=yes``, else False."""
     backlog: int | None
     """Maximum number of entries in the change stream. Further changes return ``retry_later``, except
-    `confirm`, `init` and `delete`, which are always applied. Default: 1,000,000."""
+    `confirm`, `create`, `init` and `delete`, which are always applied. Default: 1,000,000."""
 
     # As in redis-py, for URLs that begin with rediss://.
     ssl_ca_certs: str | os.PathLike[str] | None

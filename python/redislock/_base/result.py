@@ -122,7 +122,7 @@ class Result:  # not a dataclass, because importing that module takes long
     expires_in: float
     """From `outcome` of an open reservation: seconds until it expires."""
     created: bool
-    """Whether `init` has created the account."""
+    """Whether `create` or `init` has created the account."""
     attempts: int
     """How often the transaction or the request for the lock was tried."""
     elapsed: float

@@ -59,7 +59,8 @@ StrategyName = Annotated[
         names=("--strategy", "-s"),
     ),
 ]
-IfMissing = Annotated[bool, flag("Change nothing if it already exists.", "--if-missing")]
+IfMissing = Annotated[bool, flag("If it already exists, change nothing, and succeed.", "--if-missing")]
+Force = Annotated[bool, flag("If it already exists, overwrite it.", "--force")]
 Memo = Annotated[str | None, option("TEXT", "A note for the history, at most 256 bytes.")]
 Name = Annotated[str, argument("NAME", "Owner of the account, or with --stock, name of the item.")]
 RequestId = Annotated[
@@ -104,19 +105,23 @@ def init(
         int, argument("BALANCE", "Integer, may be negative.", integer(-MAX_BALANCE, MAX_BALANCE))
     ],
     if_missing: IfMissing = False,
+    force: Force = False,
 ) -> Output:
-    """Set a balance and clear the account's history.
+    """Create an account. An existing account is refused.
 
-    Open reservations end, and their money does not return.
+    --force overwrites its balance and clears its history. Open reservations end, and their money does not
+    return.
 
     Examples:
-        redislock init alice 100
         redislock init alice 100 --if-missing
-        redislock init 123 5000 --url redis://localhost:6380 --json
+        redislock init alice 100 --force
+        redislock init 123 5000 --if-missing --url redis://localhost:6380 --json
     """
-    result = client.init(user, initial, if_missing=if_missing)
-    existed = if_missing and not result.created
-    return show_result(result, f"{user} {'already ' * existed}has {result.balance:,}")
+    check_force(force=force, if_missing=if_missing)
+    result = client.init(user, initial) if force else client.create(user, initial)
+    if force or result.created:
+        return show_result(result, f"{user} has {result.balance:,}")
+    return show_existing(result, f"{user} already has {result.balance:,}", "deposit", if_missing=if_missing)
 
 
 @app.command()
@@ -342,6 +347,20 @@ def _describe_outcome(found: redislock.Result, budget: object) -> str:
 def show_result(result: redislock.Result, text: str) -> Output:
     """Return the output for a result. The exit code is 1 if the request was refused."""
     return Output(result.as_dict(), f"{result.status}: {text}", code=OK if result else REFUSED)
+
+
+def check_force(*, force: bool, if_missing: bool) -> None:
+    """End the command if it should both overwrite and keep what exists."""
+    if force and if_missing:
+        invalid("--force", "overwrites what --if-missing keeps; pass only one of them")
+
+
+def show_existing(result: redislock.Result, text: str, add_command: str, *, if_missing: bool) -> Output:
+    """Return the output for an account or stock that already existed: a refusal, unless `if_missing`."""
+    if if_missing:
+        return show_result(result, text)
+    advice = f"To add to it, use `redislock {add_command}`. To overwrite it, pass --force"
+    return Output(result.as_dict(), text, error=f"{text}; nothing was changed. {advice}")
 
 
 def show_change(result: redislock.Result, name: str, **texts: str) -> Output:

@@ -10,7 +10,16 @@ import typer
 from redislock._base.limits import MAX_AMOUNT, MAX_NAME_LENGTH
 from redislock._cli._common import Output, argument, integer
 from redislock._cli._group import AmountCommand, Group, show_help
-from redislock._cli.accounts import IfMissing, advise_on_key, show_change, show_result, with_accounts
+from redislock._cli.accounts import (
+    Force,
+    IfMissing,
+    advise_on_key,
+    check_force,
+    show_change,
+    show_existing,
+    show_result,
+    with_accounts,
+)
 
 if TYPE_CHECKING:
     import redislock
@@ -50,15 +59,24 @@ def set_level(
     sku: Sku,
     units: Annotated[int, argument("N", "Units in stock, at least 0.", integer(0, MAX_AMOUNT))],
     if_missing: IfMissing = False,
+    force: Force = False,
 ) -> Output:
-    """Set the number of units, including reserved ones. Open reservations end; the limits of customers stay.
+    """Create a stock. An existing stock is refused.
+
+    --force overwrites the number of units, including reserved ones. Open reservations end; the limits of
+    customers stay.
 
     Examples:
-        redislock stock set tee 10
-        redislock stock set tee 10 --if-missing --json
+        redislock stock set tee 10 --if-missing
+        redislock stock set tee 10 --force --json
     """
-    result = client.stock(sku).set(units, if_missing=if_missing)
-    return show_result(result, f"{sku}: {result.balance:,} in stock")
+    check_force(force=force, if_missing=if_missing)
+    stock = client.stock(sku)
+    result = stock.set(units) if force else stock.create(units)
+    if force or result.created:
+        return show_result(result, f"{sku}: {result.balance:,} in stock")
+    text = f"{sku} already has {result.balance:,} in stock"
+    return show_existing(result, text, "stock add", if_missing=if_missing)
 
 
 @app.command(cls=AmountCommand)

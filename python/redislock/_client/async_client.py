@@ -92,7 +92,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     Example:
         >>> async with redislock.asyncio.Client("redis://localhost") as client:
-        ...     await client.init("alice", 100)
+        ...     await client.create("alice", 100)
         ...     result = await client.withdraw("alice", 30)
         ...     print(result.status, result.balance)
         ok 70
@@ -111,23 +111,23 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     # ---- Single accounts
 
-    async def init(
+    async def create(
         self,
         user: AccountOrStock,
-        balance: int,
+        balance: int = 0,
         *,
-        if_missing: bool = False,
         expires_at: datetime | None = None,
         memo: str | None = None,
         acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Set the balance of an account, clear its history, and discard its reservations.
+        """Create an account. If it exists, leave it as it is.
+
+        Only a call that creates the account writes to the change stream, with the action ``init``.
 
         Args:
             user: the account.
-            balance: the new balance, in the smallest unit of the currency, from -(2^53-1) to 2^53-1.
-            if_missing: leave an existing account as it is.
+            balance: the first balance, in the smallest unit of the currency, from -(2^53-1) to 2^53-1.
             expires_at: when the account is deleted, with a time zone. What is reserved then can still be
                 charged. Servers with a `maxmemory-policy` of ``volatile-*`` can delete such accounts earlier.
                 Default: never.
@@ -136,15 +136,37 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             timeout: total time of the call, in seconds.
 
         Returns:
-            A result with the balance. `created` tells whether this call created the account. The status is
-            ``missing`` if `expires_at` is in the past; then nothing changes.
+            A result with the present balance. `created` tells whether this call created the account. The
+            status is ``missing`` if `expires_at` is in the past; then nothing changes.
+
+        Raises:
+            OutcomeUnknownError: the account may have been created. You can repeat the call.
+        """
+        expires_at_ms = to_milliseconds(expires_at)
+        operation = self._accounts.create(user, balance, expires_at_ms, timeout, {"memo": memo})
+        return await self._run(operation, acks)
+
+    async def init(
+        self,
+        user: AccountOrStock,
+        balance: int,
+        *,
+        expires_at: datetime | None = None,
+        memo: str | None = None,
+        acks: int | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Set the balance of an account, clear its history, and discard its reservations.
+
+        This is for tests, and for rebuilding balances. To open an account, use `create`, which has the same
+        arguments and results.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
         """
         expires_at_ms = to_milliseconds(expires_at)
-        operation = self._accounts.init(user, balance, if_missing, expires_at_ms, timeout, {"memo": memo})
+        operation = self._accounts.init(user, balance, expires_at_ms, timeout, {"memo": memo})
         return await self._run(operation, acks)
 
     async def balance(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> int | None:
@@ -401,8 +423,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Args:
             user: the account.
-            at: the time, with a time zone; see `expires_at` of `init`. None: never. If it is in the past, the
-                account is deleted at once.
+            at: the time, with a time zone; see `expires_at` of `create`. None: never. If it is in the past,
+                the account is deleted at once.
             memo: a note for the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call, in seconds.

@@ -84,6 +84,7 @@ def _on_default(method: Callable[Concatenate[Client, P], R]) -> Callable[P, R]:
 
 
 balance = _on_default(Client.balance)
+create = _on_default(Client.create)
 deposit = _on_default(Client.deposit)
 health = _on_default(Client.health)
 history = _on_default(Client.history)

@@ -50,16 +50,30 @@ class Stock(OnlyCopyable, BudgetName):
         self._client = client
         client._accounts.keys(self)  # checks the name
 
-    def set(
+    def create(
         self,
-        level: int,
+        level: int = 0,
         *,
-        if_missing: bool = False,
         memo: str | None = None,
         acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Set the number of units, like `Client.init`. With `if_missing`, leave an existing stock as it is.
+        """Create the stock with `level` units, like `Client.create`. If it exists, leave it as it is.
+
+        Raises:
+            OutcomeUnknownError: the stock may have been created. You can repeat the call.
+        """
+        return self._client.create(self, level, memo=memo, acks=acks, timeout=timeout)
+
+    def set(
+        self,
+        level: int,
+        *,
+        memo: str | None = None,
+        acks: int | None = None,
+        timeout: Seconds | None = None,
+    ) -> Result:
+        """Set the number of units, like `Client.init`.
 
         `level` includes the units that are reserved, because open reservations are discarded. Their orders
         count as expired: a confirmation takes from the new level, or fails. The limits of buyers keep their
@@ -70,7 +84,7 @@ class Stock(OnlyCopyable, BudgetName):
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
         """
-        return self._client.init(self, level, if_missing=if_missing, memo=memo, acks=acks, timeout=timeout)
+        return self._client.init(self, level, memo=memo, acks=acks, timeout=timeout)
 
     def add(
         self,
@@ -88,7 +102,7 @@ class Stock(OnlyCopyable, BudgetName):
         are separate from those of orders, and it cannot be refunded.
 
         Returns:
-            A result with status ``ok``, ``missing`` (the stock was never set), ``overflow`` or
+            A result with status ``ok``, ``missing`` (the stock does not exist), ``overflow`` or
             ``retry_later`` (see the client's `backlog`).
 
         Raises:
@@ -100,7 +114,7 @@ class Stock(OnlyCopyable, BudgetName):
         return self._client._run(operation, acks)
 
     def level(self, *, timeout: Seconds | None = None) -> int | None:
-        """Return the units that are not reserved, or None if the stock was never set."""
+        """Return the units that are not reserved, or None if the stock does not exist."""
         return self._client.balance(self, timeout=timeout)
 
     def limit(

@@ -33,8 +33,11 @@ DEFAULT_HISTORY: Final = 1000  # the default of `redislock.Client`
 class Balances(Protocol):
     """What the check needs of a client. Of a `redislock.Client`, it also reads reservations and histories."""
 
-    def init(self, user: str, balance: int, *, if_missing: bool = False) -> object:
-        """Set a balance. With `if_missing`, leave an existing account as it is."""
+    def create(self, user: str, balance: int) -> object:
+        """Create an account. If it exists, leave it as it is."""
+
+    def init(self, user: str, balance: int) -> object:
+        """Set a balance."""
 
     def balance(self, user: str) -> int | None:
         """Return a balance, or None if the account does not exist."""
@@ -142,8 +145,12 @@ class CheckedAccounts:
         if key in self._accounts:
             return
         balance = account_set.accounts[user]
-        client.init(user, DEFAULT_BALANCE if balance is None else balance, if_missing=balance is None)
-        start = (_read_money(client, user) if balance is None else balance) or 0
+        if balance is None:
+            client.create(user, DEFAULT_BALANCE)
+            start = _read_money(client, user) or 0
+        else:
+            client.init(user, balance)
+            start = balance
         self._accounts[key] = _Account(
             user=user,
             start=start,

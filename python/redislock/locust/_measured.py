@@ -46,8 +46,8 @@ def _move(changes: Changes, **_: Any) -> Changes:
     return changes
 
 
-def _reset(user: AccountOrStock, *_: Any, if_missing: bool = False, **__: Any) -> Changes:
-    return {} if if_missing else {user: None}  # checked accounts exist from the start of the run
+def _reset(user: AccountOrStock, *_: Any, **__: Any) -> Changes:
+    return {user: None}
 
 
 def _expiry(user: AccountOrStock, at: datetime | None, **_: Any) -> Changes:
@@ -92,6 +92,7 @@ class MeasuredClient:
         self._target = client
         self._meter = meter
 
+    create = _measured(redislock.Client.create, _no_change)  # checked accounts exist from the start
     init = _measured(redislock.Client.init, _reset)
     balance = _measured(redislock.Client.balance)
     deposit = _measured(redislock.Client.deposit, _deposit)
@@ -192,6 +193,7 @@ class MeasuredStock(BudgetName):
         self._meter = meter
         self.limit = target.limit
 
+    create = _measured(redislock.Stock.create, _no_change, prefix="stock_")
     set = _measured(redislock.Stock.set, _no_change, prefix="stock_")
     add = _measured(redislock.Stock.add, _no_change, prefix="stock_")
     delete = _measured(redislock.Stock.delete, _no_change, prefix="stock_")

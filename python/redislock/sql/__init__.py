@@ -3,7 +3,7 @@
     >>> from redislock import sql
     >>> client = sql.connect("postgresql://shop@localhost/shop")  # or the application's engine
     >>> client.migrate()
-    >>> client.init("alice", 100)
+    >>> client.create("alice", 100)
     >>> client.withdraw_for_update("alice", 3)
     Result(status='ok', balance=97, ...)
 

@@ -127,36 +127,50 @@ class Client(BaseClient):
         call.lock_wait, call.needs_tables = call.timeout, False
         await self._runner.run(call, None)
 
+    async def create(
+        self,
+        user: str | int,
+        balance: int = 0,
+        *,
+        timeout: Seconds | None = None,
+        connection: Connection | None = None,
+    ) -> Result:
+        """Create an account. If it exists, leave it as it is.
+
+        Args:
+            user: the account.
+            balance: the first balance, in the smallest unit of the currency. It may be negative.
+            timeout: total time of the call, in seconds.
+            connection: your transaction.
+
+        Returns:
+            A result with the present balance. Its field `created` is true if there was no such account.
+
+        Raises:
+            OutcomeUnknownError: the account may have been created. You can repeat the call.
+        """
+        name, number = check_name("user", user), check_balance(balance)
+        work = partial(_accounts.create_if_missing, user=name, first_balance=number)
+        return await self._get_result(self._make_call(work, timeout), connection, [user], {})
+
     async def init(
         self,
         user: str | int,
         balance: int,
         *,
-        if_missing: bool = False,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
     ) -> Result:
         """Set the balance of an account, and clear its history.
 
-        Args:
-            user: the account.
-            balance: the new balance, in the smallest unit of the currency. It may be negative.
-            if_missing: leave an existing account as it is.
-            timeout: total time of the call, in seconds.
-            connection: your transaction.
-
-        Returns:
-            A result with the balance. Its field `created` is true if there was no such account.
+        To open an account, use `create`, which has the same arguments and results.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
         """
         name, number = check_name("user", user), check_balance(balance)
-        if if_missing:
-            work = partial(_accounts.create_if_missing, user=name, first_balance=number)
-        else:
-            work = partial(_accounts.reset, balances={name: number})
+        work = partial(_accounts.reset, balances={name: number})
         return await self._get_result(self._make_call(work, timeout), connection, [user], {})
 
     async def reset(

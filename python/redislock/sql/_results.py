@@ -24,7 +24,7 @@ def to_result(
         call: the call that has ended.
         outcome: how it has ended.
         users: the accounts as the caller has named them. The result uses these names: 7 instead of "7".
-        changes: what the request adds to each balance. Empty for `init` and `delete`.
+        changes: what the request adds to each balance. Empty for `create`, `init` and `delete`.
     """
     named = {to_name("user", user): user for user in users}
     involved = changes or dict.fromkeys(named, 0)

@@ -113,7 +113,8 @@ TEST_F(client_test, history_names_the_strategies_and_memos) {
 }
 
 TEST_F(client_test, init_can_keep_an_account) {
-    EXPECT_EQ(show(bank.init("alice", 5, {.if_missing = true})), "ok 100");
+    EXPECT_EQ(show(bank.create("alice", 5)), "ok 100");
+    EXPECT_EQ(show(bank.create("newcomer")), "ok 0");
     EXPECT_EQ(show(bank.init("alice", -max_balance)), "ok -9007199254740991");
     EXPECT_EQ(*bank.balance("nobody"), std::nullopt);
 }

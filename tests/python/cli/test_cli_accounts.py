@@ -24,6 +24,24 @@ def test_init_with_and_without_if_missing(cli, user):
         assert (result["balance"], result["created"]) == (7, created)
 
 
+@pytest.mark.parametrize(
+    ("command", "read", "advice"),
+    [("init USER", "balance USER", "deposit"), ("stock set SKU", "stock level SKU", "stock add")],
+)
+@pytest.mark.parametrize("balance", ["0", "17"])
+def test_only_force_overwrites(cli, command, read, advice, balance):
+    words = command.split()
+    cli(*words, balance, code=OK)
+    message = error_message(cli(*words, "5"), REFUSED)
+    for part in (f"has {balance}", f"redislock {advice}", "--force"):
+        assert part in message
+    assert not json.loads(cli(*words, "5", "--json", code=REFUSED).stdout)["created"]
+    assert "--if-missing" in error_message(cli(*words, "5", "--force", "--if-missing"), USAGE)
+    assert cli(*read.split()).stdout == f"{balance}\n"
+    cli(*words, "5", "--force", code=OK)
+    assert cli(*read.split()).stdout == "5\n"
+
+
 def test_balances_can_be_negative_and_withdrawals_have_a_floor(cli, user):
     assert cli("init", "USER", "-1000").stdout == f"ok: {user} has -1,000\n"
     assert cli("balance", "USER").stdout == "-1000\n"
@@ -77,7 +95,7 @@ def test_withdraw(cli, user, strategy, user_has_10):
 
 def test_deposit(cli, user, user_has_10):
     assert cli("deposit", "USER", "5").stdout.startswith(f"ok: deposited 5 to {user}, balance 15 (")
-    cli("init", "USER", str(2**53 - 1))
+    cli("init", "USER", str(2**53 - 1), "--force")
     result = cli("deposit", "USER", "1", code=REFUSED)
     assert result.stdout.startswith("overflow: ")
     assert f"{2**53 - 1:,}" in result.stdout

@@ -140,10 +140,15 @@ def test_init_sets_the_balance_and_clears_the_history(client, user):
     assert client.history(user) == []
 
 
-def test_init_if_missing_keeps_an_existing_account(client, user):
-    assert client.init(user, 10, if_missing=True).balance == 10
+def test_accounts_and_stocks_are_created_empty_by_default(client, user):
+    for result in (client.create(user), client.make("stock", user).create()):
+        assert (result.status, result.balance, result.created) == ("ok", 0, True)
+
+
+def test_create_keeps_an_existing_account(client, user):
+    assert client.create(user, 10).balance == 10
     client.withdraw_lua(user, 1)
-    result = client.init(user, 50, if_missing=True)
+    result = client.create(user, 50)
     assert (result.status, result.balance) == ("ok", 9)
     assert client.balance(user) == 9
     assert len(client.history(user)) == 1

@@ -11,6 +11,7 @@ from redislock import NotReplicatedError
 REPLICAS = 1  # of the fixture `sentinel`
 
 CHANGES = {
+    "create": lambda client, **acks: client.create("new", **acks),
     "init": lambda client, **acks: client.init("ann", 5, **acks),
     "deposit": lambda client, **acks: client.deposit("ann", 1, idempotency_key="k", **acks),
     "withdraw": lambda client, **acks: client.withdraw("ann", 1, strategy="lua", idempotency_key="k", **acks),
@@ -26,6 +27,7 @@ CHANGES = {
     "change, lock": lambda client, **acks: client.change(
         "ann", lambda _: -1, strategy="lock", idempotency_key="k", **acks
     ),
+    "stock.create": lambda client, **acks: client.make("stock", "new").create(**acks),
     "stock.set": lambda client, **acks: client.make("stock", "tee").set(10, **acks),
     "stock.add": lambda client, **acks: client.make("stock", "tee").add(1, "k", **acks),
     "stock.order": lambda client, **acks: client.make("stock", "tee").order(1, "k", **acks),

@@ -61,7 +61,7 @@ def test_functions_use_the_default_client(server):
 
 
 METHODS = {name for name, _ in inspect.getmembers(redislock.Client, inspect.isfunction) if name[0] != "_"}
-FUNCTIONS = {"init", "balance", "deposit", "history", "health", "withdraw"} | {
+FUNCTIONS = {"create", "init", "balance", "deposit", "history", "health", "withdraw"} | {
     f"withdraw_{each}" for each in ("lua", "lock", "watch", "naive")
 }
 

@@ -41,7 +41,7 @@ def test_balances_in_other_results_contain_the_money(client, user, user_has_100)
     client.init(f"{user}-2", 0)
     for number, (expected, get_balance) in enumerate(
         (
-            (100, lambda: client.init(user, 5, if_missing=True).balance),
+            (100, lambda: client.create(user, 5).balance),
             (90, lambda: client.reserve(user, 10, "open").result.balance),
             (80, lambda: client.move({user: -10, f"{user}-2": 10}).balances[user]),
             (90, lambda: client.transfer(f"{user}-2", user, 10).balances[user]),
@@ -93,7 +93,7 @@ def test_script_calls_on_accounts_are_short(client, user, raw):
         lambda: client.move({user: 1, other: -1}).balances[user] - 1,
         lambda: client.change(user, lambda found: -found.balance, strategy="lock").balance + MANY,
         lambda: client.reserve(user, 1, "r").result.balance + 1,
-        lambda: client.init(user, 1, if_missing=True).balance,
+        lambda: client.create(user, 1).balance,
         lambda: client.refund(user, "charge").balance - 1,
         lambda: client.expire(user, None).balance,
     ):

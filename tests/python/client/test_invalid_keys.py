@@ -70,7 +70,7 @@ def test_invalid_balance_is_reported_and_left_unchanged(client, raw, user, check
         if "naive" not in change:
             assert key in check_error(redislock.CorruptBalanceError, change, 1, idempotency_key="k")
         assert key in check_error(redislock.CorruptBalanceError, "balance")
-        check_error(redislock.CorruptBalanceError, "init", 5, if_missing=True)
+        check_error(redislock.CorruptBalanceError, "create", 5)
     for key_type in ["list", "hash", "set", "zset", "stream"]:
         overwrite(raw, key, key_type)
         check_error(redislock.CorruptBalanceError, change, 1)
@@ -81,7 +81,7 @@ def test_init_replaces_and_delete_removes_an_invalid_balance(client, raw, user, 
     key = client.client.keys(user)["balance"]
     for key_type in ["string", "list", "hash"]:
         overwrite(raw, key, key_type)
-        check_error(redislock.CorruptBalanceError, "init", 5, if_missing=True)
+        check_error(redislock.CorruptBalanceError, "create", 5)
         assert client.init(user, 5).balance == 5
         overwrite(raw, key, key_type)
         assert client.delete(user).status == "ok"

@@ -26,7 +26,7 @@ def test_calls_are_counted_by_operation_and_result(client, user, user_has_10):
     with pytest.raises(redislock.IdempotencyMismatchError):
         [client.withdraw(user, amount, idempotency_key="key") for amount in (1, 2)]
     stock = client.stock(user)
-    stock.set(1)
+    stock.create(1)
     orders = [stock.order(1, number) for number in "12"]
     assert [bool(each) for each in orders] == [True, False]
     assert client.refund(stock, "1")
@@ -35,7 +35,8 @@ def test_calls_are_counted_by_operation_and_result(client, user, user_has_10):
     limit = client.rate_limit(user, 1, per=60)
     assert [bool(limit.acquire()) for _ in range(2)] == [True, False]
     assert client.stats().calls == {
-        "init": {"ok": 2},
+        "init": {"ok": 1},
+        "create": {"ok": 1},
         "withdraw": {"ok": 4, "insufficient": 2, "IdempotencyMismatchError": 1},
         "refund": {"ok": 1},
         "quota": {"ok": 1, "insufficient": 1},

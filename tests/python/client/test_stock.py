@@ -22,7 +22,7 @@ def test_each_method_in_each_api(client, user):
     stock = client.make("stock", user)
     assert (stock.level(), stock.order(1, "o1").status, stock.add(1, "d1").status) == (None, *["missing"] * 2)
     assert stock.set(10).created
-    assert (stock.set(5, if_missing=True).balance, stock.add(2, "d1").balance) == (10, 12)
+    assert (stock.create(5).balance, stock.add(2, "d1").balance) == (10, 12)
     assert stock.order(3, "o1", user="ann", limit=5).balance == 9
     assert client.run(call(stock.reserve(2, "o2", user="ann", limit=5).confirm)).balance == 7
     assert client.refund(stock.wrapped, "o1").balance == stock.level() == 10
@@ -250,7 +250,7 @@ def test_invalid_level_is_reported_and_left_unchanged(shop, raw, user, level):
         call("reserve", 1, "o1"),
         call("add", 1, "d1"),
         call("level"),
-        call("set", 3, if_missing=True),
+        call("create", 3),
     ):
         with pytest.raises(redislock.CorruptBalanceError, match="mug"):
             getattr(stock, name)(*args, **kwargs)

@@ -143,7 +143,7 @@ async def test_cancelled_acquisition_leaves_nothing_if_the_client_closes(rt, nam
 def test_release_in_the_background_survives_the_end_of_the_client(url, user):
     for number in range(20):
         with redislock.Client(url) as client:
-            client.init(user, 100, if_missing=True)
+            client.create(user, 100)
             result = client.change(user, lambda _: -1, strategy="lock", wait=5)
             assert (result.status, result.balance) == ("ok", 99 - number)
 

@@ -281,8 +281,8 @@ def test_account_that_was_reset_fails_the_run(server, user, names):
     assert "consistency check: not possible: ann was reset" in run.log
 
 
-def test_init_if_missing_is_no_reset(server, user):
-    task = f"self.client.init({user!r}, 7, if_missing=True); self.client.withdraw({user!r}, 1)"
+def test_create_is_no_reset(server, user):
+    task = f"self.client.create({user!r}, 7); self.client.withdraw({user!r}, 1)"
     assert "consistency check: passed" in run_user(task, accounts={user: START}, REDIS_CONN=server.url).log
 
 

@@ -47,7 +47,7 @@ raised = []
 def call_all(user):
     assert outside.get() and not events
     for name in redislock.__all__:
-        if name.startswith(("withdraw", "deposit", "init", "balance", "history")):
+        if name.startswith(("withdraw", "deposit", "create", "init", "balance", "history")):
             try:
                 getattr(redislock, name)("ann", *(() if name in ("balance", "history") else (3,)))
             except redislock.ConnectionError as error:
@@ -59,7 +59,7 @@ environment.catch_exceptions = False
 outside = gevent.spawn(redislock.health)  # runs while the user waits for it
 Buyer(environment).run()
 assert redislock.health()
-assert len(raised) == 9 and raised == [event["exception"] for event in events]
+assert len(raised) == 10 and raised == [event["exception"] for event in events]
 """)
 
 

@@ -77,7 +77,8 @@ def run_step(clients, prefix, step):
     client, user = clients[client_index], f"{prefix}-{name}"
     try:
         if operation == "init":
-            result = client.init(user, arguments[0], if_missing=arguments[1])
+            balance, keeps = arguments
+            result = client.create(user, balance) if keeps else client.init(user, balance)
         elif operation == "withdraw":
             strategy, amount, key = arguments
             result = client.withdraw(

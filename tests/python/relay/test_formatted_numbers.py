@@ -14,7 +14,7 @@ LEASE = 100_000  # seconds; Redis 7.2.1 would write its milliseconds as 1e+8
 
 def use_accounts(client, raw):
     client.init("ann", 1000, expires_at=datetime.now(UTC) + timedelta(days=1))
-    client.init("bob", 0, if_missing=True)
+    client.create("bob", 0)
     for strategy in ("lua", "lock", "watch"):
         for number in range(3):  # the history is trimmed
             assert client.withdraw("ann", 1, strategy=strategy, idempotency_key=f"{strategy}-{number}")

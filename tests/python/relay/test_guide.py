@@ -84,7 +84,7 @@ class RandomCalls:
         end = self._random.choice([None, after(3600), after(7200), after(-1)])
         return [
             lambda: client.init(budget, 100, expires_at=end),
-            lambda: [client.init(each, 200, if_missing=True) for each in self.budgets],
+            lambda: [client.create(each, 200) for each in self.budgets],
             lambda: client.expire(budget, end),
             lambda: client.delete(budget),
         ]

@@ -43,7 +43,7 @@ def calls_of(client, ann, bob):
         "refund": lambda: client.refund(bob, "key"),
         "expire": lambda: client.expire(ann, datetime(2100, 1, 1, tzinfo=UTC)),
         "expire never": lambda: client.expire(ann, None),
-        "init if missing": lambda: client.init(f"{ann}2", 1, if_missing=True),
+        "create": lambda: client.create(f"{ann}2", 1),
         "init": lambda: client.init(ann, 1),
         "delete": lambda: client.delete(ann),
     }

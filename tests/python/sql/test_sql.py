@@ -79,7 +79,7 @@ def test_deposits(client, user):
 def test_init_balance_history_and_delete(client, user):
     assert client.balance(user) is None
     for balance, created in [(5, True), (9, False)]:
-        result = client.init(user, balance, if_missing=True)
+        result = client.create(user, balance)
         assert (result.status, result.balance, result.created) == ("ok", 5, created)
     client.withdraw(user, 1, strategy="atomic", idempotency_key="k")
     client.withdraw(user, 2, strategy="version")

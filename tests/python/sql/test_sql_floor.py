@@ -35,7 +35,7 @@ def test_the_floor_of_a_call_replaces_that_of_the_client(connect, strategies, us
 def test_accounts_can_have_a_negative_balance(client, user):
     result = client.init(user, -5)
     assert (result.status, result.balance, client.balance(user)) == ("ok", -5, -5)
-    assert client.init(user, 9, if_missing=True).balance == -5
+    assert client.create(user, 9).balance == -5
     assert client.deposit(user, 2, idempotency_key="k").balance == -3
     assert client.deposit_naive(user, 4).balance == 1
     assert client.outcome(user, "k").balance == -3

@@ -107,7 +107,7 @@ def test_tenants_share_the_tables_only_if_they_are_in_public(application_url):
             with client.engine.begin() as connection:
                 connection.exec_driver_sql(f"CREATE SCHEMA IF NOT EXISTS {tenant}")
             client.migrate()
-            return client.init("ann", balance, if_missing=True).balance
+            return client.create("ann", balance).balance
 
     tenants = ["first", "second", "public", "third"]
     assert [balance_after_init(each, number) for number, each in enumerate(tenants)] == [0, 1, 2, 2]

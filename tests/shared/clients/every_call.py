@@ -69,7 +69,7 @@ add_calls(
         "Client.health": lambda client, _: client.health(),
         "Client.history": lambda client, name: client.history(name),
         "Client.init": lambda client, name: client.init(name, 1),
-        "Client.init if_missing": lambda client, name: client.init(f"{name}new", 1, if_missing=True),
+        "Client.create": lambda client, name: client.create(f"{name}new", 1),
         "Client.move": lambda client, name: client.move({name: -1, f"{name}other": 1}, **KEY),
         "Client.outcome": lambda client, name: client.outcome(name, "paid"),
         "Client.refund": lambda client, name: client.refund(name, "paid"),
@@ -122,6 +122,7 @@ add_calls(
         "Stock.order": lambda _, stock: stock.order(1, "id"),
         "Stock.order limit": lambda _, stock: stock.order(1, "id", user="ann", limit=10),
         "Stock.reserve": lambda _, stock: stock.reserve(1, "id", hold=LEASE),
+        "Stock.create": lambda _, stock: stock.create(1),
         "Stock.set": lambda _, stock: stock.set(1),
     },
 )

@@ -79,12 +79,12 @@ class AccountMachine(RuleBasedStateMachine):
 
     # ---- Creating and deleting accounts
 
-    def open_account(self, user, balance, *, if_missing=False):
+    def open_account(self, user, balance, method="init"):
         account = self.account(user)
         created = account.money is None
-        if created or not if_missing:
+        if created or method == "init":
             account.reset(balance)
-        result = self.client.init(self.full_name(user), balance, if_missing=if_missing)
+        result = getattr(self.client, method)(self.full_name(user), balance)
         assert (result.status, result.created) == ("ok", created)
         assert result.balance == account.balance
         self.compare(user)
@@ -94,9 +94,9 @@ class AccountMachine(RuleBasedStateMachine):
         for user in ("alice", "bob"):
             self.open_account(user, balance)
 
-    @rule(user=users, balance=balances, if_missing=st.booleans())
-    def init(self, user, balance, if_missing):
-        self.open_account(user, balance, if_missing=if_missing)
+    @rule(user=users, balance=balances, method=st.sampled_from(["init", "create"]))
+    def init(self, user, balance, method):
+        self.open_account(user, balance, method)
 
     @rule(user=users, new_balance=st.none() | balances)
     def delete(self, user, new_balance):

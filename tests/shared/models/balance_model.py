@@ -183,18 +183,21 @@ class BalanceModel:
 
     # ---- Accounts and stocks
 
-    def init(self, account, balance, *, if_missing=False, expires_at=None):
+    def create(self, account, balance=0, *, expires_at=None):
+        is_expired = expires_at is not None and expires_at.timestamp() <= self.now
+        keeps = account in self.balances and not is_expired
+        self.count("create keeps reservations", keeps and self.find_reserved(account))
+        return self.report(account) if keeps else self.init(account, balance, expires_at=expires_at)
+
+    def init(self, account, balance, *, expires_at=None):
         if expires_at is not None and expires_at.timestamp() <= self.now:
             return Result("missing", refused_by={account: "missing"})
         created = account not in self.balances
-        if created or not if_missing:
-            self.count(
-                "set discards reservations", kind_of(account) == "stock" and self.find_reserved(account)
-            )
-            self.clear(account)
-            self.balances[account] = balance
-            if expires_at is not None:
-                self.expirations[account] = expires_at
+        self.count("set discards reservations", kind_of(account) == "stock" and self.find_reserved(account))
+        self.clear(account)
+        self.balances[account] = balance
+        if expires_at is not None:
+            self.expirations[account] = expires_at
         return self.report(account, created=created)
 
     def expire(self, account, at):

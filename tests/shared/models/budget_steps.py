@@ -126,13 +126,11 @@ class Steps(Machine):
             self.pick(self.pick([poor, poor, []]) or self.holders),
             self.pick([0, 2, 5, 12, 20, 20]),
         )
-        options = {"if_missing": self.choose.random() < 0.2}
+        method, of_stock = ("create", "create") if self.choose.random() < 0.2 else ("init", "set")
         if holder in self.stocks and self.choose.random() < 0.8:
-            self.compare("init", type(holder).set, holder, balance, **options)
+            self.compare(method, getattr(type(holder), of_stock), holder, balance)
         else:
-            self.compare(
-                "init", "init", holder, balance, expires_at=self.pick([None, self.make_time()]), **options
-            )
+            self.compare(method, method, holder, balance, expires_at=self.pick([None, self.make_time()]))
 
     def delete(self, holder=None):
         holder = holder or self.pick(self.holders)
@@ -393,7 +391,7 @@ class Steps(Machine):
                 self.send_reserve({name: 1}, self.make_id(), None, self.floor)
             self.refund(chosen)
             if name in self.holders:
-                self.compare("init", "init", name, 12, if_missing=True)
+                self.compare("create", "create", name, 12)
 
     def end_block(self):
         """End the block of a reservation. Then use its id again, perhaps after `cancel` or `confirm`."""

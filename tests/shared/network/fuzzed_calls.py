@@ -40,8 +40,8 @@ def calls_on_accounts(client: Any, name: str) -> Iterator[partial[Any]]:
         yield partial(client.deposit, name, 1, idempotency_key=key)
         for strategy in ("lua", "lock", "watch"):
             yield partial(client.withdraw, name, 1, strategy=strategy, idempotency_key=key)
-    for if_missing in (False, True):
-        yield partial(client.init, name, 100, if_missing=if_missing)
+    for open_account in (client.init, client.create):
+        yield partial(open_account, name, 100)
     yield partial(client.withdraw_naive, name, 1)
     yield partial(client.deposit_naive, name, 1)
     yield partial(client.balance, name)

@@ -109,7 +109,9 @@ class RedisBackend:
         stock = self.client.stock(self._sale.sku)
         if new:
             stock.delete()  # also reservations, and the limits of customers
-        stock.set(self._sale.stock, if_missing=not new)
+            stock.set(self._sale.stock)
+        else:
+            stock.create(self._sale.stock)
 
     def order(self, order_id: str, user: str | None) -> OrderResult:
         """Order one unit."""
@@ -171,7 +173,10 @@ class SqlBackend:
     def prepare(self, *, new: bool) -> None:
         """Create the tables and the account. `new`: replace an existing balance."""
         self.client.migrate()
-        self.client.init(self._sale.sku, self._sale.stock, if_missing=not new)
+        if new:
+            self.client.init(self._sale.sku, self._sale.stock)
+        else:
+            self.client.create(self._sale.sku, self._sale.stock)
 
     def order(self, order_id: str, user: str | None) -> OrderResult:  # noqa: ARG002 - there is no limit per user
         """Order one unit."""

@@ -225,7 +225,7 @@ def _run(
             typer.echo()
         print_report(report, servers=servers)
         if process is not None and not report.sale.stock:
-            add = f"redislock stock set {shlex.quote(sale.sku)} 10"
+            add = f"redislock stock set {shlex.quote(sale.sku)} 10 --force"
             print_text(f"there was nothing to sell; to add units, run: {add}", err=json)
     return report
 
