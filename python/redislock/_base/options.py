@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 # The environment variables of each option, and its default if none of them is set.
 VARIABLES: Final = {
     "url": (("REDISLOCK_URL", "REDIS_CONN", "REDIS_URL"), "redis://localhost:6379"),
-    # For commands that can start a temporary server. Many programs and hosting services set REDIS_URL.
-    "own_url": (("REDISLOCK_URL", "REDIS_CONN"), ""),
     "prefix": (("REDISLOCK_PREFIX",), "redislock"),
     "max_retries": (("REDISLOCK_MAX_RETRIES",), "20"),
 }

@@ -1,8 +1,8 @@
 """Finds or starts the server for `compare`, `explain` and the scenarios.
 
-The Redis server is that of `--url`, ``REDISLOCK_URL`` or ``REDIS_CONN``. Otherwise a temporary server is
-started for the run. If no server program is installed, all commands except `explain` use ``memory://``.
-``REDIS_URL`` is ignored, because other programs set it for servers that should not be used for tests.
+The Redis server is that of `--url`. Otherwise a temporary server is started for the run. If no server program
+is installed, all commands except `explain` use ``memory://``. URLs in the environment are ignored, because
+they may name a production server.
 """
 
 from __future__ import annotations
@@ -17,9 +17,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-import redislock
 from redislock._base.extras import require_sql
-from redislock._base.options import read_default
 from redislock._cli._common import fail, flag, open_client, option
 from redislock._cli._group import FAULT, print_error, with_advice
 from redislock._servers.folder import PrivateFolder
@@ -30,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+    import redislock
     from redislock._servers.postgres import TemporaryPostgres
 
 _PINGS: Final = 15
@@ -39,7 +38,7 @@ Url = Annotated[
     option(
         "URL",
         "Server to use; new keys are created there and deleted again. "
-        "Default: REDISLOCK_URL or REDIS_CONN, else a temporary server, started for the run.",
+        "Default: a temporary server, started for the run.",
     ),
 ]
 Keep = Annotated[bool, flag("Leave temporary servers running, and print how to use and stop them.", "--keep")]
@@ -91,12 +90,6 @@ class Target:
         }
 
 
-def server_from_environment() -> tuple[str, str] | None:
-    """Return the URL from ``REDISLOCK_URL`` or ``REDIS_CONN``, and the name of that variable."""
-    variable, url = read_default("own_url")
-    return None if variable is None else (url, variable)
-
-
 @contextlib.contextmanager
 def open_target(
     url: str | None,
@@ -106,25 +99,20 @@ def open_target(
     sqlite: bool = False,
     memory: bool = True,
     keep: bool = False,
-    existing: bool = False,
 ) -> Iterator[Target]:
     """Find or start a server. End the command if the server of the URL does not reply.
 
     Args:
-        url: the server. None: the server of the environment, or a private one.
+        url: the server. None: a temporary one.
         timeout: timeout of each request in seconds.
         sql: use a SQL database, and create its tables.
         sqlite: if PostgreSQL is not installed, use a temporary SQLite file instead of a temporary PostgreSQL.
         memory: if Redis is not installed, use ``memory://`` instead of a temporary Redis.
         keep: leave a temporary server running.
-        existing: never start a server. Without a URL, use the Redis server of the commands for accounts.
     """
     with contextlib.ExitStack() as stack:
         if sql:
             yield _open_sql(stack, url, timeout, sqlite=sqlite, keep=keep)
-        elif existing and url is None:
-            variable, found = read_default("url")
-            yield _connect(found, variable or "the default", timeout)
         else:
             yield _open_redis(stack, url, timeout, memory=memory, keep=keep)
 
@@ -133,9 +121,7 @@ def _open_redis(
     stack: contextlib.ExitStack, url: str | None, timeout: float, *, memory: bool, keep: bool
 ) -> Target:
     if url is not None:
-        return _connect(url, "--url", timeout)
-    if (named := server_from_environment()) is not None:
-        return _connect(*named, timeout)
+        return _connect(url, timeout)
     server = None
     try:
         server = stack.enter_context(TemporaryServer(outlives=keep))
@@ -144,18 +130,12 @@ def _open_redis(
         if not memory:
             fail(f"{error}; or pass the URL of an existing server with --url", FAULT)
         url, description = "memory://", f"memory://, inside this process: {error}"
-    target = _connect(url, "", timeout)
+    target = _connect(url, timeout)
     return dataclasses.replace(target, temporary=True, description=description, server=server)
 
 
-def _connect(url: str, named_by: str, timeout: float) -> Target:
-    try:
-        client = open_client(url, None, timeout)
-    except typer.BadParameter as error:
-        if named_by.startswith("--"):
-            raise
-        raise redislock.ConfigurationError(f"environment variable {named_by}: {error.message}") from None
-    with client:
+def _connect(url: str, timeout: float) -> Target:
+    with open_client(url, None, timeout) as client:
         health = client.health()
         if not health:
             fail(with_advice(health.error), FAULT)
@@ -165,7 +145,7 @@ def _connect(url: str, named_by: str, timeout: float) -> Target:
         return Target(
             url=url,
             shown_url=client.url,
-            description=f"{health.server} {health.version} at {client.url} ({named_by}){shown_nodes}",
+            description=f"{health.server} {health.version} at {client.url} (--url){shown_nodes}",
             health=health,
             round_trip=statistics.median(client.health().latency for _ in range(_PINGS)),
         )

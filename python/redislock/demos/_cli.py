@@ -14,8 +14,8 @@ UrlOfScenario = Annotated[
     option(
         "URL",
         "Redis server, or a database: postgresql://... or sqlite:///file. Existing accounts and stock "
-        "with the same names are overwritten. Default for lua, lock, watch and naive: REDISLOCK_URL or "
-        "REDIS_CONN, else a temporary server; for the others: a temporary PostgreSQL.",
+        "with the same names are overwritten. Default for lua, lock, watch and naive: a temporary server; "
+        "for the others: a temporary PostgreSQL.",
     ),
 ]
 StrategyOfScenario = Annotated[

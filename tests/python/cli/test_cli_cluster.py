@@ -20,7 +20,7 @@ def cli(url, user):
     """Run a command that must succeed, and return its output."""
 
     def run_command(*arguments, code=OK):
-        return invoke(*arguments, REDISLOCK_URL=url, REDISLOCK_PREFIX=user, code=code).stdout
+        return invoke(*arguments, "--url", url, REDISLOCK_PREFIX=user, code=code).stdout
 
     return run_command
 

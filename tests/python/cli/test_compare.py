@@ -5,18 +5,19 @@ Exit codes: 1 money was lost, 2 usage or output error, 3 server error, 130 Ctrl-
 
 import json
 import re
+import select
 import signal
+import socket
 import tempfile
 from pathlib import Path
 
 import pytest
 import redis
-from shared.processes.command_line import FAULT, INTERRUPTED, REFUSED, USAGE, error_message, invoke
+from shared.processes.command_line import FAULT, INTERRUPTED, OK, REFUSED, USAGE, error_message, invoke
 from shared.processes.programs import finish, redislock_command, start
 from shared.timing.waiting import wait_until
 
 from redislock import load
-from redislock._cli._target import server_from_environment
 
 STRATEGIES = ["lua", "lock", "watch", "naive"]
 
@@ -82,21 +83,20 @@ def test_json_report_is_complete(compare, server, out):
     assert "rounds" not in lua
 
 
-def test_server_from_the_environment(compare, server):
-    result = compare("--strategies", "lua", url=None, REDIS_CONN=server.url)
-    assert server.url in result.stdout.splitlines()[0]
-    assert "REDIS_CONN" in result.stdout.splitlines()[0]
+def test_first_line_names_the_server(compare, server):
+    assert server.url in compare("--strategies", "lua").stdout.splitlines()[0]
 
 
-@pytest.mark.usefixtures("clean_environment")
-@pytest.mark.parametrize("command", ["compare", "explain", "bank", "flash-sale"])
-def test_demonstrations_prefer_redislock_url_and_ignore_redis_url(command, server, monkeypatch):
-    monkeypatch.setenv("REDIS_URL", server.url)
-    assert server_from_environment() is None
-    monkeypatch.setenv("REDIS_CONN", server.url)
-    assert server_from_environment() == (server.url, "REDIS_CONN")
-    result = invoke(command, REDIS_CONN=server.url, REDISLOCK_URL="redis://127.0.0.1:1")
-    assert "127.0.0.1:1" in error_message(result, FAULT)
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "command", ["compare --count 20 --warmup 0 --users 2", "explain lua", "bank -s lua", "flash-sale -s lua"]
+)
+def test_demonstrations_never_connect_to_the_server_of_the_environment(command):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"redis://127.0.0.1:{listener.getsockname()[1]}"
+        result = invoke(*command.split(), REDISLOCK_URL=url, REDIS_CONN=url, REDIS_URL=url, code=OK)
+        assert "temporary" in result.stdout
+        assert not select.select([listener], [], [], 0)[0]
 
 
 def test_without_an_installed_server_memory_is_used_and_named(compare, no_installed_server):

@@ -117,7 +117,7 @@ USAGE_ERRORS = [
     # compare
     ("REDISLOCK_MAX_RETRIES=often compare", "REDISLOCK_MAX_RETRIES"),
     ("REDISLOCK_PREFIX=a{b compare", "REDISLOCK_PREFIX"),
-    ("REDIS_CONN=nowhere://x compare", "REDIS_CONN"),
+    ("compare --url nowhere://x", "--url"),
     ("compare --colour", "--colour"),
     ("compare --strategies", "redislock compare --help"),
     *((f"compare {each} x", "no such option") for each in ("--check", "--baseline", "--fail")),
@@ -182,8 +182,8 @@ USAGE_ERRORS = [
     ("explain version --url sqlite:///x.db", "SQLite", "no row locks"),
     ("explain atomic --url postgresql://u:s3same@h:port/d", "postgresql://user:password@"),
     # bank
-    ("bank --reset --keep", "omit --keep"),
-    ("bank --reset --strategy atomic", "SQL database with --url"),
+    (f"bank --reset --keep --url {NOWHERE}", "omit --keep"),
+    ("bank --reset --strategy atomic", "server with --url"),
     ("bank --strategy sql", "serializable or naive", "'sql'"),
     ("bank --strategy lua --url postgresql://x/y", "lua", "not run on PostgreSQL"),
     ("bank --strategy for_update --url redis://x", "for_update", "not run on Redis"),
@@ -353,13 +353,13 @@ def test_ctrl_c_ends_a_command_that_waits_for_a_reply(silent):
         ("relay --database sqlite:///x.db", "^1 moved", OK, "total: 1 moved\n"),
         ("flash-sale --process A --join URL", "for 2 more", INTERRUPTED, ""),
         (
-            "bank --strategy lock --plan plan.toml",
+            "bank --strategy lock --plan plan.toml --url URL",
             r"^[\d,]+ of 600,000 operations, [\d,]+ per second$",
             INTERRUPTED,
             r".*FAIL: ended early after [\d,]+ of 600,000 operations.*",
         ),
         (
-            "flash-sale --strategy lua --orders 5000000 --stock 5000000 --processes 2",
+            "flash-sale --strategy lua --orders 5000000 --stock 5000000 --processes 2 --url URL",
             r"^[1-9].* per second",
             INTERRUPTED,
             r".*\ntotal +[1-9][\d,]* +0\s.*FAIL: ended early after .*",

@@ -18,7 +18,6 @@ from shared.suite.matrix import LONG
 import redislock
 import redislock.asyncio
 from redislock import sql
-from redislock._base.options import VARIABLES
 from redislock._servers.redis import TemporaryServer
 from redislock.demos.bank import _run as bank
 from redislock.demos.bank._plan import BUILT_IN, Batch, Plan, PlannedUser, account_of, read_plan
@@ -292,14 +291,11 @@ def test_reset_sets_the_balances(server, user):
         assert [client.balance(account_of(each)) for each in "1234"] == [1000, 1000, 1000, 5]
 
 
-def test_reset_finds_its_server_as_other_commands_do_and_starts_none(server, user, monkeypatch):
+def test_reset_needs_a_url_and_starts_no_server(server, user, monkeypatch):
     monkeypatch.setattr(TemporaryServer, "start", None)
-    variables = {"REDIS_URL": server.url, "REDISLOCK_PREFIX": user}
-    result = invoke("bank", "--reset", code=OK, **variables)
-    assert "REDIS_URL" in result.stdout.splitlines()[0]
-    assert invoke("balance", "{bank}:1", **variables).stdout == "1000\n"
-    monkeypatch.setitem(VARIABLES, "url", ((), "redis://127.0.0.1:1"))  # instead of localhost:6379
-    assert "cannot connect to 127.0.0.1:1" in error_message(invoke("bank", "--reset"), 3)
+    assert "--url" in error_message(invoke("bank", "--reset", "--prefix", user, REDISLOCK_URL=server.url))
+    with redislock.Client(server.url, prefix=user) as client:
+        assert client.balance(account_of("1")) is None
 
 
 @pytest.mark.ci

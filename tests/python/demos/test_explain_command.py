@@ -169,7 +169,7 @@ def test_password_and_database_work_and_the_password_is_never_shown(start_server
     ],
 )
 def test_unsupported_server_is_refused_with_advice(url, reason):
-    for result in (explain("lua", "--url", url), invoke("explain", REDISLOCK_URL=url)):
+    for result in (explain("lua", "--url", url), invoke("explain", "--url", url)):
         message = error_message(result)
         assert f"cannot use {reason}" in message
         assert "temporary server" in message

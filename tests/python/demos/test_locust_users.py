@@ -52,7 +52,7 @@ def test_worker_that_misses_the_start_does_its_tasks(run_locust):
 @pytest.mark.ci
 def test_other_commands_find_the_accounts_and_orders(start_server, tmp_path):
     url = start_server(port=0).url
-    assert invoke("bank", "--reset", REDISLOCK_URL=url).exit_code == 0
+    assert invoke("bank", "--reset", "--url", url).exit_code == 0
     for file in ("bank.py", "flash_sale.py"):
         locust_runs.run_locust(file=file, users=64, until=False, REDISLOCK_URL=url)
     assert invoke("balance", "{bank}:1", REDISLOCK_URL=url).stdout == "1500\n"

@@ -85,13 +85,13 @@ def test_commands_follow_the_url_unless_they_have_the_option(own_server, databas
 )
 @pytest.mark.parametrize("value", ["yes", "{eu}"])
 def test_trials_and_demonstrations_write_no_entry(own_server, raw, command, value):
-    invoke(*command.split(), REDISLOCK_URL=f"{own_server.url}?change_stream={value}", code=OK)
+    invoke(*command.split(), "--url", f"{own_server.url}?change_stream={value}", code=OK)
     assert raw.keys("*:changes") == []
 
 
 @pytest.mark.ci
 def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
-    invoke("flash-sale", REDISLOCK_URL=f"{own_server.url}?change_stream=yes", code=OK)
+    invoke("flash-sale", "--url", f"{own_server.url}?change_stream=yes", code=OK)
     assert raw.keys("*:changes") == ["redislock:{flash-sale}:changes"]
 
 

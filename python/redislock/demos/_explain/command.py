@@ -26,7 +26,7 @@ from redislock._cli._common import (
     write_file,
 )
 from redislock._cli._group import REFUSED, USAGE, print_warnings
-from redislock._cli._target import Url, open_target, server_from_environment
+from redislock._cli._target import Url, open_target
 from redislock.demos._cli import chosen_strategies, print_reports, runs_on_sql
 from redislock.demos._explain.diagram import draw
 from redislock.demos._explain.model import MAX_BUYERS, logger
@@ -142,10 +142,10 @@ def _check_svg(svg: str | None, strategy: str | None) -> None:
 
 
 def _check_server(url: str | None, *, on_sql: bool) -> None:
-    """Before connecting, end the command if a race cannot use the server of --url or the environment."""
+    """Before connecting, end the command if a race cannot use the server of --url."""
     from redislock.demos._explain import redis as redis_race
 
-    if not on_sql and (url is not None or server_from_environment() is not None):
+    if not on_sql and url is not None:
         with open_client(url, None, DEFAULT_TIMEOUT) as client:
             redis_race.check_url(client.url)
 

@@ -59,12 +59,7 @@ def bank(
         ),
     ] = None,
     reset: Annotated[
-        bool,
-        flag(
-            "Only set the accounts to their initial balances. Without --url, this uses the same server as "
-            "redislock balance, and never starts one.",
-            "--reset",
-        ),
+        bool, flag("Only set the accounts to their initial balances. Needs --url.", "--reset")
     ] = False,
     url: UrlOfScenario = None,
     prefix: Prefix = None,
@@ -87,7 +82,7 @@ def bank(
         redislock bank --strategy for_update
         redislock bank --strategy naive --url postgresql://shop@localhost/shop
         redislock bank --strategy watch --url redis://db.example:6379 --plan plan.toml
-        redislock bank --reset
+        redislock bank --reset --url redis://localhost:6379
     """
     from redislock.demos.bank import _run as scenario
     from redislock.demos.bank._plan import choose_plan
@@ -98,9 +93,9 @@ def bank(
         plan = choose_plan(plan_file)
     check_environment(prefix)
     if reset:
-        if keep or (on_sql and url is None):
-            invalid("--reset", "starts no server: omit --keep, and name a SQL database with --url")
-        with open_target(url, timeout, sql=on_sql, existing=True) as target:
+        if keep or url is None:
+            invalid("--reset", "starts no server: omit --keep, and name the server with --url")
+        with open_target(url, timeout, sql=on_sql) as target:
             scenario.reset(target.url, plan=plan, prefix=prefix, timeout=timeout)
             _print_reset(plan, target, json=json)
         return
