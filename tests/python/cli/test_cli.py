@@ -24,6 +24,7 @@ def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user, block
         ("balance", name),
         ("balance", user),
         ("init", name, "9"),
+        ("init", name, "9"),  # is refused
         ("history", name),
         ("withdraw", name, "1", "--idempotency-key", name),
         ("history", name),

@@ -27,6 +27,12 @@ def test_watch_withdraws_once_after_the_scripts_were_flushed(connect, raw):
     assert entries == [("init", "100"), ("watch", "-10"), ("watch", "-30")]
 
 
+def test_create_writes_init_only_for_a_new_account(connect, raw):
+    client = connect(change_stream=True)
+    assert [client.create("ann", balance).created for balance in (100, 5)] == [True, False]
+    assert [(fields["strategy"], fields["amount"]) for _, fields in raw.xrange(STREAM)] == [("init", "100")]
+
+
 def calls_of(client, ann, bob):
     """Return calls that change two accounts, by name. `ann` has the reservation "job"."""
     quota = client.quota(ann, 100)
