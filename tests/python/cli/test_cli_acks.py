@@ -1,4 +1,4 @@
-"""All commands that use a server, with `acks=1` in REDISLOCK_URL and a user with the documented ACL rules."""
+"""All commands that use a server, with `acks=1` in the URL and a user with the documented ACL rules."""
 
 import json
 import re
@@ -136,6 +136,6 @@ def test_relay_copies_only_what_the_replica_has(shop, has_replica, tmp_path):
 )
 def test_demonstrations(shop, command):
     shop.allow_relay()  # the flash sale has a relay
-    shop.run(command)
+    shop.run(f"{command} --url {shop.url}")
     shop.stop_replica()
-    assert "replicas" in shop.run(command, FAULT)
+    assert "replicas" in shop.run(f"{command} --url {shop.url}", FAULT)
