@@ -19,7 +19,7 @@ import time
 import uuid
 from typing import NamedTuple
 
-from redislock import Client
+from redislock import Client, PartlyAppliedError
 
 DAY = 86_400  # seconds
 MAX_AGE = 15 * DAY  # an older row is left to a person, long before Redis forgets its keys
@@ -36,7 +36,7 @@ db.execute(
 
 class Payment(NamedTuple):
     id: str
-    status: str  # "pending", "done" or "refused"
+    status: str  # "pending", "done", "refused", or "broken": a person must check the accounts
     created: float
     payer: str
     amount: int
@@ -70,7 +70,7 @@ def finish_pending() -> None:
         try:
             finish(payment_id)
         except Exception:  # one row, or one master that is down, must not stop the others
-            log.exception("payment %s is still pending", payment_id)
+            log.exception("payment %s is not finished", payment_id)
 
 
 def finish(payment_id: str) -> str:
@@ -81,7 +81,11 @@ def finish(payment_id: str) -> str:
     if time.time() - payment.created > MAX_AGE:
         log.error("payment %s is too old to repeat: finish it by hand", payment.id)
         return "pending"
-    return run_steps(payment)
+    try:
+        return run_steps(payment)
+    except PartlyAppliedError:  # it must not be repeated
+        end(payment, "broken")
+        raise
 
 
 def run_steps(payment: Payment) -> str:

@@ -56,7 +56,6 @@ HTTP_CODES: Final = {
 
 # The first match counts: an AuthenticationError is also a ConnectionError.
 ERROR_CODES: Final = (
-    (redislock.PartlyAppliedError, 500),  # somebody must check the account
     (redislock.OutcomeUnknownError, 504),
     (redislock.IdempotencyMismatchError, 422),  # see draft-ietf-httpapi-idempotency-key-header
     ((redislock.AuthenticationError, redislock.PermissionDeniedError), 500),

@@ -207,9 +207,10 @@ def test_change_that_cannot_be_undone_has_an_unknown_outcome(own_server, own_raw
         assert client.reserve("ann", 45, each, hold=3600)
     own_raw.zadd(client.keys("ann")["reservations"], {"45 expired": 1})
     own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
-    with pytest.raises(redislock.OutcomeUnknownError, match=r"do not repeat.* check .*'ann'") as caught:
+    with pytest.raises(redislock.PartlyAppliedError, match=r"do not repeat.* check .*'ann'") as caught:
         call(client)
-    assert caught.type is redislock.PartlyAppliedError
+    assert caught.value.outcome_unknown
+    assert not isinstance(caught.value, redislock.OutcomeUnknownError)  # whose handlers repeat the call
     assert "applied nothing" not in str(caught.value)
 
 

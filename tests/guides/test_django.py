@@ -72,6 +72,15 @@ assert place_order("alice", 4500).status == "refused"
     assert bank.balance("alice") == 5010
 
 
+def test_partly_applied_charge_is_not_repeated(project, manage, bank, own_raw):
+    own_raw.zadd(bank.keys("alice")["reservations"], {"45 expired": 1})
+    own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+    manage("shell", "-c", "from shop.orders import place_order; place_order('alice', 990)")
+    own_raw.execute_command("ACL", "SETUSER", "default", "+@all")
+    manage("charge_orders")
+    assert (statuses(project), bank.balance("alice")) == (["broken"], 5000)
+
+
 def test_refunded_order_is_not_charged_again(project, manage, start_command, bank, raw):
     program = """
 import os, signal

@@ -16,7 +16,7 @@ from shared.examples.recipes import DAY, TOP, section
 from shared.examples.schedules import HOUR, Schedule, as_step
 from shared.suite.matrix import LONG
 
-from redislock import Client, OutcomeUnknownError
+from redislock import Client, OutcomeUnknownError, PartlyAppliedError
 from redislock._servers.cluster import TemporaryCluster
 
 PAGE = "docs/how-to/payments.md"
@@ -149,6 +149,18 @@ def check_payment(schedule, status, *, is_late, paid, received):
     assert schedule.answers <= {"pending", status}
 
 
+def check_partly_applied_withdrawal_is_not_repeated(program, server, pay):
+    program.schedule()
+    program.client.init("ann", 100)
+    with redis.Redis.from_url(server.url) as raw:
+        raw.zadd(program.client.keys("ann")["reservations"], {"45 expired": 1})
+        raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+        with pytest.raises(PartlyAppliedError):
+            pay()
+        raw.execute_command("ACL", "SETUSER", "default", "+@all")
+    assert (pay(), program.client.balance("ann")) == ("broken", 100)
+
+
 # --- a payout -------------------------------------------------------------------------------------
 
 
@@ -203,6 +215,11 @@ def run_payout(program, schedule):
     paid, received = -seller.change() / PRICE, bank.paid / PRICE
     check_payment(schedule, status, is_late=age > 12 * HOUR, paid=paid, received=received)
     return status
+
+
+def test_partly_applied_payout_is_left_to_a_person(payouts, own_server):
+    pay = functools.partial(payouts.pay_out, "id", "ann", PRICE)
+    check_partly_applied_withdrawal_is_not_repeated(payouts, own_server, pay)
 
 
 def test_id_of_another_payout_is_refused(payouts):
@@ -307,6 +324,16 @@ def own_cluster():
 @pytest.fixture
 def payments(load, own_cluster):
     return load(example("across_masters.py"), own_cluster.url, own_cluster.nodes)
+
+
+def test_partly_applied_transfer_is_left_to_a_person(load, own_server):
+    program = load(example("across_masters.py"), own_server.url, [own_server])
+
+    def pay():
+        program.save(program.Payment("id", "pending", 0, "ann", PRICE, payee="bob"))
+        return program.finish("id")
+
+    check_partly_applied_withdrawal_is_not_repeated(program, own_server, pay)
 
 
 def run_transfer(program, schedule):

@@ -53,8 +53,6 @@ class OutcomeUnknownError(Error):
     Otherwise, first read the present state, such as the balance or the history. A repeated withdrawal can
     charge twice. A repeated ``init``, ``set``, ``reset``, ``forget`` or ``delete`` discards what others have
     changed meanwhile.
-
-    Never repeat a call that has raised the subclass `PartlyAppliedError`, so catch that one first.
     """
 
     outcome_unknown = True
@@ -67,11 +65,13 @@ class NotReplicatedError(OutcomeUnknownError):
     """
 
 
-class PartlyAppliedError(OutcomeUnknownError):
+class PartlyAppliedError(Error):
     """The server has applied a part of a change, and has refused to undo it, for example because of an ACL.
 
     Do not repeat the call, even with an ``idempotency_key``. Check the accounts that the message names.
     """
+
+    outcome_unknown = True
 
 
 class ProtocolError(Error):

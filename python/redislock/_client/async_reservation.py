@@ -111,8 +111,7 @@ class Reservation(OnlyCopyable):
         """Return what is reserved. The id of an order cannot be used again.
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
         """
         try:
             result = await self._client.cancel(self._budget, self._id, acks=self._acks, timeout=timeout)
@@ -135,8 +134,7 @@ class Reservation(OnlyCopyable):
         """Let the reservation last for at least `hold` seconds from now.
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
         """
         return await self._client.extend(self._budget, self._id, hold, acks=self._acks, timeout=timeout)
 
@@ -197,8 +195,7 @@ class Reservation(OnlyCopyable):
         SIGTERM kills charges nothing.
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
             ReservationError: the end of its `with` block has cancelled this reservation.
         """
         if self._is_cancelled_by_block:

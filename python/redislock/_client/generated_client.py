@@ -202,7 +202,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
         operation = self._accounts.deposit(user, amount, idempotency_key, timeout, overrides)
@@ -252,7 +252,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
             IdempotencyMismatchError: the key was used for another request, also as the id of a reservation.
         """
         overrides = {
@@ -283,7 +283,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         operation = self._accounts.withdraw("lua", user, amount, idempotency_key, timeout, overrides)
@@ -325,7 +325,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "wait": wait, "lease": lease, "memo": memo}
         operation = self._accounts.withdraw("lock", user, amount, idempotency_key, timeout, overrides)
@@ -364,7 +364,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "max_retries": max_retries, "memo": memo}
         operation = self._accounts.withdraw("watch", user, amount, idempotency_key, timeout, overrides)
@@ -533,7 +533,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
         """
         check_rule(rule, strategy, awaits=False)
         overrides = {
@@ -646,7 +646,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
-                work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
+                work. Repeat the call only with the same id.
             IdempotencyMismatchError: the id was used with other budgets or another amount.
             ReservationError: `with` was used, and nothing is reserved, or the id is a repetition.
             ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
@@ -745,7 +745,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
             ValueError: no change is negative. To add money, use `deposit`.
         """
         if not isinstance(changes, Mapping):
@@ -777,7 +777,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
-                `idempotency_key`, with the same one, and never after `PartlyAppliedError`.
+                `idempotency_key`, with the same one.
         """
         changes = transfer_changes(source, target, amount)
         return self.move(
@@ -848,8 +848,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             any more).
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
             IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
             ValueError: `amount` does not fit the reservation, `budget` is a dict with other amounts than
                 those of `reserve`, or an order got a `floor`.
@@ -918,8 +917,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             ``missing``; for an order, a later `reserve` does so, too.
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
         """
         operation, budgets = self._accounts.cancel(budget, request_id, "", timeout)
         return read_result(self._run(operation, acks), budgets)
@@ -939,8 +937,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             A result with status ``ok`` or ``missing`` (the reservation is not open).
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
         """
         operation, budgets = self._accounts.extend(budget, request_id, hold, timeout)
         return read_result(self._run(operation, acks), budgets)
@@ -1005,8 +1002,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             not confirmed; or for a deposit or transfer, `refused_by` no longer exists).
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
             IdempotencyMismatchError: a deposit or rule has added to a stock, or the key was used for a refund
                 with another amount.
             ValueError: `amount` does not fit the charge, or the charge has 100 keys.

@@ -56,8 +56,7 @@ class Quota(BaseQuota):
             when the next period begins. Its `status` is ``missing`` if the quota needs `load`.
 
         Raises:
-            OutcomeUnknownError: the call may have been counted. If you repeat it, it can count twice. Never
-                repeat it after `PartlyAppliedError`.
+            OutcomeUnknownError: the call may have been counted. If you repeat it, it can count twice.
         """
         return self._count(cost, timeout, only_peeks=False)
 
@@ -80,8 +79,7 @@ class Quota(BaseQuota):
             Whether this call has created the period.
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
             ValueError: the quota has ``create=True``, so other callers may have begun it at 0.
         """
         if self._creates:

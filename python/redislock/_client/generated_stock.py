@@ -35,7 +35,7 @@ class Stock(OnlyCopyable, BudgetName):
     the client's, and have the same `memo`, `acks`, `idempotency_ttl` and `timeout` (both in seconds).
 
     A request that takes from a stock is an order. Its id succeeds at most once, so a call can be repeated
-    after any error but `PartlyAppliedError`. Refusals are not stored: the id can be used again. After
+    after `OutcomeUnknownError`. Refusals are not stored: the id can be used again. After
     `cancel`, it cannot. A negative level counts as sold out.
 
     Example:
@@ -107,7 +107,7 @@ class Stock(OnlyCopyable, BudgetName):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
-                `request_id`, and never after `PartlyAppliedError`.
+                `request_id`.
         """
         overrides = {"ttl": idempotency_ttl, "memo": memo}
         operation = self._client._accounts.add(self, qty, request_id, timeout, overrides)
@@ -172,7 +172,7 @@ class Stock(OnlyCopyable, BudgetName):
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only with the same
-                `request_id`, and never after `PartlyAppliedError`.
+                `request_id`.
             IdempotencyMismatchError: the id was used for another quantity, another user or a reservation.
         """
         budgets = self._budgets_of(qty, request_id, user, limit)
@@ -217,7 +217,7 @@ class Stock(OnlyCopyable, BudgetName):
 
         Raises:
             OutcomeUnknownError: the amount may be reserved, at most for `hold` seconds. Do not begin the
-                work. Repeat the call only with the same id, and never after `PartlyAppliedError`.
+                work. Repeat the call only with the same id.
         """
         budgets = dict.fromkeys(self._budgets_of(qty, request_id, user, limit), qty)
         buyer = _to_buyer(user) if limit is None else None  # a limit names its buyer
@@ -230,14 +230,13 @@ class Stock(OnlyCopyable, BudgetName):
         """Delete the stock like `Client.delete`, and then the limits of its buyers.
 
         To find these, it reads all keys of the server in small steps. `timeout` applies to each step. After
-        an error, call it again to finish the rest.
+        `OutcomeUnknownError`, call it again to finish the rest.
 
         Returns:
             A result with status ``ok`` or ``missing`` (there was no stock).
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call, but never after
-                `PartlyAppliedError`.
+            OutcomeUnknownError: the change may have been applied. Repeat the same call.
         """
         result = self._client.delete(self, acks=acks, timeout=timeout)
         try:

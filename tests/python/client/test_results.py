@@ -266,7 +266,7 @@ def test_base_classes_of_errors():
         redislock.TimeoutError: (TimeoutError,),
         redislock.OutcomeUnknownError: (),
         redislock.NotReplicatedError: (redislock.OutcomeUnknownError,),
-        redislock.PartlyAppliedError: (redislock.OutcomeUnknownError,),
+        redislock.PartlyAppliedError: (),
         redislock.ProtocolError: (),
         redislock.ServerError: (),
         redislock.PermissionDeniedError: (redislock.ServerError,),

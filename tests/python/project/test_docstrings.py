@@ -59,10 +59,3 @@ def test_changes_explain_unknown_outcomes(module, name):
 def test_changes_in_sql_explain_unknown_outcomes(module):
     pytest.importorskip("sqlalchemy")
     check_docstrings(importlib.import_module(module).Client)
-
-
-@pytest.mark.parametrize("cls", [redislock.Client, redislock.Stock, redislock.Reservation, redislock.Quota])
-def test_no_advice_repeats_a_partly_applied_change(cls):
-    for name, method in changing_methods(cls).items():
-        assert re.search(r"[Nn]ever .*`PartlyAppliedError`|this error's docstring", advice_of(method)), name
-    assert re.search(r"Never repeat .*`PartlyAppliedError`", redislock.OutcomeUnknownError.__doc__)

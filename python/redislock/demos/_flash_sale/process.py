@@ -15,7 +15,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 import redislock
-from redislock import Error, OutcomeUnknownError, PartlyAppliedError
+from redislock import Error, OutcomeUnknownError
 from redislock.demos._flash_sale.backends import open_backend
 from redislock.demos._flash_sale.model import GROUP_PAUSE, OrderResult, Sale
 from redislock.load._callers import Call, Callers
@@ -107,8 +107,7 @@ class SaleProcess(Callers):
                     raise  # the order counts as unanswered
                 self._error = self._error or str(error)[:_MAX_ERROR]
                 result = OrderResult("error", None, str(error))
-                is_lost = isinstance(error, _CONNECTION_ERRORS) and not isinstance(error, PartlyAppliedError)
-                may_repeat = self._backend.is_idempotent and is_lost
+                may_repeat = self._backend.is_idempotent and isinstance(error, _CONNECTION_ERRORS)
             if not may_repeat or self.stopped.is_set() or time.monotonic() > deadline:
                 return result._replace(status="retry_later") if result.status == "undecided" else result
             time.sleep(_RETRY_PAUSE)
