@@ -25,6 +25,7 @@ from redislock._base.errors import (
     DeadlockError,
     Error,
     IdempotencyMismatchError,
+    LockBusyError,
     LockError,
     LockLostError,
     LockNotOwnedError,
@@ -38,6 +39,7 @@ from redislock._base.errors import (
     ReservationError,
     SchemaError,
     ServerError,
+    StatusError,
     TimeoutError,  # noqa: A004
     WrongTypeError,
 )
@@ -102,6 +104,7 @@ __all__ = [
     "IdempotencyMismatchError",
     "ListedLock",
     "Lock",
+    "LockBusyError",
     "LockError",
     "LockHolder",
     "LockLostError",
@@ -135,6 +138,7 @@ __all__ = [
     "ServerError",
     "Statistics",
     "Status",
+    "StatusError",
     "Stock",
     "TimeoutError",
     "Versioned",

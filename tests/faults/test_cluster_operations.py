@@ -72,7 +72,7 @@ def test_reservations(client, names):
         assert client.reserve(name, 30, "a").status == "ok"
         assert client.reserve(name, 20, "b").status == "ok"
         assert client.extend(name, "a", 60).status == "ok"
-        assert client.reservations(name).total == 50
+        assert client.reservations(name).reserved == 50
         assert client.confirm(name, "a", 25).balance == 55
         assert client.cancel(name, "b").balance == 75
         assert client.reserve(name, 1000, "c").status == "insufficient"

@@ -81,7 +81,7 @@ def test_outcome_is_correct_after_any_cut(operation, keyed, direction, proxy, co
     assert outcomes <= ({"ok"} if keyed else {"ok", "unknown"})
     assert keyed or "unknown" in outcomes
     moved = INITIAL_BALANCE - client.balance(user)
-    assert client.reservations(user).total == (moved if operation.startswith("reserve") else 0)
+    assert client.reservations(user).reserved == (moved if operation.startswith("reserve") else 0)
     if operation.endswith("budgets"):  # the quota has counted as much as the account has paid
         assert client.quota(user, 10**9).peek().remaining == 10**9 - moved
     assert client.balance(receiver(user)) == INITIAL_BALANCE + (moved if operation == "move" else 0)
@@ -172,7 +172,7 @@ def test_reservation_is_not_cancelled_after_a_lost_confirmation(lost, proxy, con
             reservation.confirm(20, timeout=SHORT_TIMEOUT)
         proxy.cut_all()
         proxy.release()  # so that a cancellation would reach the server
-    assert direct.reservations(user).total == (30 if lost == "request" else 0)
+    assert direct.reservations(user).reserved == (30 if lost == "request" else 0)
     result = direct.confirm(user, "r", 20)
     assert (result.status, result.balance, result.replayed) == ("ok", 80, lost == "reply")
 

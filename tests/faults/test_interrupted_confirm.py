@@ -25,7 +25,7 @@ def read(blocking_client, user):
     blocking_client.init(user, 100)
 
     def read_both():
-        return blocking_client.balance(user), blocking_client.reservations(user).total
+        return blocking_client.balance(user), blocking_client.reservations(user).reserved
 
     return lambda: in_background(read_both).result()  # outside the test's event loop
 

@@ -122,7 +122,7 @@ def test_money_is_neither_lost_nor_created_if_a_command_is_forbidden(denied, adm
     forbid(denied)
 
     def total():
-        return admin.balance("alice") + admin.balance("bob") + admin.reservations("alice").total
+        return admin.balance("alice") + admin.balance("bob") + admin.reservations("alice").reserved
 
     for charge, call in (
         (0, lambda: client.balance("alice")),
@@ -188,7 +188,7 @@ def test_user_who_cannot_write_sees_the_money_and_units_of_expired_reservations(
     reader = log_in("reader")
     assert (reader.balance("alice"), reader.stock("tee").level()) == (90, 90)
     found = reader.reservations("alice")
-    assert (found.balance, found.total) == (90, 10)
+    assert (found.balance, found.reserved) == (90, 10)
 
 
 @pytest.mark.parametrize("denied", ["get", "set", "del"])

@@ -54,7 +54,10 @@ def reserve_after_set(client, direct, name):
 
     def check(reservation):
         assert (reservation.status, reservation.replayed) == ("ok", False)
-        assert [(direct.balance(each), direct.reservations(each).total) for each in order] == [(3, 2), (1, 9)]
+        assert [(direct.balance(each), direct.reservations(each).reserved) for each in order] == [
+            (3, 2),
+            (1, 9),
+        ]
 
     return functools.partial(client.reserve, order, "r", hold=HOLD), check
 

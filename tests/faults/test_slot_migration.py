@@ -55,7 +55,7 @@ ON_ACCOUNTS = {
     "balance": lambda client, name: client.balance(name),
     "history": lambda client, name: len(client.history(name)),
     "outcome": lambda client, name: client.outcome(name, "paid"),
-    "reservations": lambda client, name: client.reservations(name).total,
+    "reservations": lambda client, name: client.reservations(name).reserved,
     "expires_at": lambda client, name: client.expires_at(name),
 }
 ON_OTHER_KEYS = {
@@ -134,7 +134,7 @@ def prepare_account(cluster, client, name, *, is_expired):
 def describe(client, name, result):
     if isinstance(result, redislock.Result):
         result = result.status, result.state, result.balance
-    return result, client.balance(name), client.reservations(name).total, client.stock(name).level()
+    return result, client.balance(name), client.reservations(name).reserved, client.stock(name).level()
 
 
 def copied_changes(database, name):
@@ -316,5 +316,5 @@ def test_totals_are_right_after_migrations_under_load(cluster, client, with_rela
                 time.sleep(0.03)
         stop.set()
         charged = sum((each.result(60) for each in callers), collections.Counter())
-        wait_until(lambda: not any(client.reservations(name).total for name in names))
+        wait_until(lambda: not any(client.reservations(name).reserved for name in names))
         assert [client.balance(name) + charged[name] for name in names] == [10**9] * len(names)

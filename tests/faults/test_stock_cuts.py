@@ -35,7 +35,7 @@ class Counts(NamedTuple):
 def read_counts(client, user):
     stock = client.stock(user)
     left = stock.limit(user, START).peek().remaining
-    return Counts(stock.level(), client.balance(user), left, client.reservations(stock).total)
+    return Counts(stock.level(), client.balance(user), left, client.reservations(stock).reserved)
 
 
 def fill(client, user):

@@ -184,7 +184,7 @@ def test_stored_results(sample, shop):
 
 
 def test_reservations(sample, shop, go_to):
-    assert [(each.request_id, each.amount) for each in shop.reservations("ann")] == [("open", 45)]
+    assert [(each.request_id, each.amount) for each in shop.reservations("ann").open] == [("open", 45)]
     assert shop.confirm((shop.quota("calls", 10), "bob"), "job", 4)
     assert (shop.quota("calls", 10).peek().remaining, shop.balance("bob")) == (3, 100)
     go_to(1.5 * HOUR)

@@ -271,7 +271,7 @@ def test_lock_of_a_killed_function_is_free_after_its_lease(start_function):
     assert killed.stdout.readline() == "updating report.csv\n"
     other = start_function("report.py")
     send(other, {})
-    assert output_of(other) == "LockError\n"
+    assert output_of(other) == "LockBusyError\n"
     killed.kill()
     send(other, {})
     assert output_of(other) == "updating report.csv\n"

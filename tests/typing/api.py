@@ -35,6 +35,22 @@ def results(client: Client) -> dict[str, Any]:
     return result.as_dict()
 
 
+def states_and_reservations(client: Client) -> bool:
+    found = client.reservations("alice")
+    assert_type(found.balance, int | None)
+    assert_type(found.reserved, int)
+    assert_type(found.open, tuple[redislock.OpenReservation, ...])
+    found.balance = 5  # type: ignore[misc]
+    reservation = client.reserve("alice", 3, "id")
+    assert_type(reservation.status, Status)
+    try:
+        assert_type(reservation.confirm().raise_for_status(), Result)
+    except redislock.StatusError as error:
+        assert_type(error.result, Result)
+        return error.result.state == "cancelled"
+    return reservation.result.state == "canceled"  # type: ignore[comparison-overlap]
+
+
 def threads() -> None:
     with Client("redis://localhost", prefix="shop", timeout=1.5, max_retries=3, lock_wait=0, db=1) as client:
         assert_type(client, Client)

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from redislock._base.result import Result
+
 ARGUMENT_ERRORS = (TypeError, ValueError, OverflowError)
 """What a call raises for an invalid argument. Some subclasses of `Error` are a `ValueError`, too."""
 
@@ -24,7 +26,7 @@ class Error(Exception):
     """Whether a change may have been applied although the call raised this error."""
 
     result: Any = None
-    """What the work of `once` returned, if storing it failed. See also `ReservationError`."""
+    """What the work of `once` returned, if storing it failed. See also `ReservationError`, `StatusError`."""
 
 
 class ConfigurationError(Error, ValueError):
@@ -108,6 +110,15 @@ class IdempotencyMismatchError(Error, ValueError):
     """The idempotency key or id was used for another request. Nothing was changed."""
 
 
+class StatusError(Error):
+    """`Result.raise_for_status` has found a status other than ``ok``. `result` is this result.
+
+    With the status ``partial``, money has moved, although `outcome_unknown` is false.
+    """
+
+    result: Result
+
+
 class ReservationError(Error):
     """A `with` block was not entered, or has ended before `confirm`.
 
@@ -144,13 +155,17 @@ class ClosedError(Error, RuntimeError):
     """The client is closed."""
 
 
-class LockError(Error, ValueError):
+class LockError(Error):
     """A lock could not be acquired or released. `lock_name` is its name."""
 
     def __init__(self, message: str | None = None, lock_name: str | None = None) -> None:
         super().__init__(message)
         self.message = message
         self.lock_name = lock_name
+
+
+class LockBusyError(LockError):
+    """The lock was not acquired within `wait` seconds."""
 
 
 class LockNotOwnedError(LockError):

@@ -4,8 +4,19 @@ from __future__ import annotations
 
 import functools
 import operator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, TypeVar, dataclass_transform, final
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Final,
+    Literal,
+    NamedTuple,
+    NoReturn,
+    TypeVar,
+    dataclass_transform,
+    final,
+)
 
+from redislock._base.errors import StatusError
 from redislock._base.limits import MAX_AMOUNT, is_integer
 from redislock._base.status import Status
 from redislock._base.text import enum_value
@@ -77,15 +88,27 @@ _DEFAULTS: Final[dict[str, Any]] = {
 }
 _COMPARED: Final = _DEFAULTS.keys() - {"elapsed", "expires_in"}
 
+_EXPLANATIONS: Final = {
+    Status.insufficient: "a budget is too low, or too little is left to refund",
+    Status.missing: "a budget, an open reservation or a charge was not found",
+    Status.lock_busy: "other callers held the account's lock during the whole wait",
+    Status.conflict: "other callers changed the account during each attempt",
+    Status.lock_lost: "the account's lock expired before the change",
+    Status.overflow: "a balance would exceed 2^53-1",
+    Status.partial: "money has moved, but less than requested; see result.shortfalls",
+    Status.retry_later: "the change stream is full",
+    Status.refunded: "the request was charged earlier, and then refunded completely",
+}
+
 
 @dataclass_transform(frozen_default=True)
-def _read_only(cls: type[T]) -> type[T]:
+def read_only(cls: type[T]) -> type[T]:
     """Tell type checkers that the fields of a class cannot be changed."""
     return cls
 
 
 @final
-@_read_only
+@read_only
 class Result:  # not a dataclass, because importing that module takes long
     """The result of a request. True if its status is ``ok``.
 
@@ -103,9 +126,8 @@ class Result:  # not a dataclass, because importing that module takes long
     several budgets; limits of buyers do not count."""
     amount: int | None
     """The same for `amounts`. For a tuple, the sum of its members."""
-    state: str | None
-    """Of a reservation or a refunded charge, and from `outcome` of every request that was not refused:
-    ``reserved``, ``confirmed``, ``cancelled``, ``expired`` or ``refunded``."""
+    state: Literal["reserved", "confirmed", "cancelled", "expired", "refunded"] | None
+    """Of a reservation or a refunded charge, and from `outcome` of every request that was not refused."""
     refused_by: Any
     """One of the budgets that have refused the request."""
     balances: dict[Any, int]
@@ -158,6 +180,23 @@ class Result:  # not a dataclass, because importing that module takes long
     def shortfall(self) -> int:
         """The sum of `shortfalls`. Use these if the budgets have different units."""
         return sum(self.shortfalls.values())
+
+    def raise_for_status(self) -> Result:
+        """Return this result if its status is ``ok``, also if it is `replayed`.
+
+        Raises:
+            StatusError: for every other status. With ``partial``, money has moved.
+        """
+        if self:
+            return self
+        message = f"{self.status}: {_EXPLANATIONS[self.status]}"
+        if self.refused_by is not None:
+            message += f"; refused by {_to_text(self.refused_by)!r}"
+        if self.state is not None:
+            message += f"; the state of the request is {self.state!r}"
+        error = StatusError(message)
+        error.result = self
+        raise error
 
     def as_dict(self) -> dict[str, Any]:
         """Return the fields as a new dict for JSON. Budgets become texts, such as ``stock of tee``."""

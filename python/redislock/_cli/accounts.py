@@ -141,18 +141,18 @@ def balance(client: redislock.Client, user: User) -> Output:
 
     def print_balance() -> None:
         print_text(str(found))
-        if reservations:
+        if reservations.open:
             rows = (
                 (f"{reservation.amount:,}", brief_duration(reservation.expires_in), reservation.request_id)
-                for reservation in reservations
+                for reservation in reservations.open
             )
             print_table(("reserved", "expires in"), ("request id",), rows)
 
     data = {
         "user": user,
         "balance": found,
-        "reserved": reservations.total,
-        "reservations": [reservation._asdict() for reservation in reservations],
+        "reserved": reservations.reserved,
+        "reservations": [reservation._asdict() for reservation in reservations.open],
     }
     return Output(data, print_balance, _no_account(client, user) if found is None else "")
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import inspect
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import Any, NamedTuple, NoReturn
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from redislock._base.result import read_only
 
 
 class Account(NamedTuple):
@@ -25,21 +24,36 @@ class OpenReservation(NamedTuple):
     """Seconds until it expires."""
 
 
-class OpenReservations(tuple[OpenReservation, ...]):  # noqa: SLOT001 - a tuple cannot have a slot for `balance`
-    """The open reservations of an account, the first to expire first."""
+@read_only
+class OpenReservations:  # not a tuple, whose length would be taken for the number of reservations
+    """The balance and the open reservations of an account or a stock."""
 
     balance: int | None
     """What can be spent, or None without an account. `Client.reservations` says when it was read."""
+    open: tuple[OpenReservation, ...]
+    """The open reservations, the first to expire first."""
 
-    def __new__(cls, reservations: Iterable[OpenReservation] = (), balance: int | None = None) -> Self:
-        self = super().__new__(cls, reservations)
-        self.balance = balance
-        return self
+    def __init__(self, balance: int | None, open: tuple[OpenReservation, ...]) -> None:  # noqa: A002 - the field
+        vars(self).update(balance=balance, open=open)
 
     @property
-    def total(self) -> int:
-        """The sum of their amounts."""
-        return sum(reservation.amount for reservation in self)
+    def reserved(self) -> int:
+        """The sum of the open reservations. It is not part of `balance`."""
+        return sum(reservation.amount for reservation in self.open)
+
+    def __setattr__(self, name: str, value: object = None) -> NoReturn:
+        raise AttributeError("OpenReservations cannot be changed")
+
+    __delattr__ = __setattr__
+
+    def __eq__(self, other: object) -> bool:
+        return vars(self) == vars(other) if isinstance(other, OpenReservations) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash((self.balance, self.open))
+
+    def __repr__(self) -> str:
+        return f"OpenReservations(balance={self.balance}, reserved={self.reserved}, open={self.open})"
 
 
 def check_rule(rule: Any, strategy: str, *, awaits: bool) -> None:

@@ -845,7 +845,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             A result with status ``ok``, ``partial`` (a budget was too low; see `shortfalls`),
             ``insufficient`` (only for an order), ``refunded`` (it was confirmed earlier, and then refunded
             completely) or ``missing`` (no such reservation, it was cancelled, or none of the accounts exists
-            any more).
+            any more; then `refused_by` is one of the budgets).
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the same call.
@@ -1043,9 +1043,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         return found if found.replayed else None
 
     def reservations(self, user: AccountOrStock, *, timeout: Seconds | None = None) -> OpenReservations:
-        """Return the open reservations of an account or a stock, together with its `balance`.
+        """Return the `balance` of an account or a stock, what is `reserved`, and the `open` reservations.
 
-        Their `total` is not part of the balance. With up to 999 reservations, both come from one moment, so
+        `reserved` is not part of the balance. With up to 999 reservations, both come from one moment, so
         their sum is exact. `balance` is None without an account.
 
         Reservations are read in pages of 1,000. The balance is read with the first page, and `expires_in`
@@ -1053,7 +1053,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         or ends meanwhile may be missing. `timeout` is in seconds, for all pages together.
         """
         found, balance = self._run(self._accounts.reservations(user, timeout))
-        return OpenReservations((OpenReservation(*fields) for fields in found), balance)
+        return OpenReservations(balance, tuple(OpenReservation(*fields) for fields in found))
 
     # ---- Stocks and quotas
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.guard import GuardedCall
     from redislock._base.result import Result
+    from redislock._base.status import Status
     from redislock._client.generated_client import Client
 
 
@@ -99,7 +100,7 @@ class Reservation(OnlyCopyable):
         return f"{self._requested!r}, {self._id!r}"
 
     @property
-    def status(self) -> Any:
+    def status(self) -> Status:
         """The status of the result, e.g. ``ok`` or ``insufficient``."""
         return self.result.status
 

@@ -213,7 +213,7 @@ class LockFactory(ClientParts):
             @client.locked("order:{order_id}", wait=5)
             async def ship(order_id): ...
 
-        A call raises `LockError` if it cannot acquire the lock in time.
+        A call raises `LockBusyError` if it cannot acquire the lock in time.
 
         Args:
             name: the name of the lock; the function's arguments can be used as in `str.format`. A call raises

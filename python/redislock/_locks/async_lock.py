@@ -11,7 +11,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from redislock._base.durations import to_seconds
-from redislock._base.errors import DeadlockError, LockError, LockLostError
+from redislock._base.errors import DeadlockError, LockBusyError, LockError, LockLostError
 from redislock._base.guard import async_guarded
 from redislock._base.pickling import NotPicklable
 from redislock._base.waiters import in_ipython
@@ -263,7 +263,7 @@ class BaseLock(NotPicklable):
             if block.held is not None:
                 block.held._abandon()
             raise
-        error = self._target.error(LockError, "Unable to acquire lock within the time specified")
+        error = self._target.error(LockBusyError, "Unable to acquire lock within the time specified")
         raise await explained(self._target, error)
 
     def _abandon_block(self, call: GuardedCall, *_: object) -> None:

@@ -12,7 +12,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from redislock._base.durations import to_seconds
-from redislock._base.errors import DeadlockError, LockError, LockLostError
+from redislock._base.errors import DeadlockError, LockBusyError, LockError, LockLostError
 from redislock._base.guard import guarded
 from redislock._base.pickling import NotPicklable
 from redislock._locks.callbacks import add_loss_listener, log_losses
@@ -253,7 +253,7 @@ class BaseLock(NotPicklable):
             if block.held is not None:
                 block.held._abandon()
             raise
-        error = self._target.error(LockError, "Unable to acquire lock within the time specified")
+        error = self._target.error(LockBusyError, "Unable to acquire lock within the time specified")
         raise explained(self._target, error)
 
     def _abandon_block(self, call: GuardedCall, *_: object) -> None:

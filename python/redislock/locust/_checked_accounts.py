@@ -187,7 +187,7 @@ def _complete(record: AccountRecord, client: Balances, history_limit: int | None
 
 
 def _read_reserved(client: Balances, user: str) -> int:
-    return client.reservations(user).total if isinstance(client, Client) else 0
+    return client.reservations(user).reserved if isinstance(client, Client) else 0
 
 
 def _read_money(client: Balances, user: str) -> int | None:

@@ -76,7 +76,7 @@ local function has_account(request)
 end
 
 local function confirm(request)
-  if not request.has_stock and not has_account(request) then return {status = 'missing'} end
+  if not request.has_stock and not has_account(request) then return {status = 'missing', refused_by = 1} end
   request.memo = request.memo or request.record.memo
   end_reservation(request, split(request.record.floors))
   local status = 'ok'

@@ -39,7 +39,7 @@ def test_concurrent_reservations_never_overspend(client, user, user_has_100):
         if method != "reserve" and result.status in ("ok", "partial"):
             charged += arguments[-1] - (result.shortfall if method == "confirm" else 0)
     assert client.balance(user) == 100 - charged
-    assert client.reservations(user).total == 0
+    assert client.reservations(user).reserved == 0
     history = client.history(user)
     assert sum(each.amount for each in history) == -charged
     assert min(each.balance for each in history) >= FLOOR
@@ -50,7 +50,7 @@ def test_concurrent_deliveries_of_one_payment_charge_once(client, user, user_has
     assert all(result.status == "ok" for _, result in results)
     for expected in ("reserve", "confirm"):
         assert sum(not result.replayed for (method, *_), result in results if method == expected) == 1
-    assert (client.balance(user), client.reservations(user).total) == (95, 0)
+    assert (client.balance(user), client.reservations(user).reserved) == (95, 0)
     assert [each.amount for each in client.history(user)] == [-5]
 
 

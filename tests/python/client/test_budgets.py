@@ -208,7 +208,7 @@ def test_tuples_that_share_a_member_can_use_the_same_id(client, user):
     assert client.reserve((free, ann), 5, "r", hold=600)
     assert client.reserve((free, bob), 5, "r", hold=600)
     assert client.cancel((free, ann), "r")
-    assert (client.balance(free), client.reservations(free).total) == (5, 5)
+    assert (client.balance(free), client.reservations(free).reserved) == (5, 5)
 
 
 def test_result_of_a_stored_request_finds_an_account_that_is_an_int_enum(shop):

@@ -21,7 +21,7 @@ def test_expiry_changes_and_the_rest_stays(shop):
     assert shop.expires_at("ann") is None
     for at in (in_hours(2), in_hours(1), None, in_hours(3)):
         assert shop.expire("ann", at).balance == shop.balance("ann") == 89
-        assert (shop.history("ann"), shop.reservations("ann").total) == (history, 10)
+        assert (shop.history("ann"), shop.reservations("ann").reserved) == (history, 10)
         found = shop.expires_at("ann")  # before Redis 7, it is calculated from the remaining time
         assert found == at or abs(found - at) < timedelta(seconds=1)
     assert shop.cancel("ann", "open").balance == 99

@@ -101,7 +101,7 @@ def test_reservation_is_listed_and_expires_without_its_record_being_read(shop, r
     keys = shop.keys("ann")
     record = with_unknown("state", raw.get(keys["once"] + "k"))
     raw.set(keys["once"] + "k", record)
-    assert shop.reservations("ann").total == 3
+    assert shop.reservations("ann").reserved == 3
     raw.zadd(keys["reservations"], {"3 k": 1})
     assert shop.withdraw("ann", 1).balance == 99
     assert raw.get(keys["once"] + "k") == record

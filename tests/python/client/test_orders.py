@@ -33,7 +33,7 @@ def reserve_and_expire(shop, order):
 def test_goods_and_money_are_taken_in_one_step(shop, mugs, order, left):
     with shop.reserve(order, "o1"):  # ends without `confirm`
         assert left() == (8, 2, 60)
-        assert [(each.request_id, each.amount) for each in shop.reservations(mugs)] == [("o1", 2)]
+        assert [(each.request_id, each.amount) for each in shop.reservations(mugs).open] == [("o1", 2)]
     assert left() == (10, 4, 100)
     with shop.reserve(order, "o1") as reservation:
         assert reservation.confirm().amounts == order
@@ -74,7 +74,7 @@ def test_order_that_has_lost_a_part_is_expired(shop, mugs, limit, order, left, l
         assert (result.status, result.state) == ("missing", "expired")
     again = shop.reserve(order, "o1", hold=600)
     assert (again.status, again.replayed, left()) == ("ok", False, (8, 2, 60))
-    assert (bool(again.confirm()), left(), shop.reservations("ann").total) == (True, (8, 2, 60), 0)
+    assert (bool(again.confirm()), left(), shop.reservations("ann").reserved) == (True, (8, 2, 60), 0)
 
 
 @pytest.mark.parametrize("payer", ["ann", ("coupon", "ann")])
@@ -82,7 +82,7 @@ def test_refused_repetition_returns_the_other_parts(shop, mugs, payer):
     assert shop.reserve({mugs: 2, "ann": 40}, "o1", hold=600)
     mugs.set(1)
     assert shop.reserve({mugs: 2, payer: 40}, "o1").result.refused_by == mugs
-    assert (shop.balance("ann"), shop.reservations("ann").total) == (100, 0)
+    assert (shop.balance("ann"), shop.reservations("ann").reserved) == (100, 0)
 
 
 @pytest.mark.parametrize(("level", "status", "balance"), [(2, "ok", 60), (1, "insufficient", 100)])
@@ -173,7 +173,7 @@ def test_other_budgets_get_their_reservations_back_if_a_stock_was_deleted(shop, 
     assert shop.reserve(order, "o1")
     mugs.delete()
     assert getattr(shop, end)("ann", "o1").status == {"confirm": "insufficient", "cancel": "ok"}[end]
-    assert (mugs.level(), shop.balance("ann"), shop.reservations("ann").total) == (None, 100, 0)
+    assert (mugs.level(), shop.balance("ann"), shop.reservations("ann").reserved) == (None, 100, 0)
 
 
 def test_order_of_a_hundred_items(shop):

@@ -20,7 +20,7 @@ def user_has_100(runtime, user):
 async def read(rt, user):
     """Return the balance and the reserved money."""
     reservations = await rt.result(rt.client.reservations(user))
-    return await rt.result(rt.client.balance(user)), reservations.total
+    return await rt.result(rt.client.balance(user)), reservations.reserved
 
 
 async def test_confirmed_block_charges_the_actual_price(rt, user, user_has_100):

@@ -72,34 +72,34 @@ def test_each_reservation_appears_once(list_in_pages, raw, key, with_equal_score
         "one begins": lambda last: raw.zadd(key, {last + b" new": LATER - 1}),
     }
     found = list_in_pages(changes[change])
-    assert [each.request_id for each in found] == ids
-    assert [each.expires_in for each in found] == sorted(each.expires_in for each in found)
+    assert [each.request_id for each in found.open] == ids
+    assert [each.expires_in for each in found.open] == sorted(each.expires_in for each in found.open)
 
 
 def test_account_is_deleted_after_a_page(list_in_pages, raw, key):
     raw.zadd(key, {f"1 {each}": LATER for each in make_ids(2 * PAGE)})
-    assert list_in_pages(lambda _: raw.delete(key)).total == PAGE
+    assert list_in_pages(lambda _: raw.delete(key)).reserved == PAGE
 
 
 def test_balance_is_that_of_the_first_page(list_in_pages, blocking_client, user, raw, key):
     blocking_client.init(user, 100)
     raw.zadd(key, {f"1 {name}": LATER for name in make_ids(PAGE + 1)})
     found = list_in_pages(lambda _: blocking_client.deposit(user, 5))
-    assert (found.balance, found.total, blocking_client.balance(user)) == (100, PAGE + 1, 105)
+    assert (found.balance, found.reserved, blocking_client.balance(user)) == (100, PAGE + 1, 105)
 
 
 def test_balance_contains_the_money_of_many_expired_reservations(blocking_client, user, raw, key):
     blocking_client.init(user, 100)
     raw.zadd(key, {f"1 {name}": 1 for name in make_ids(3 * PAGE)} | {"7 open": LATER})
     found = blocking_client.reservations(user)
-    assert (found.balance, found.total, raw.zcard(key)) == (100 + 3 * PAGE, 7, 1)
+    assert (found.balance, found.reserved, raw.zcard(key)) == (100 + 3 * PAGE, 7, 1)
 
 
 def test_balance_and_total_come_from_one_moment(client, user, user_has_100):
     ids = range(50)
     changes = [step for name in ids for step in (call("reserve", user, 30, name), call("cancel", user, name))]
     results = client.run_concurrently([changes, [call("reservations", user) for _ in changes]])
-    sums = [found.balance + found.total for found in results if isinstance(found, OpenReservations)]
+    sums = [found.balance + found.reserved for found in results if isinstance(found, OpenReservations)]
     assert sums == [100] * len(changes)
 
 
@@ -107,7 +107,20 @@ def test_balance_can_be_negative_or_none_and_is_pickled(shop, mugs):
     assert (shop.reservations("nobody").balance, shop.reservations(mugs).balance) == (None, 10)
     assert shop.reserve("ann", 130, "open", floor=-30)
     copy = pickle.loads(pickle.dumps(shop.reservations("ann")))
-    assert (copy.balance, copy.total) == (-30, 130)
+    assert (copy.balance, copy.reserved) == (-30, 130)
+
+
+def test_result_is_a_frozen_record(shop):
+    found = shop.reservations("ann")
+    assert found
+    assert (found.balance, found.reserved, found.open) == (100, 0, ())
+    assert {found} == {shop.reservations("ann")}
+    assert found != shop.reservations("nobody")
+    assert repr(found) == "OpenReservations(balance=100, reserved=0, open=())"
+    with pytest.raises(AttributeError):
+        found.balance = 5
+    with pytest.raises(TypeError):
+        len(found)
 
 
 def test_pages_in_memory(user):
@@ -115,4 +128,6 @@ def test_pages_in_memory(user):
         client.init(user, 2 * PAGE)
         for each in range(PAGE + 10):
             client.reserve(user, 1, each, hold=600)
-        assert sorted(int(each.request_id) for each in client.reservations(user)) == list(range(PAGE + 10))
+        assert sorted(int(each.request_id) for each in client.reservations(user).open) == list(
+            range(PAGE + 10)
+        )

@@ -258,6 +258,42 @@ def test_health_reports_are_values(client):
 # ---- Errors
 
 
+def test_raise_for_status_returns_ok_also_if_replayed(client, user):
+    client.init(user, 100)
+    for replayed in (False, True):
+        result = client.withdraw(user, 3, idempotency_key="key")
+        assert result.raise_for_status() is result
+        assert result.replayed == replayed
+
+
+@pytest.mark.parametrize("status", [each for each in Status if each != "ok"])
+def test_raise_for_status_raises_for_all_other_statuses(status):
+    result = Result(status)
+    with pytest.raises(redislock.StatusError, match=status) as caught:
+        result.raise_for_status()
+    assert caught.value.result is result
+    assert not caught.value.outcome_unknown
+    assert ("money has moved" in str(caught.value)) == (status == "partial")
+    assert pickle.loads(pickle.dumps(caught.value)).result == result
+
+
+def test_status_error_names_the_state(client, user):
+    client.init(user, 100)
+    assert client.reserve(user, 3, "id").confirm()
+    with pytest.raises(redislock.StatusError, match=r"missing.*confirmed"):
+        client.cancel(user, "id").raise_for_status()
+
+
+def test_confirm_names_its_deleted_account(client, user):
+    client.init(user, 100)
+    reservation = client.reserve(user, 3, "id")
+    client.delete(user)
+    with pytest.raises(redislock.StatusError, match=user) as caught:
+        reservation.confirm().raise_for_status()
+    assert (caught.value.result.status, caught.value.result.refused_by) == ("missing", user)
+    assert client.confirm(user, "unknown").refused_by is None
+
+
 def test_base_classes_of_errors():
     bases = {
         redislock.ConfigurationError: (ValueError,),
@@ -279,7 +315,9 @@ def test_base_classes_of_errors():
         redislock.ClosedError: (RuntimeError,),
         redislock.ConcurrencyError: (),
         redislock.ReservationError: (),
-        redislock.LockError: (ValueError,),
+        redislock.StatusError: (),
+        redislock.LockError: (),
+        redislock.LockBusyError: (redislock.LockError,),
         redislock.LockNotOwnedError: (redislock.LockError,),
         redislock.LockLostError: (redislock.LockNotOwnedError,),
         redislock.DeadlockError: (redislock.LockError,),

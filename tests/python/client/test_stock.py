@@ -156,7 +156,7 @@ def test_set_after_counting_sells_no_more_than_was_counted(shop, mugs):
     assert mugs.order(1, "sold", user="bob", limit=1)
     late, too_late = mugs.reserve(3, "late"), mugs.reserve(1, "too late")
     assert mugs.set(10).balance == 10
-    assert (shop.reservations(mugs).total, shop.history(mugs)) == (0, [])
+    assert (shop.reservations(mugs).reserved, shop.history(mugs)) == (0, [])
     assert late.confirm().balance == 7
     assert mugs.order(7, "rest")
     assert (too_late.confirm().status, mugs.level()) == ("insufficient", 0)

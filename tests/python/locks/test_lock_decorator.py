@@ -21,7 +21,7 @@ def test_decorated_function_holds_the_lock_named_by_its_arguments(blocking_clien
     def charge(order, *, kind="card"):
         """Charges."""
         locked = blocking_client.lock(f"{name}:{order.number}:{kind}").locked()
-        with pytest.raises(redislock.LockError) as caught:
+        with pytest.raises(redislock.LockBusyError) as caught:
             charge(order, kind=kind)
         return locked, caught.value.lock_name
 

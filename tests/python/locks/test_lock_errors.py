@@ -13,6 +13,7 @@ import redislock
 
 LOCK_ERRORS = [
     redislock.LockError,
+    redislock.LockBusyError,
     redislock.LockNotOwnedError,
     redislock.LockLostError,
     redislock.DeadlockError,

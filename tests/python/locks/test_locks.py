@@ -146,7 +146,7 @@ async def test_release_of_a_lock_that_is_not_held_raises(rt, name, lock):
     assert caught.value.lock_name in (name, (name, f"{name}-b"))  # a multi-lock has two names here
     async with rt.holding(lock):
         pass
-    with pytest.raises(ValueError, match="already unlocked"):
+    with pytest.raises(redislock.LockError, match="already unlocked"):
         await rt.result(lock.release())
 
 
@@ -212,13 +212,13 @@ async def test_lock_that_is_not_thread_local_behaves_like_threading_lock(rt, mak
 async def test_with_block_raises_if_the_timeout_expires(rt, make_lock, name):
     make_first = ALL_LOCKS["write"] if make_lock is ALL_LOCKS["read"] else make_lock
     async with rt.holding(make_first(rt.client, name)):
-        with pytest.raises(redislock.LockError) as caught:
+        with pytest.raises(redislock.LockBusyError) as caught:
             async with rt.holding(make_lock(rt.client, name, wait=0.05)):
                 pass
         expected = "Unable to acquire lock within the time specified"
         assert re.match(rf"{expected}: '{name}' is held by \S+ pid {os.getpid()} ", str(caught.value))
         assert caught.value.lock_name in (name, (name, f"{name}-b"))
-        with pytest.raises(redislock.LockError):
+        with pytest.raises(redislock.LockBusyError):
             async with rt.holding(make_lock(rt.client, name, wait=0)):
                 pass
 
@@ -332,4 +332,4 @@ async def test_deadlock_is_reported_to_one_waiter(rt, name):
     assert sorted(lock for _, lock, _ in error.parties) == [a, b]
     assert len({owner for owner, _, _ in error.parties}) == 2
     assert isinstance(error, redislock.LockError)
-    assert isinstance(error, ValueError)
+    assert not isinstance(error, (ValueError, redislock.LockBusyError))

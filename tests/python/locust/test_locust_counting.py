@@ -104,8 +104,8 @@ from redislock.locust._checked_accounts import AccountSet, CheckedAccounts
 class SlowClient(redislock.Client):
     def reservations(self, user):
         found = super().reservations(user)
-        if found:
-            wait_until(lambda: not redislock.Client.reservations(self, user))
+        if found.open:
+            wait_until(lambda: not redislock.Client.reservations(self, user).open)
         return found
 
 with SlowClient() as client:

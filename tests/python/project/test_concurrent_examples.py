@@ -116,7 +116,7 @@ def test_gateway_charges_exactly_for_the_tokens_that_it_sent(gateway, bank, user
     with serve(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
         sent = sum(callers.map(call, range(CALLERS)))
     assert bank.balance(user) == 10_000 - sent
-    assert not bank.reservations(user)
+    assert not bank.reservations(user).open
 
 
 def test_gateway_accepts_no_more_requests_than_the_budget_allows(gateway, bank, user):
@@ -135,7 +135,7 @@ def test_gateway_accepts_no_more_requests_than_the_budget_allows(gateway, bank, 
     with serve(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
         assert Counter(callers.map(call, range(CALLERS))) == {200: 40, 402: 24}
     assert bank.balance(user) == 40 * gateway.MAX_TOKENS - 40
-    assert not bank.reservations(user)
+    assert not bank.reservations(user).open
 
 
 def test_gateway_does_not_know_a_missing_account(gateway, user):
@@ -158,7 +158,7 @@ def test_gateway_answers_and_charges_a_repeated_request_once(gateway, bank, user
         assert bank.refund(user, f"ask:{user}:the same key")
         assert call(None) == 409
     assert bank.balance(user) == 10_000
-    assert not bank.reservations(user)
+    assert not bank.reservations(user).open
 
 
 @pytest.mark.parametrize("repetitions", [0, 1])
@@ -170,7 +170,7 @@ def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user, re
             for _ in range(repetitions):
                 with ask(port, user, "word", "key") as repeated:
                     assert repeated.status == 409
-        wait_until(lambda: not bank.reservations(user))
+        wait_until(lambda: not bank.reservations(user).open)
         with ask(port, user, "word", "key") as response:
             assert response.read() == b"word "
     assert bank.balance(user) == 10_000 - 1
@@ -193,7 +193,7 @@ def test_gateway_charges_for_answers_that_its_shutdown_interrupts(gateway, bank,
                 response = clients.enter_context(ask(port, user, "word wait", number))
                 assert response.read(5) == b"word "
         assert bank.balance(user) == 10_000 - CALLERS
-        assert not bank.reservations(user)
+        assert not bank.reservations(user).open
 
 
 def test_guide_shows_the_code_of_the_gateway():
@@ -213,7 +213,7 @@ def send_prompt(port, user, prompt):
 def charges(gateway, bank, user):
     """Check that nothing is reserved, and return what each budget has paid."""
     budgets = gateway.find_budgets(bank, user)
-    assert not bank.reservations(user)
+    assert not bank.reservations(user).open
     return [10_000 - bank.balance(user), *(each.peek().used for each in budgets[1:])]
 
 
@@ -231,7 +231,7 @@ def test_client_disconnects_after_each_token(gateway, bank, user, tokens):
         with ask(port, user, "word " * tokens + "wait" + " word" * (3 - tokens), "key") as response:
             for _ in range(tokens):
                 assert response.read(5) == b"word "
-        wait_until(lambda: not bank.reservations(user))
+        wait_until(lambda: not bank.reservations(user).open)
         assert charges(gateway, bank, user) == [tokens, tokens]
 
 
@@ -251,11 +251,11 @@ def test_client_disconnects_before_the_first_byte(gateway, bank, user, proxy):
         wait_until(lambda: all(each.done() for each in list(gateway.requests)))
         proxy.hold("reply")
         with send_prompt(port, user, "two words") as connection:
-            wait_until(lambda: bank.reservations(user))
+            wait_until(lambda: bank.reservations(user).open)
             connection.sock.shutdown(socket.SHUT_WR)
             assert connection.sock.recv(1) == b""  # uvicorn has noticed it
         proxy.release()
-        wait_until(lambda: not bank.reservations(user))
+        wait_until(lambda: not bank.reservations(user).open)
         assert charges(gateway, bank, user) == [0, 0]
 
 
@@ -278,7 +278,7 @@ def test_stream_ends_while_it_is_suspended_at_yield(gateway, bank, user, monkeyp
         assert suspended.wait(60)
         if end == "disconnect":
             connection.close()
-        wait_until(lambda: not bank.reservations(user))
+        wait_until(lambda: not bank.reservations(user).open)
     # After a disconnect, uvicorn accepts the waiting token without an error.
     assert charges(gateway, bank, user) in ([[1, 1], [2, 2]] if end == "disconnect" else [[1, 1]])
 
@@ -334,7 +334,7 @@ def test_sigterm_while_the_stream_is_suspended_at_yield(server, bank, user):
         web.terminate()
         web.communicate(timeout=60)
     assert bank.balance(user) == 10_000 - 1
-    assert not bank.reservations(user)
+    assert not bank.reservations(user).open
 
 
 def test_gateway_logs_a_failed_charge(gateway, bank, user, monkeypatch, caplog):
@@ -378,7 +378,7 @@ def test_carts_are_never_oversold_and_repeated_webhooks_change_nothing(load_exam
         # Each webhook arrives twice, at about the same time.
         assert Counter(callers.map(on_payment, [*orders, *orders])) == {"ordered": 60, "cancelled": 20}
     assert (bank.stock(tee).level(), bank.stock(cap).level()) == (50 - 30, 40 - 30)
-    assert not bank.reservations(bank.stock(tee))
+    assert not bank.reservations(bank.stock(tee)).open
 
 
 # --- The monthly quota ----------------------------------------------------------------------------

@@ -26,7 +26,7 @@ def use_accounts(client, raw):
     assert client.extend("ann", "confirmed", 2 * LEASE)
     assert client.expire("ann", datetime.now(UTC) + timedelta(days=2))
     assert client.expires_at("ann")
-    assert client.reservations("ann").total == 15
+    assert client.reservations("ann").reserved == 15
     assert client.confirm("ann", "confirmed")
     assert client.refund("ann", "confirmed")
     assert client.outcome("ann", "confirmed").state == "refunded"

@@ -234,7 +234,9 @@ def test_result_that_no_serial_order_gives_warns_once(race, r):
     assert "check= ends this warning" in text
 
 
-@pytest.mark.parametrize("refusal", [redislock.LockError("busy"), redislock.Status.lock_busy])
+@pytest.mark.parametrize(
+    "refusal", [redislock.LockBusyError("busy"), redislock.StatusError("busy"), redislock.Status.lock_busy]
+)
 def test_refusals_of_redislock_do_not_warn(race, r, refusal):
     def buy():
         if not r.set("lock", 1, nx=True, ex=600):

@@ -41,8 +41,8 @@ def delete_old_rows(database, before):
 
 
 def total_on_redis(client, budget):
-    reserved = client.reservations(budget)
-    return None if reserved.balance is None else reserved.balance + reserved.total
+    found = client.reservations(budget)
+    return None if found.balance is None else found.balance + found.reserved
 
 
 def check_table(database, client, budgets):

@@ -108,7 +108,7 @@ class Machine:
             # memory:// converts between two clocks, and the process can be paused between reading them.
             assert found == expected or abs((found - expected).total_seconds()) < 10, (each, found, expected)
             reserved = [(request.name, source.reserved) for request, source in model.find_reserved(each)]
-            assert sorted((r.request_id, r.amount) for r in reservations) == sorted(reserved), each
+            assert sorted((r.request_id, r.amount) for r in reservations.open) == sorted(reserved), each
             # The history of an account that expires begins with an entry of 0.
             history = [
                 (e.amount, e.balance, e.action, e.idempotency_key, e.memo)

@@ -209,7 +209,7 @@ class BudgetModel(BalanceModel):
             self.count("an expired account pays what is reserved", state == "reserved")
             self.count("no account is left to pay", state == "expired")
             if state == "expired":
-                return missing()
+                return replace(missing(), refused_by={each.name: "missing" for each in request.budgets})
         if request.is_order and (refusals := self.refuse_order(request, prices)):
             self.end(request, "insufficient", refused_by=refusals)
             return request.settlement

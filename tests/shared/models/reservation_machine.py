@@ -43,14 +43,14 @@ class ReservationMachine(AccountMachine):
         super().compare(user)
         account = self.account(user)
         found, expected = self.client.reservations(self.full_name(user)), account.open_reservations
-        assert {each.request_id: each.amount for each in found} == {
+        assert {each.request_id: each.amount for each in found.open} == {
             name: r.amount for name, r in expected.items()
         }
-        for each in found:
+        for each in found.open:
             assert abs(each.expires_in - (expected[each.request_id].expires_at - self.now)) < 100
         self.compare_reservations(user)
         assert found.balance == account.balance
-        assert (account.balance or 0) + found.total == (account.money or 0)
+        assert (account.balance or 0) + found.reserved == (account.money or 0)
 
     def compare_reservations(self, user):
         """Check each reservation, also those that have ended. This changes nothing on the server."""
@@ -68,7 +68,7 @@ class ReservationMachine(AccountMachine):
         self.set_clock(self.now)
         for user, account in self.accounts.items():
             account.expire(self.now)
-            for each in self.client.reservations(self.full_name(user)):
+            for each in self.client.reservations(self.full_name(user)).open:
                 if account.reservations[each.request_id].state == "expired":
                     account.reopen(each.request_id, self.now)
             self.compare_reservations(user)
@@ -188,7 +188,9 @@ class ReservationMachine(AccountMachine):
             amount = None if confirmed == reservation.amount else confirmed
         call = functools.partial(self.client.confirm, self.full_name(user), request_id, amount)
         if state in (None, "cancelled") or (account.money is None and state != "confirmed"):
-            self.check_missing(account, call(), state)
+            result = call()
+            self.check_missing(account, result, state)
+            assert result.refused_by == (None if state in (None, "cancelled") else self.full_name(user))
         elif state != "confirmed":
             self.confirm_once(user, request_id, amount, call)
         elif (amount or reservation.amount) == reservation.confirmation[0]:

@@ -50,11 +50,11 @@ _NEW_RESULTS: Final = (
 _REFUSALS: Final = (
     redislock.ConcurrencyError,
     redislock.IdempotencyMismatchError,
-    redislock.LockError,
+    redislock.LockBusyError,
     redislock.ReservationError,
+    redislock.StatusError,
     redislock.TimeoutError,  # of `once` and of rate limits
 )
-_LOCK_FAILURES: Final = (redislock.DeadlockError, redislock.LockNotOwnedError)  # subclasses of LockError
 
 
 class _Variant(NamedTuple):
@@ -299,7 +299,7 @@ def _is_refusal(outcome: Outcome) -> bool:
     """Return whether a caller has returned or raised one of redislock's refusals."""
     value = outcome.value
     if isinstance(value, BaseException):
-        return isinstance(value, _REFUSALS) and not isinstance(value, _LOCK_FAILURES)
+        return isinstance(value, _REFUSALS)
     if isinstance(value, redislock.Status):
         return value != redislock.Status.ok
     return type(value).__module__.partition(".")[0] == "redislock" and not value
