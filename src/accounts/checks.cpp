@@ -10,6 +10,22 @@ namespace {
 
 error invalid(std::string message) { return {errc::invalid_argument, std::move(message)}; }
 
+// Stocks, and quotas outside tuples, count other units. refund.lua makes the same distinction.
+bool is_money(const budget& budget) {
+    const account_keys& keys = budget.sources.back().keys;
+    return budget.is_tuple || (!keys.is_stock() && !keys.is_quota());
+}
+
+amount sum_of_money(const request& request) {
+    static_assert(max_exact_amount <= max_amount / static_cast<amount>(max_accounts),
+                  "the sum could overflow");
+    amount sum = 0;
+    for (const auto& moved_budget : request.budgets) {
+        if (is_money(moved_budget)) sum += moved_budget.amount.value_or(0);
+    }
+    return sum;
+}
+
 }  // namespace
 
 result<done> check_settings(const settings& settings) {
@@ -90,12 +106,22 @@ result<done> prepare_add(settings& settings, const change& change) {
     return checked;
 }
 
-result<done> check_move(const request& request) {
+result<done> check_move(const request& request, bool is_exchange) {
     const auto pays = [](const budget& moved_budget) { return moved_budget.amount.value_or(0) < 0; };
-    if (std::any_of(request.budgets.begin(), request.budgets.end(), pays)) return done{};
+    const auto receives = [](const budget& moved_budget) { return moved_budget.amount.value_or(0) > 0; };
+    if (std::none_of(request.budgets.begin(), request.budgets.end(), pays))
+        return invalid(
+            "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, "
+            "so "
+            "check that the payer is not also a receiver; to add money, use deposit");
+    if (is_exchange || std::none_of(request.budgets.begin(), request.budgets.end(), receives)) return done{};
+    const amount sum = sum_of_money(request);
+    if (sum == 0) return done{};
     return invalid(
-        "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, so "
-        "check that the payer is not also a receiver; to add money, use deposit");
+        "changes must sum to zero if an account receives, but its accounts and tuples sum to " +
+        std::to_string(sum) +
+        "; check for equal keys (a dict keeps only the last, e.g. if the buyer is the seller), and for a fee "
+        "without its account; only for different units, such as gold and gems, pass exchange=True");
 }
 
 result<done> check_confirm(const request& request, const charges& charges) {

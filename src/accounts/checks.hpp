@@ -29,8 +29,10 @@ constexpr range range_of(amounts kind) {
 }
 /// Checks the amount of a budget. `name` is what messages call it.
 result<done> check_amount(const budget& budget, amounts kind, const std::string& name);
-/// Refuses a move in which nothing pays, because it would create money.
-result<done> check_move(const request& request);
+/// Something must pay. If an account receives, the changes of accounts and tuples must also sum to zero,
+/// unless the move `is_exchange` of different units. Call `check_amount` and `sort_budgets` first: their
+/// limits keep the sum from overflowing.
+result<done> check_move(const request& request, bool is_exchange);
 result<done> check_confirm(const request& request, const charges& charges);
 
 // These functions check a call, and adapt its settings to it.

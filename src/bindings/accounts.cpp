@@ -294,7 +294,7 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "Let a reservation last for at least `hold` seconds from now.")
         .def("outcome", &accounts_factory::outcome, "budgets"_a, "request_id"_a, timeout,
              "Find any request. The result is `replayed` if it is known.")
-        .def("move", &accounts_factory::move, "changes"_a, key, timeout, overrides,
+        .def("move", &accounts_factory::move, "changes"_a, "exchange"_a = false, key, timeout, overrides,
              "Change several budgets: all or none.");
 }
 

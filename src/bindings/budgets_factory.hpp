@@ -108,12 +108,13 @@ public:
         return make_request(timeout, accounts::find, settings_, to_stored_request(budgets, id));
     }
 
-    py::tuple move(const py::object& changes, const py::object& idempotency_key, const py::object& timeout,
-                   const py::dict& overrides) const {
+    py::tuple move(const py::object& changes, const py::object& exchange, const py::object& idempotency_key,
+                   const py::object& timeout, const py::dict& overrides) const {
+        if (!py::isinstance<py::bool_>(exchange)) throw py::type_error("exchange must be True or False");
         const auto settings = settings_with(overrides);
         auto passed = to_request(client(), amounts::changes, changes, py::none(), settings.floor);
         passed.request.id = to_idempotency_key(idempotency_key);
-        unwrap(accounts::check_move(passed.request));
+        unwrap(accounts::check_move(passed.request, exchange.cast<bool>()));
         return make_request(timeout, accounts::move, settings, std::move(passed));
     }
 

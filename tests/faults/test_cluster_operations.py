@@ -84,7 +84,7 @@ def test_moves_and_rules(client, names):
         client.init(gold, 100)
         client.init(gems, 0)
         assert client.transfer(gold, gems, 10).balances == {gold: 90, gems: 10}
-        moved = [client.move({gold: -5, gems: 5}, idempotency_key="m") for _ in range(2)]
+        moved = [client.move({gold: -5, gems: 5}, exchange=True, idempotency_key="m") for _ in range(2)]
         assert [each.balances for each in moved] == [{gold: 85, gems: 15}] * 2
         for strategy in ("watch", "lock"):
             changes = [

@@ -78,7 +78,7 @@ def refund_part(client, user, name):
 
 def sell_back(client, user, name):
     """Take units, and add to the account."""
-    return client.move({client.stock(user): -2, user: 2}, idempotency_key=name)
+    return client.move({client.stock(user): -2, user: 2}, exchange=True, idempotency_key=name)
 
 
 def reverse(client, user, name):

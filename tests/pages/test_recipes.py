@@ -82,7 +82,7 @@ def test_refunds_on_several_days_return_a_charge_with_a_long_hold_once(recipes, 
 def test_sale_needs_different_accounts(recipes, client, buyer, seller):
     recipes.names.update(FEES="fees", KEEP=DAY)
     recipes.run(next(each for each in PAGES["payments"] if each.startswith("def sell")))
-    with pytest.raises(ValueError, match="different accounts"):
+    with pytest.raises(ValueError, match="equal keys"):
         recipes.names["sell"](buyer, seller, "sale")
 
 

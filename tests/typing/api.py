@@ -259,7 +259,7 @@ def budgets(client: Client) -> None:
     assert_type(reservation.confirm(3), Result)
     assert_type(client.reserve(own, 5, "s").confirm({own: 3}), Result)
     assert_type(client.confirm(monthly, "r", {"team": 3}).balances[monthly], int)
-    assert_type(client.move({monthly: -1, "team": -1, 7: 2}), Result)
+    assert_type(client.move({monthly: -1, "team": -1, 7: 2}, exchange=True), Result)
     client.reserve(5.0, 5, "t")  # type: ignore[call-overload]
     client.reserve({monthly: 5}, 5, "u")  # type: ignore[call-overload]
 

@@ -717,6 +717,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         changes: Mapping[Any, int],
         *,
+        exchange: bool = False,
         idempotency_key: str | int | None = None,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
@@ -729,13 +730,18 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             await client.move({"ann": -30, "bob": +30})
             await client.move({"user:ann": -5, "team:red": -5, monthly: -5})  # from all three, or none
 
-        **Python keeps only the last of equal keys in a dict.** If the buyer is the seller, ``{tees: -1,
-        buyer: -1000, seller: 900}`` loses the payment and creates money, and `move` cannot notice it. So
-        refuse ``buyer == seller``, and add up repeated items first, e.g. with `collections.Counter`.
+        If an account receives, the changes of accounts and tuples must sum to zero. Stocks, and quotas
+        outside tuples, do not count.
+
+        **Python keeps only the last of equal keys in a dict.** `move` cannot notice this with
+        ``exchange=True``, or if only a charge remains, as of ``{seller: 30, buyer: -30}``. In these cases,
+        refuse equal names yourself. Add up repeated items first, e.g. with `collections.Counter`.
 
         Args:
             changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and
                 quotas. Stocks, quotas and tuples can only pay; see `refund` and `Stock.add`.
+            exchange: allow any sum, because the budgets count different units, such as gold and gems.
+                Default: False.
             idempotency_key: a unique name for this move. A second call with the same key changes nothing and
                 returns the first result, with ``replayed=True``, in whatever order the budgets are named.
                 Unless the move takes from a stock, the refusals ``insufficient`` and ``overflow`` are stored,
@@ -755,7 +761,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
                 `idempotency_key`, with the same one.
-            ValueError: no change is negative. To add money, use `deposit`.
+            ValueError: no change is negative, or an account receives and the sum is not zero. To add money,
+                use `deposit`.
         """
         if not isinstance(changes, Mapping):
             raise TypeError(f"changes must be a dict, not {type(changes).__name__}")
@@ -763,7 +770,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
 
         def make(timeout: Seconds | None) -> tuple[_core.Operation, list[Any]]:
-            return self._accounts.move(changes, idempotency_key, timeout, overrides)
+            return self._accounts.move(changes, exchange, idempotency_key, timeout, overrides)
 
         return await self._run_request(make(timeout), make, acks, timeout)
 

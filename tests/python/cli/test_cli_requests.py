@@ -130,7 +130,7 @@ def test_refund_of_one_item_does_not_restock_the_others(cli, application, user):
     for each in (caps, tees):
         each.set(10)
     assert application.move({caps: -1, tees: -1}, idempotency_key="order")
-    assert application.move({caps: -1, tees: -1, user: 1}, idempotency_key="sale")
+    assert application.move({caps: -1, tees: -1, user: 1}, exchange=True, idempotency_key="sale")
     one = ("1", "--stock", "--idempotency-key", "r1")
     check(cli("refund", "SKU", "order", *one), OK, f"ok: stock of {user} got 1 back (")
     assert "several stocks" in error_message(cli("refund", "SKU", "sale", *one), USAGE)

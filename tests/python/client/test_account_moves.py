@@ -13,7 +13,7 @@ def test_accounts_with_the_same_hash_tag_are_in_one_slot(client, user):
     gold, gems = f"{{{user}}}:gold", f"{{{user}}}:gems"
     client.init(gold, 100)
     client.init(gems, 0)
-    result = client.move({gold: -50, gems: 5})
+    result = client.move({gold: -50, gems: 5}, exchange=True)
     assert (result.status, result.balances) == ("ok", {gold: 50, gems: 5})
     keys = [*client.client.keys(gold).values(), *client.client.keys(gems).values()]
     assert len({crc.key_slot(each.encode()) for each in keys}) == 1
@@ -32,7 +32,7 @@ def test_move_in_another_order_is_the_same_request(client, user):
         again = client.move(dict(order), idempotency_key="k")
         assert (again.status, again.replayed, again.balances) == ("ok", True, first.balances)
     with pytest.raises(redislock.IdempotencyMismatchError):
-        client.move(changes | {names[0]: -29}, idempotency_key="k")
+        client.move(changes | {names[0]: -29, names[1]: 9}, idempotency_key="k")
     for name, balance in first.balances.items():
         assert client.balance(name) == balance
         [entry] = client.history(name)
@@ -87,10 +87,43 @@ def test_move_in_which_nothing_pays_creates_no_money(client, user):
     buyer, seller, fees = user, user, f"{user}-fees"
     for each in (user, fees):
         client.init(each, 1000)
-    for changes in ({buyer: -1000, seller: 900, fees: 100}, {buyer: -1000, seller: 1000}):
+    sales = ({buyer: -1000, seller: 900, fees: 100}, {buyer: -1000, seller: 1000})
+    for changes, exchange in itertools.product(sales, (False, True)):
         with pytest.raises(ValueError, match=r"nothing pays.* changes .*equal keys.*deposit"):
-            client.move(changes, idempotency_key="sale")
+            client.move(changes, exchange=exchange, idempotency_key="sale")
     assert (client.balance(user), client.balance(fees), client.outcome(user, "sale")) == (1000, 1000, None)
+
+
+def test_changes_must_sum_to_zero_if_an_account_receives(shop, mugs):
+    buyer, seller, quota = "ann", "ann", shop.quota("free", 50, None)
+    shop.init("fees", 0)
+    for changes, total in [
+        ({mugs: -1, buyer: -10, seller: 9}, 9),
+        ({seller: 9, buyer: -10, "fees": 1}, -9),
+        ({mugs: -1, "ann": 1}, 1),
+        ({quota: -1, "ann": 1}, 1),
+        ({("ann", quota): -2, "fees": 1}, -1),
+    ]:
+        with pytest.raises(ValueError, match=rf"changes .* {total};.*equal keys.*fee.*units.*exchange=True"):
+            shop.move(changes, idempotency_key="sale")
+    assert (shop.balance("ann"), shop.balance("fees"), mugs.level()) == (100, 0, 10)
+    assert shop.move({mugs: -1, quota: -3, "ann": -10, "fees": 10}, idempotency_key="sale")
+    assert shop.move({(quota,): -10, "fees": 10})
+
+
+def test_sum_of_the_largest_move_is_exact(shop):
+    largest = 10**15 - 1
+    changes = {f"{sign}:{number}": sign * largest for sign in (1, -1) for number in range(50)}
+    assert shop.move(changes).status == "missing"
+    with pytest.raises(ValueError, match="sum to -1;"):
+        shop.move(changes | {"1:0": largest - 1})
+    with pytest.raises(ValueError, match=f"sum to {99 * largest - 1};"):
+        shop.move(dict.fromkeys(changes, largest) | {"1:0": -1})
+
+
+def test_exchange_must_be_a_bool(client):
+    with pytest.raises(TypeError, match=r"exchange .*True or False"):
+        client.move({"ann": -1, "bob": 2}, exchange="no")
 
 
 def test_transfer_between_different_names_that_print_alike(client, user):

@@ -124,8 +124,8 @@ def test_tuples_count_but_stocks_and_other_quotas_do_not(shop, balances, mugs):
 
 def test_dict_is_refused_unless_the_accounts_of_the_request_sum_to_zero(shop, balances, mugs):
     assert shop.deposit("bob", 5, idempotency_key="deposit")
-    assert shop.move({mugs: -5, "bob": 5}, idempotency_key="stock")
-    assert shop.move({shop.quota("free", 5, None): -5, "bob": 5}, idempotency_key="quota")
+    assert shop.move({mugs: -5, "bob": 5}, exchange=True, idempotency_key="stock")
+    assert shop.move({shop.quota("free", 5, None): -5, "bob": 5}, exchange=True, idempotency_key="quota")
     for request in ("deposit", "stock", "quota"):
         with pytest.raises(ValueError, match="do not sum to zero"):
             shop.refund("bob", request, {"bob": 0}, idempotency_key="r")

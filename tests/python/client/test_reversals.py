@@ -94,7 +94,7 @@ def test_quota_and_members_of_a_tuple_that_get_nothing_never_refuse(shop):
 
 
 def test_amount_is_one_number_for_budgets_that_have_changed_by_the_same_size(shop, sale):
-    assert shop.move({"ann": -30, "bob": 3}, idempotency_key="exchange")
+    assert shop.move({"ann": -30, "bob": 3}, exchange=True, idempotency_key="exchange")
     for amount in ({"ann": 3}, {"ann": 3, "bob": 3}, 3):
         with pytest.raises(ValueError, match="same size"):
             shop.refund("ann", "exchange", amount, idempotency_key="r")

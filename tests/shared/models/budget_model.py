@@ -126,11 +126,23 @@ class BudgetModel(BalanceModel):
         new.buyer = request.buyer
         return None
 
-    def change(self, method, changes, key, *, action, floor=0, memo=None, user=..., ttl=None):
+    def check_move(self, request, exchange):
+        """Raise ValueError if a move with a receiver creates or destroys money, and is no exchange."""
+        paid = sum(budget.amount for budget in request.budgets if budget.is_money)
+        self.count("an exchange", exchange and paid != 0)
+        self.count("a move would create money", not exchange and paid < 0)
+        self.count("a move would destroy money", not exchange and paid > 0)
+        self.count("a move sums to zero", not exchange and paid == 0)
+        if paid != 0 and not exchange:
+            raise ValueError("the changes do not sum to zero")
+
+    def change(self, method, changes, key, *, action, floor=0, memo=None, user=..., ttl=None, exchange=False):
         """Change all budgets or none, for `withdraw`, `deposit`, `move` and `add`."""
         request = self.make_request(
             key, method, {name: -each for name, each in changes.items()}, floor, memo, user
         )
+        if method == "move" and max(changes.values()) > 0:
+            self.check_move(request, exchange)
         if action != "naive" and (repeated := self.find_repeated(request, user)):
             return repeated.replay(repeated.result)
         request.result = self.take(request)

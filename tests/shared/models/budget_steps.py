@@ -202,7 +202,10 @@ class Steps(Machine):
         self.start(self.send_move, changes, self.pick([None, *[self.make_id()] * 5]), *floors)
 
     def send_move(self, changes, name, floor, real_floor):
-        self.change("move", "move", changes, name, ("move", changes), real_floor, floor=floor)
+        exchange = self.pick([True, True, False])
+        self.change(
+            "move", "move", changes, name, ("move", changes), real_floor, floor=floor, exchange=exchange
+        )
 
     def withdraw(self):
         holder, floors = self.pick(self.holders), self.make_floor()
@@ -243,6 +246,8 @@ class Steps(Machine):
         expect = functools.partial(
             self.model.change, method, changes, name, action=action, floor=real_floor, memo=memo, ttl=ttl
         )
+        if method == "move":
+            expect = functools.partial(expect, exchange=options["exchange"])
         self.send(method, planned, changes, expect, name)
 
     def add(self):

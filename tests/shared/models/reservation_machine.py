@@ -90,11 +90,15 @@ class ReservationMachine(AccountMachine):
             with pytest.raises(ValueError, match="nothing pays"):
                 self.client.move(named, idempotency_key=key, floor=floor)
             return
+        exchange = max(changes.values()) > 0 and sum(changes.values()) != 0
+        if exchange:
+            with pytest.raises(ValueError, match="sum to zero"):
+                self.client.move(named, idempotency_key=key, floor=floor)
         self.change_several(
             changes,
             key,
             self.floor_of(floor),
-            lambda key: self.client.move(named, idempotency_key=key, floor=floor),
+            lambda key: self.client.move(named, exchange=exchange, idempotency_key=key, floor=floor),
         )
 
     @rule(
