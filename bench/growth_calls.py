@@ -136,8 +136,9 @@ def accounts(scene: Scene, key: str) -> Calls:
     yield call("move", {"ann": -1, "bob": 1})
     yield call("reserve", "ann", 1, key)
     yield call("extend", "ann", key, 60)
-    for name in ("confirm", "outcome", "refund"):
+    for name in ("confirm", "outcome"):
         yield call(name, "ann", key)
+    yield call("refund", "ann", key, idempotency_key="undo")
     scene.client.reserve("ann", 1, f"{key}-cancel")
     yield call("cancel", "ann", f"{key}-cancel")
     scene.copy_reservations("bob")
@@ -163,7 +164,7 @@ def commands(scene: Scene, key: str) -> Calls:
     yield scene.command("deposit", "ann", "1")
     yield scene.command("withdraw", "ann", "1", "--idempotency-key", f"{key}-command")
     yield scene.command("outcome", "ann", f"{key}-command")
-    yield scene.command("refund", "ann", f"{key}-command")
+    yield scene.command("refund", "ann", f"{key}-command", "--idempotency-key", "undo")
 
 
 def expired_reservations(scene: Scene, _: str) -> Calls:

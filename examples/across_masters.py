@@ -101,7 +101,8 @@ def run_steps(payment: Payment) -> str:
     status = confirm_goods(payment) if payment.sku else pay_payee(payment)
     if status == "done":
         return end(payment, "done")
-    if status == "refused" and client.refund(payment.payer, f"pay:{payment.id}"):  # a refund can overflow
+    # The payment stays pending if its refund overflows.
+    if status == "refused" and client.refund(payment.payer, f"pay:{payment.id}", idempotency_key="undo"):
         return end(payment, "refused")
     return "pending"
 

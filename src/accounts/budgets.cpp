@@ -172,7 +172,7 @@ budget_outcome confirm(engine::context& ctx, const settings& settings, const req
 budget_outcome refund(engine::context& ctx, const settings& settings, const request& request,
                       const charges& refunds, const std::string& key) {
     call refunding{.script = &scripts::refund, .action = "refund", .ttl = settings.idempotency_ttl};
-    if (!key.empty()) add_field(refunding.options, "key", encode_name(key, " /;"));
+    add_field(refunding.options, "key", encode_name(key, " /;"));
     return call_stored(ctx, settings, request, std::move(refunding), &refunds);
 }
 

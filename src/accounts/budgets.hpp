@@ -45,7 +45,7 @@ budget_outcome confirm(engine::context& ctx, const settings& settings, const req
                        const charges& charges);
 
 /// Gives back what the request has charged, and takes back what it has added. `key` is the idempotency key of
-/// the refund, or empty. Status: ok, partial, insufficient, missing or overflow.
+/// the refund, and not empty. Status: ok, partial, insufficient, missing or overflow.
 budget_outcome refund(engine::context& ctx, const settings& settings, const request& request,
                       const charges& refunds, const std::string& key);
 

@@ -41,7 +41,9 @@ result<done> check_buyer(std::string_view buyer) {
 }
 
 result<done> check_idempotency_key(std::string_view key) {
-    if (key.empty()) return invalid("idempotency_key must not be empty; omit it instead");
+    if (key.empty())
+        return invalid(
+            "idempotency_key must not be empty; pass a unique name, or omit it where it is optional");
     return check_name_length(key, "idempotency_key");
 }
 
@@ -135,8 +137,8 @@ result<done> check_confirm(const request& request, const charges& charges) {
 }
 
 result<done> prepare_refund(settings& settings, charges& refunds, std::string_view key, nanos ttl) {
-    if ((refunds.others || !refunds.by_budget.empty()) && key.empty())
-        return invalid("a refund with an amount needs an idempotency_key, so that it counts only once");
+    if (key.empty())
+        return invalid("refund needs an idempotency_key that names this refund, e.g. the id of the return");
     if (refunds.others == 0 && refunds.by_budget.empty())
         return invalid("amount must name a budget; omit it to refund all that is left");
     settings.idempotency_ttl = std::max(settings.idempotency_ttl, ttl);

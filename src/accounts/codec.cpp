@@ -84,7 +84,7 @@ constexpr std::array<refusal, 10> refusals{{
      "in amount, the payers must get what the receivers return, e.g. {buyer: 500, seller: 450, fees: 50}; "
      "stocks, and quotas outside tuples, do not count"},
     {"too_many_refunds", errc::invalid_argument,
-     "this charge has 100 refunds with an idempotency_key; refund the rest without amount and key"},
+     "this charge has 100 partial refunds, which is the limit; omit amount to refund the whole rest"},
     {"added_to_stock", errc::idempotency_mismatch,
      "the request with this id has added to a stock, so it cannot be refunded; correct the level with "
      "Stock.add and a negative qty"},

@@ -286,8 +286,9 @@ void define_changes(factory_class<accounts_factory, 0>& type) {
              "result, as the following methods do. The result is a BudgetReply.")
         .def("confirm", &accounts_factory::confirm, "budgets"_a, "request_id"_a, "amount"_a = none, timeout,
              overrides, "Charge `amount`, by default the reserved amounts, and return the rest.")
-        .def("refund", &accounts_factory::refund, "budgets"_a, "request_id"_a, "amount"_a = none, key,
-             timeout, overrides, "Give back `amount` of a charge, by default all that is left.")
+        .def("refund", &accounts_factory::refund, "budgets"_a, "request_id"_a, "amount"_a,
+             "idempotency_key"_a, timeout, overrides,
+             "Give back `amount` of a charge, by default all that is left.")
         .def("cancel", &accounts_factory::cancel, "budgets"_a, "request_id"_a, "token"_a = "", timeout,
              "Return what is reserved; with a token, only what this call of `reserve` has reserved.")
         .def("extend", &accounts_factory::extend, "budgets"_a, "request_id"_a, "hold"_a, timeout,

@@ -110,7 +110,7 @@ def test_stock(client, names):
         assert stock.order(1, "limited", user="{ann}", limit=2)
         assert stock.reserve(1, "reserved", user="{ann}", limit=2)
         assert client.confirm(stock.wrapped, "reserved").status == stock.add(10, "delivery").status == "ok"
-        assert client.refund(stock.wrapped, "lua").balance == 105
+        assert client.refund(stock.wrapped, "lua", idempotency_key="undo").balance == 105
         assert client.expire(stock.wrapped, None).status == stock.delete().status == "ok"
         assert client.run(call(stock.wrapped.limit("{ann}", 2).peek)).used == 0
 
@@ -122,7 +122,11 @@ def test_orders_with_several_budgets(client, names):
         for each in (tees, caps, f"{{{name}}}:ann"):
             client.init(each, 10)
         assert client.reserve(order, "one")
-        assert client.confirm(caps, "one").amounts == client.refund(tees, "one").amounts == order
+        assert (
+            client.confirm(caps, "one").amounts
+            == client.refund(tees, "one", idempotency_key="undo").amounts
+            == order
+        )
     with pytest.raises(ValueError, match="hash tag"):
         client.reserve({tees: 1, "ann": 1}, "two")
 

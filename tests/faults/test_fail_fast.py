@@ -80,7 +80,7 @@ def new_calls(client, user):
         lambda: client.withdraw(user, 1, acks=1),
         lambda: client.balance(user),
         lambda: client.reserve(user, 1, "id"),
-        lambda: client.refund(user, "id"),
+        lambda: client.refund(user, "id", idempotency_key="undo"),
         lambda: client.change(user, lambda _: -1),
         lambda: client.change(user, lambda _: -1, strategy="lock"),
         client.lock(user).acquire,

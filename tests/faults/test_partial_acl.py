@@ -80,7 +80,7 @@ def prepare_orders(owner):
         "order": lambda client: client.stock("mug").order(1, "new", user="bob", limit=1),
         "add": lambda client: client.stock("mug").add(-1, "lost"),
         "refund a part": lambda client: client.refund(mugs, "sold", {mugs: 1}, idempotency_key="part"),
-        "refund": lambda client: client.refund(mugs, "sold"),
+        "refund": lambda client: client.refund(mugs, "sold", idempotency_key="undo"),
         "expire never": lambda client: client.expire("ann", None),
         "expire": lambda client: client.expire("ann", datetime.now(UTC) + timedelta(hours=9)),
         "expire later": lambda client: client.expire("ann", datetime.now(UTC) + timedelta(hours=12)),

@@ -87,7 +87,7 @@ def test_orders_and_refunds_after_the_hour_of_a_limit_is_over(set_clock, server_
     assert limit.acquire(4).used == 4
     assert client.confirm(mugs, "reserved").amounts == {mugs: 2, limit: 2}
     assert client.confirm(mugs, "expired").refused_by == limit
-    refunded = client.refund(mugs, "sold")
+    refunded = client.refund(mugs, "sold", idempotency_key="undo")
     assert (refunded.status, refunded.state, refunded.amounts) == ("ok", "refunded", {mugs: 1, limit: 0})
     assert (mugs.level(), limit.peek().used) == (8, 4)
 

@@ -115,7 +115,7 @@ def test_stock_and_orders_add_up(seed, redis_server, database, tmp_path):
         stock.set(STOCK)
         for number in range(RETURNED):
             assert stock.order(1, f"{sku}-returned-{number}")
-            assert client.refund(stock, f"{sku}-returned-{number}")
+            assert client.refund(stock, f"{sku}-returned-{number}", idempotency_key="undo")
         point = rng.choice(["read", "committed", "cleared"]) if victim == "relay" else "never"
         batch = rng.randint(1, 8)
         relay = start_relay(redis_server.url, database_url, sku, batch, point, rng.randint(1, 5))

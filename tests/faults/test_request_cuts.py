@@ -109,7 +109,7 @@ def refund_after_reset(client, direct, name):
         assert (result.status, quota.peek().used) == ("ok", 3)
         assert direct.cancel(quota, "r").balance == 10
 
-    return functools.partial(client.refund, quota, "m"), check
+    return functools.partial(client.refund, quota, "m", idempotency_key="undo"), check
 
 
 def reserve_two_items(direct, name):

@@ -45,7 +45,7 @@ ON_ACCOUNTS = {
     "confirm": lambda client, name: client.confirm(name, "reserved", 40),
     "cancel": lambda client, name: client.cancel(name, "reserved"),
     "extend": lambda client, name: client.extend(name, "reserved", 7200),
-    "refund": lambda client, name: client.refund(name, "paid"),
+    "refund": lambda client, name: client.refund(name, "paid", idempotency_key="undo"),
     "order": lambda client, name: client.stock(name).order(1, "new"),
     "add": lambda client, name: client.stock(name).add(1, "new"),
     "quota": lambda client, name: client.quota(name, 9, per=None).acquire().remaining,
@@ -274,7 +274,7 @@ def use_accounts(client, names, rng, stop):
                 charged[name] += 40
             case "refund":
                 assert client.confirm(name, request)
-                assert client.refund(name, request)
+                assert client.refund(name, request, idempotency_key="undo")
             case "cancel":
                 client.cancel(name, request)
             case "withdraw":

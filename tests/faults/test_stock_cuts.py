@@ -59,8 +59,8 @@ def reserve(client, user, name):
     return client.reserve(budgets_of(client, user), name, hold=HOLD).result
 
 
-def settle(method, client, user, name):
-    return getattr(client, method)(budgets_of(client, user), name)
+def settle(method, client, user, name, **options):
+    return getattr(client, method)(budgets_of(client, user), name, **options)
 
 
 def confirm_less(client, user, name):
@@ -105,7 +105,9 @@ OPERATIONS = {
     "reserve": Operation(reserve, Counts(-2, -9, -2, 2), "reserved"),
     "confirm": Operation(confirm_less, Counts(1, 5, 1, -2), "confirmed", reserve),
     "cancel": Operation(functools.partial(settle, "cancel"), Counts(2, 9, 2, -2), "cancelled", reserve),
-    "refund all": Operation(functools.partial(settle, "refund"), Counts(2, 9, 2), "refunded", buy),
+    "refund all": Operation(
+        functools.partial(settle, "refund", idempotency_key="undo"), Counts(2, 9, 2), "refunded", buy
+    ),
     "refund part": Operation(refund_part, Counts(1, 4, 1), "confirmed", buy),
     "reversal": Operation(reverse, Counts(2, -2), "refunded", sell_back),
     "add": Operation(add, Counts(1), None),
@@ -253,10 +255,10 @@ def test_repeated_reversal_is_refused_only_if_the_first_cannot_arrive(make_clien
     direct.init(user, 0)
     for name in ("loads the script", "late"):
         direct.deposit(user, 5, idempotency_key=name)
-    assert client.refund(user, "loads the script")
+    assert client.refund(user, "loads the script", idempotency_key="undo")
     assert direct.withdraw(user, 1)
     with pytest.raises(OutcomeUnknownError, match="insufficient"):
-        send_twice(proxy, lambda: client.refund(user, "late")).result(30)
+        send_twice(proxy, lambda: client.refund(user, "late", idempotency_key="undo")).result(30)
     direct.deposit(user, 1)
     deliver_first_request(proxy, admin)
     assert direct.balance(user) == 0

@@ -180,7 +180,7 @@ def test_stored_results(sample, shop):
     assert shop.confirm("ann", "confirmed", 40)
     assert not shop.confirm("ann", "cancelled")
     assert (shop.balance("ann"), shop.balance("bob")) == (795, 95)
-    assert shop.refund("ann", "book").balance == 795 + 20
+    assert shop.refund("ann", "book", idempotency_key="undo").balance == 795 + 20
 
 
 def test_reservations(sample, shop, go_to):

@@ -90,7 +90,7 @@ withdraw = client.withdraw
 
 def withdraw_refund_and_die(customer, cents, **options):
     withdraw(customer, cents, **options)
-    client.refund(customer, options["idempotency_key"])
+    client.refund(customer, options["idempotency_key"], idempotency_key="undo")
     os.kill(os.getpid(), signal.SIGKILL)
 
 place_order("alice", 10)

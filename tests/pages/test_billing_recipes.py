@@ -213,7 +213,7 @@ def test_fee_can_be_repeated_only_with_the_stored_price(client, page, fee):
 def test_refunded_fee_is_not_charged_again(client, fee):
     client.init("ann", 900)
     fee()
-    assert client.refund("ann", "fee-2027-01")
+    assert client.refund("ann", "fee-2027-01", idempotency_key="undo")
     assert (fee(), client.balance("ann")) == ("refunded", 900)
 
 

@@ -57,7 +57,7 @@ def test_paid_order_is_not_paid_again(recipes, shop, check_out, webhook):
     assert (check_out(), webhook(), check_out()) == ("please pay", "ordered", "ordered")
     recipes.pass_time(29 * DAY)
     assert (check_out(), levels(shop)) == ("ordered", (1, 0))
-    assert shop.refund(shop.stock("tee"), "order")
+    assert shop.refund(shop.stock("tee"), "order", idempotency_key="undo")
     assert (check_out(), webhook(), levels(shop)) == ("refunded", "refunded", (3, 1))
 
 
@@ -106,7 +106,7 @@ def test_webhook_cannot_succeed_after_the_money_was_returned(recipes, shop, chec
         assert webhook("abandoned") == "cancelled"
     assert shop.stock("cap").order(1, "other order")
     assert webhook() == "return the money"
-    assert shop.refund(shop.stock("cap"), "other order")
+    assert shop.refund(shop.stock("cap"), "other order", idempotency_key="undo")
     assert check_out() == "cancelled"
     assert webhook() == "return the money"
     assert levels(shop) == (3, 1)

@@ -248,7 +248,7 @@ def test_documented_acl_suffices_for_accounts(server):
         quota = client.quota("mails", 5)
         assert client.reserve({quota: 1, ("alice", "bob"): 1}, "r").confirm()
         assert client.move({quota: -1}, idempotency_key="m")
-        assert client.refund(quota, "r")
+        assert client.refund(quota, "r", idempotency_key="undo")
         assert quota.acquire(4)
         quota.reset()
         assert client.balance("alice") == 82
@@ -287,7 +287,7 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
         for strategy in ("lua", "lock", "watch", "naive"):
             assert stock.order(1, strategy, strategy=strategy, user="bob")
         assert stock.reserve(1, "confirmed", user="bob", limit=50).confirm()
-        assert client.refund(stock, "confirmed")
+        assert client.refund(stock, "confirmed", idempotency_key="undo")
         assert stock.add(5, "delivery")
         assert stock.reserve(1, "open")
         for at in (datetime.now(UTC) + timedelta(days=1), None):

@@ -230,7 +230,7 @@ def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_
     tickets = client.stock("concert")
     assert interrupted_buy("bob", "other order") == "ok"
     assert client.confirm(tickets, "order").status == "insufficient"
-    assert client.refund(tickets, "order").status == "missing"
+    assert client.refund(tickets, "order", idempotency_key="undo").status == "missing"
     tickets.add(1, "delivery")
     assert interrupted_buy("alice", "order") == "insufficient"
     assert (tickets.level(), client.balance("alice")) == (1, 100)
@@ -334,10 +334,10 @@ def test_old_payment_is_never_credited_again(recipes, client, low, call, refund)
 
     recipes.kill_after(call, charge_and_top_up)
     end_leases(recipes.raw)
-    refunds = refund == "at once" and bool(client.refund("ann", "ann:top-ups:0"))
+    refunds = refund == "at once" and bool(client.refund("ann", "ann:top-ups:0", idempotency_key="undo"))
     low["top_up_if_low"]("ann")  # the periodic job
     if refund == "later":
-        assert client.refund("ann", "ann:top-ups:0")
+        assert client.refund("ann", "ann:top-ups:0", idempotency_key="undo")
         refunds = 1
     recipes.pass_time(401 * DAY)
     spent = client.balance("ann") - 400

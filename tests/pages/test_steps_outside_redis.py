@@ -254,7 +254,7 @@ def test_person_can_refund_a_payout_that_the_job_has_left(payouts):
     payouts.client.init("ann", 100)
     assert payouts.pay_out("id", "ann", PRICE) == "pending"  # the page's bank gives no answer
     schedule.pass_time(29 * DAY)
-    assert payouts.client.refund("ann", "payout:id").balance == 100
+    assert payouts.client.refund("ann", "payout:id", idempotency_key="undo").balance == 100
 
 
 def test_bank_pays_nothing_for_an_unknown_account(payouts):

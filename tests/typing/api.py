@@ -154,7 +154,8 @@ def stock(client: Client) -> None:
     shirts.order("1", "o1")  # type: ignore[arg-type]
     shirts.order(1, "o1", strategy="lau")  # type: ignore[arg-type]
     client.reserve((shirts, "bob"), 1, "o3")  # type: ignore[arg-type]
-    client.refund(shirts, "o1", 1.5)  # type: ignore[arg-type]
+    client.refund(shirts, "o1")  # type: ignore[call-arg]
+    client.refund(shirts, "o1", 1.5, idempotency_key="undo")  # type: ignore[arg-type]
 
 
 def expiry(client: Client, at: datetime) -> None:

@@ -45,6 +45,9 @@ Amount = Annotated[
 IdempotencyKey = Annotated[
     str | None, option("KEY", "Apply the request only once, even if it is sent again with this key.")
 ]
+RefundKey = Annotated[
+    str, option("KEY", "Name of this refund, e.g. the id of the return. Each key refunds only once.")
+]
 Floor = Annotated[
     int | None,
     number("Lowest balance that may remain, e.g. -500 for a credit of 500. Default: 0.", -MAX_AMOUNT, 0),
@@ -251,13 +254,13 @@ def refund(
         int | None,
         argument(
             "AMOUNT",
-            "What NAME gets or pays back; needs --idempotency-key. Default: the rest of the whole request.",
+            "What NAME gets or pays back. Default: the rest of the whole request.",
             integer(1, MAX_AMOUNT),
         ),
     ] = None,
     *,
+    idempotency_key: RefundKey,
     stock: IsStock = False,
-    idempotency_key: IdempotencyKey = None,
     memo: Memo = None,
 ) -> Output:
     """Give back what a request has charged, or reverse a deposit or a transfer.
@@ -270,12 +273,10 @@ def refund(
     stored, or if an account or a stock no longer exists.
 
     Examples:
-        redislock refund alice order-1042
         redislock refund alice order-1042 2 --idempotency-key return-1
-        redislock refund tee web-1043 --stock
+        redislock refund alice order-1042 --idempotency-key return-2
+        redislock refund tee web-1043 --stock --idempotency-key return-3
     """
-    if amount is not None and idempotency_key is None:
-        invalid("AMOUNT", "needs --idempotency-key, so that a repetition refunds nothing")
     budget = client.stock(name) if stock else name
     part = amount if amount is None or _has_receiver(client.outcome(budget, request_id)) else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)

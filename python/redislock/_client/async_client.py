@@ -964,7 +964,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         request_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: str | int,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -974,12 +974,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         """Give back what a request has charged, or reverse a deposit or a transfer, in one step.
 
             await client.refund(tickets, order_id, {caps: 1, "ann": 500}, idempotency_key="return-1")
-            await client.refund(tickets, order_id)  # the rest
+            await client.refund(tickets, order_id, idempotency_key="return-2")  # the rest
 
         No budget gets more than it has paid, and a repetition returns the first result. This works as long as
         the server stores the charge: for its `idempotency_ttl`. After a complete refund, a repetition of the
-        charge changes nothing, and returns ``refunded``; a new refund returns ``insufficient``. All refunds
-        of a charge without `idempotency_key` count as one, so code that returns a card payment needs a key.
+        charge changes nothing, and returns ``refunded``; a new refund returns ``insufficient``.
 
         In a tuple, the last member that has paid is refunded first. A quota gets nothing if its period is
         over, and its usage never falls below 0. An account or stock that has expired or was deleted is not
@@ -1002,8 +1001,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 applies to the buyer's limit.
                 If the request has added to an account, a number needs changes of the same size, and a dict
                 needs changes that sum to zero. Default: all that is left.
-            idempotency_key: names this refund among those of the charge. It is needed with `amount`. A charge
-                can have 100 keys, which are forgotten together with it.
+            idempotency_key: names this refund, not the payment: e.g. the id of the return. Each charge has
+                its own keys, which are forgotten together with it. All callers with the same key get the same
+                result, so use a fixed key such as ``"undo"`` only for a complete refund that causes no other
+                payment.
             floor: lowest balance that may be left in accounts that pay back. Default: the client's `floor`.
             idempotency_ttl: how many seconds the server stores the charge from now on, at least. Default and
                 minimum: that of the client.
@@ -1021,7 +1022,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             OutcomeUnknownError: the change may have been applied. Repeat the same call.
             IdempotencyMismatchError: a deposit or rule has added to a stock, or the key was used for a refund
                 with another amount.
-            ValueError: `amount` does not fit the charge, or the charge has 100 keys.
+            ValueError: `amount` does not fit the charge, or this would be its 101st partial refund. The whole
+                rest can still be refunded.
         """
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         operation, budgets = self._accounts.refund(

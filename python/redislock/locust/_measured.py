@@ -160,9 +160,12 @@ class MeasuredClient:
         budget: Budget | Mapping[Any, int],
         request_id: str | int,
         amount: int | Mapping[Any, int] | None = None,
+        *,
+        idempotency_key: str | int,
         **options: Any,
     ) -> Result | None:
         """Give back what a request has charged, as `redislock.Client.refund` does."""
+        options["idempotency_key"] = idempotency_key
 
         def changes() -> Changes:
             if isinstance(amount, Mapping):

@@ -44,8 +44,8 @@ def _by_source(amounts: Mapping[Any, R]) -> dict[str | BudgetName, R]:
 def _key_of(name: str, options: Mapping[str, Any]) -> str | None:
     """Return what a repetition of this request has in common with it, or None if there can be none."""
     key = options.get("idempotency_key")
-    if name == "refund":  # its key belongs to the charge, and it is repeatable without one
-        return f"refund\0{options['request_id']}\0{'' if key is None else key}"
+    if name == "refund":  # its key belongs to the charge
+        return f"refund\0{options['request_id']}\0{key}"
     key = options.get("request_id", key)
     return None if key is None else str(key)
 

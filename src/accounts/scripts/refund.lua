@@ -2,12 +2,11 @@
 -- The refund of a request that has added to an account is a reversal: each receiver pays back, and all budgets change or none.
 --
 -- The id is that of the charge. The amount of a budget is its refund, or '-' for all that is left. Options: `key` is the
--- idempotency key of the refund, and only a refund of all that is left has none. `same`: as in confirm.lua. `floor`: that of
--- the receivers; default: 0.
+-- idempotency key of the refund. `same`: as in confirm.lua. `floor`: that of the receivers; default: 0.
 -- include ledger/run
 -- include ledger/reservations
 
-local MAX_KEYS = 100  -- limits the size of the record
+local MAX_PARTIAL_REFUNDS = 100  -- limits the size of the record; only the refund of the whole rest can follow
 
 -- The field `refunds` contains the results of all refunds of the charge, separated by ';', and with '/' instead of spaces.
 local function store_refund(record, result)
@@ -15,21 +14,21 @@ local function store_refund(record, result)
   record.refunds = record.refunds and record.refunds .. ';' .. text or text
 end
 
--- Returns nil if this refund is new, and there is room for its key.
+-- Returns nil if this refund is new. Then `earlier_refunds` is the number of stored refunds.
 local function answer_repetition(request)
-  local key, keys = request.options.key, 0
+  local key = request.options.key
+  request.earlier_refunds = 0
   for text in string.gmatch(request.record.refunds or '', '[^;]+') do
     local earlier = decode((string.gsub(text, '/', ' ')))
     if earlier.key == key then
       request.is_replayed = earlier.requested == request.amounts
       return request.is_replayed and earlier or {status = 'mismatch', key = key}
     end
-    if earlier.key then keys = keys + 1 end
+    request.earlier_refunds = request.earlier_refunds + 1
   end
-  if key and keys >= MAX_KEYS then return {status = 'too_many_refunds'} end
 end
 
--- Sets the refund of each budget. Returns the result if a refund is not allowed.
+-- Sets the refund of each budget, and `is_complete` if nothing will be left. Returns the result if a refund is not allowed.
 local function set_refunds(request, state)
   for _, budget in ipairs(request.budgets) do
     budget.size, budget.left = 0, 0
@@ -41,12 +40,15 @@ local function set_refunds(request, state)
       return {status = request.is_reversal and 'different_sizes' or 'different_amounts'}
     end
   end
+  request.is_complete = true
   for index, budget in ipairs(request.budgets) do
     budget.amount = budget.amount or budget.left
     if budget.amount > budget.left then return {status = 'insufficient', state = state, refused_by = index} end
+    if budget.amount < budget.left then request.is_complete = false end
   end
   -- After `ok`, a shop returns the card payment. So only one refund may report that it has completed the charge.
   if state == 'refunded' then return {status = 'insufficient', state = state, refused_by = 1} end
+  if not request.is_complete and request.earlier_refunds >= MAX_PARTIAL_REFUNDS then return {status = 'too_many_refunds'} end
 end
 
 -- Lua would round a sum beyond 2^53, so the high and the low bits are added separately.
@@ -121,13 +123,12 @@ local function give_back(account)
 end
 
 local function refund(request)
-  local record, status, is_complete = request.record, 'ok', true
+  local record, status, is_complete = request.record, 'ok', request.is_complete
   for index, budget in ipairs(request.budgets) do
     split_refund(budget)
     local refusal = request.is_reversal and refuse_reversal(request, budget, index)
     if refusal then return refusal end
     if budget.shortfall > 0 then status = 'partial' end
-    is_complete = is_complete and budget.amount == budget.left
   end
   for _, account in ipairs(request.accounts) do give_back(account) end
   local result = {

@@ -32,7 +32,7 @@ def test_control_sequences_and_line_breaks_in_names_are_escaped(cli, user, block
         ("stock", "level", name),
         ("stock", "set", name, "1"),
         ("stock", "add", name, "1", name),
-        ("refund", name, name, "--stock"),
+        ("refund", name, name, "--stock", "--idempotency-key", "undo"),
     ]:
         output = cli(*arguments).output
         assert "\x1b" not in output, arguments

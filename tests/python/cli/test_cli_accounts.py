@@ -191,7 +191,7 @@ def test_all_commands_for_accounts_and_stock_reach_existing_keys(cli, user, raw)
     patterns = ("--balance-key", "balance:{user}", "--stock-key", "product:{sku}")
     for command in (
         *("init USER 1 --if-missing", "deposit USER 20", "withdraw USER 30 --idempotency-key k"),
-        *("outcome USER k", "refund USER k", "balance USER", "history USER"),
+        *("outcome USER k", "refund USER k --idempotency-key undo", "balance USER", "history USER"),
         *("stock set SKU 1 --if-missing", "stock add SKU 5 d", "stock level SKU"),
     ):
         cli(*command.split(), *patterns, code=OK)

@@ -26,7 +26,7 @@ CHANGES = [
     "init bob 100",
     "deposit ann 5",
     "withdraw ann 5 --idempotency-key second",
-    "refund ann first",
+    "refund ann first --idempotency-key undo",
     "stock set cap 3",
     "stock add tee 2 delivery",
 ]

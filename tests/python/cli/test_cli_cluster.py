@@ -77,7 +77,7 @@ def test_orders_of_an_existing_stock_key(cli, url, user):
     with redislock.Client(url, prefix=user, stock_key=pattern[1]) as client:
         client.stock("123").order(1, "web-0")
     cli("stock", "add", "123", "-2", "lost", *pattern)
-    cli("refund", "123", "web-0", "--stock", *pattern)
+    cli("refund", "123", "web-0", "--idempotency-key", "undo", "--stock", *pattern)
     assert cli("stock", "level", "123", *pattern) == "8\n"
     with redislock.Client(url, balance_key=f"{user}:product:{{user}}") as client:
         assert client.balance("123") == 8  # the same key

@@ -7,6 +7,8 @@ from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_messa
 
 import redislock
 
+UNDO = ("--idempotency-key", "undo")
+
 
 @pytest.fixture
 def application(server, user):
@@ -49,41 +51,48 @@ def test_outcome_follows_a_reservation(cli, application, user):
     outcome = ("outcome", "USER", "r-1")
     application.reserve(user, 30, "r-1")
     check(cli(*outcome), OK, f"ok: r-1 has reserved 30 of {user} for another ")
-    check(cli("refund", "USER", "r-1"), REFUSED, f"missing: r-1 of {user} is reserved")
+    check(cli("refund", "USER", "r-1", *UNDO), REFUSED, f"missing: r-1 of {user} is reserved")
     application.cancel(user, "r-1")
     check(cli(*outcome), REFUSED, "missing: r-1 is cancelled")
     application.reserve(user, 30, "r-1").confirm(12)
     charged = f"r-1 changed the balance of {user} by -12 to 88"
     check(cli(*outcome), OK, f"ok: {charged}\n")
-    check(cli("refund", "USER", "r-1"), OK, f"ok: {user} got 12 back (")
+    check(cli("refund", "USER", "r-1", *UNDO), OK, f"ok: {user} got 12 back (")
     check(cli(*outcome), REFUSED, f"refunded: {charged}; 12 refunded")
 
 
 def test_refunded_withdrawal_is_not_charged_again(cli, application):
     withdraw = ("withdraw", "USER", "30", "--idempotency-key", "order-1")
     cli(*withdraw)
-    cli("refund", "USER", "order-1")
+    cli("refund", "USER", "order-1", *UNDO)
     check(cli(*withdraw), REFUSED, "refunded: the request was charged earlier")
 
 
 def test_refund(cli, application, user):
     application.init(f"{user}-bob", 5)
     application.move({user: -30, f"{user}-bob": -5}, idempotency_key="m")
-    assert "--idempotency-key" in error_message(cli("refund", "USER", "m", "10"), USAGE)
+    for amount in ([], ["10"]):
+        assert "--idempotency-key" in error_message(cli("refund", "USER", "m", *amount), USAGE)
     application.delete(f"{user}-bob")
     for arguments, code, expected in [
         *[("m 10 --idempotency-key a --memo broken", OK, f"ok: {user} got 10 back (")] * 2,
         ("m 21 --idempotency-key b", REFUSED, f"insufficient: less is left of what {user} has paid"),
-        ("m", REFUSED, f"partial: {user} got 20 back; {user}-bob no longer exists to get 5"),
+        (
+            "m --idempotency-key undo",
+            REFUSED,
+            f"partial: {user} got 20 back; {user}-bob no longer exists to get 5",
+        ),
         ("m --idempotency-key c", REFUSED, "insufficient: m was refunded completely before"),
-        ("other", REFUSED, f"missing: other of {user} does not exist"),
+        ("other --idempotency-key undo", REFUSED, f"missing: other of {user} does not exist"),
     ]:
         check(cli("refund", "USER", *arguments.split()), code, expected)
     assert cli("balance", "USER").stdout == "100\n"
     assert "broken" in cli("history", "USER").stdout
 
 
-@pytest.mark.parametrize(("part", "balance"), [("", 100), ("10 --idempotency-key return-1", 80)])
+@pytest.mark.parametrize(
+    ("part", "balance"), [("--idempotency-key undo", 100), ("10 --idempotency-key return-1", 80)]
+)
 def test_refund_can_be_repeated_after_an_unknown_outcome(cli, application, user, monkeypatch, part, balance):
     refund = redislock.Client.refund
 
@@ -108,9 +117,9 @@ def test_refund_of_a_transfer(cli, application, user):
     part = cli("refund", "USER", "m", "10", "--idempotency-key", "a")
     check(part, OK, f"ok: {user} got 10 back, {seller} paid 10 back (")
     application.withdraw(seller, 1)
-    check(cli("refund", "USER", "m"), REFUSED, f"insufficient: {seller} has too little to pay back")
+    check(cli("refund", "USER", "m", *UNDO), REFUSED, f"insufficient: {seller} has too little to pay back")
     application.delete(seller)
-    check(cli("refund", "USER", "m"), REFUSED, f"missing: {seller} no longer exists")
+    check(cli("refund", "USER", "m", *UNDO), REFUSED, f"missing: {seller} no longer exists")
 
 
 def test_refund_of_an_order(cli, application, user):
@@ -121,7 +130,7 @@ def test_refund_of_an_order(cli, application, user):
     check(cli(*refund, "1", "--idempotency-key", "r1"), OK, f"ok: stock of {user} got 1 back")
     found = cli("outcome", "SKU", "o1", "--stock").stdout
     assert found == f"ok: o1 changed the balance of stock of {user} by -2 to 8; 1 refunded\n"
-    assert cli(*refund).exit_code == OK
+    assert cli(*refund, *UNDO).exit_code == OK
     assert (stock.level(), application.balance(user)) == (10, 100)
 
 

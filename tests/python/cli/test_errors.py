@@ -62,7 +62,7 @@ USAGE_ERRORS = [
         for amount in INVALID_AMOUNTS
     ),
     *((f"init ann {balance}", "'BALANCE'", f"{2**53 - 1:,}") for balance in (2**53, -(2**53))),
-    (f"refund ann order-1 {10**15}", "'AMOUNT'", f"{10**15 - 1:,}"),
+    (f"refund ann order-1 {10**15} --idempotency-key undo", "'AMOUNT'", f"{10**15 - 1:,}"),
     *((f"balance ann --url {url}", "'--url'") for url in [*INVALID_URLS, "''"]),
     *((f"REDIS_CONN={url} balance ann", "REDIS_CONN") for url in INVALID_URLS),
     ("REDISLOCK_MAX_RETRIES=often balance ann", "REDISLOCK_MAX_RETRIES"),
@@ -226,7 +226,7 @@ each_command = pytest.mark.parametrize(
     "command",
     [
         *("health", "init ann 1", "balance ann", "deposit ann 1", "withdraw ann 1 --strategy lock"),
-        *("history ann", "outcome ann k-1", "refund ann k-1", "stock level tee"),
+        *("history ann", "outcome ann k-1", "refund ann k-1 --idempotency-key undo", "stock level tee"),
         *("locks", "locks --json", "locks --watch 1", "unlock a --force"),
         *("compare", "explain lua", "bank", "flash-sale"),
     ],

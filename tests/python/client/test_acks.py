@@ -35,7 +35,7 @@ CHANGES = {
     "stock.order with a limit": lambda client, **acks: client.make("stock", "tee").order(
         1, "k", user="ann", limit=5, **acks
     ),
-    "refund": lambda client, **acks: client.refund("ann", "paid", **acks),
+    "refund": lambda client, **acks: client.refund("ann", "paid", idempotency_key="undo", **acks),
     "expire": lambda client, **acks: client.expire("ann", None, **acks),
 }
 LOCKS = {

@@ -89,7 +89,7 @@ def test_invalid_users_of_changes(client, nothing_sent, change):
 def test_invalid_users_of_queries(client, nothing_sent):
     for query in (client.balance, client.history, client.expires_at, client.delete, client.client.keys):
         check_errors("user", USERS, query)
-    for method in (client.outcome, client.refund):
+    for method in (client.outcome, lambda *request: client.refund(*request, idempotency_key="undo")):
         for user, error in USERS:
             with pytest.raises(error, match="budget" if user != "" else "must not be empty"):
                 method(user, "k")

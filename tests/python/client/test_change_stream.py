@@ -29,7 +29,7 @@ def test_changes_are_refused_while_the_stream_is_full(connect, raw, user, name):
     assert CALLS[name](client, "ann", "key").status == "retry_later"
     assert client.balance("ann") == 92
     assert client.confirm("ann", "open")  # always applied, like `init` and `delete`
-    assert client.refund("ann", "open")
+    assert client.refund("ann", "open", idempotency_key="undo")
     raw.delete(f"{user}:changes")
     assert CALLS[name](client, "ann", "key").status == "ok"
 

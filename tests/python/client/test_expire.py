@@ -56,7 +56,10 @@ def test_time_in_the_past_ends_the_account_but_not_its_reservations(shop, year):
     assert (shop.balance("ann"), shop.history("ann"), shop.expires_at("ann")) == (None, [], None)
     assert shop.expire("ann", None).status == shop.expire("ann", in_hours(1)).status == "missing"
     assert shop.confirm("ann", "open").amount == 10
-    assert (shop.refund("ann", "c").shortfalls, shop.balance("ann")) == ({"ann": 5}, None)
+    assert (shop.refund("ann", "c", idempotency_key="undo").shortfalls, shop.balance("ann")) == (
+        {"ann": 5},
+        None,
+    )
 
 
 def test_invalid_times(shop):

@@ -46,7 +46,7 @@ def test_balances_in_other_results_contain_the_money(client, user, user_has_100)
             (80, lambda: client.move({user: -10, f"{user}-2": 10}).balances[user]),
             (90, lambda: client.transfer(f"{user}-2", user, 10).balances[user]),
             (85, lambda: client.withdraw(user, 5, idempotency_key="charge").balance),
-            (90, lambda: client.refund(user, "charge").balance),
+            (90, lambda: client.refund(user, "charge", idempotency_key="undo").balance),
         )
     ):
         reserve_briefly(client.reserve, user, 60, f"expired {number}")
@@ -94,7 +94,7 @@ def test_script_calls_on_accounts_are_short(client, user, raw):
         lambda: client.change(user, lambda found: -found.balance, strategy="lock").balance + MANY,
         lambda: client.reserve(user, 1, "r").result.balance + 1,
         lambda: client.create(user, 1).balance,
-        lambda: client.refund(user, "charge").balance - 1,
+        lambda: client.refund(user, "charge", idempotency_key="undo").balance - 1,
         lambda: client.expire(user, None).balance,
     ):
         client.init(user, 0)
@@ -128,5 +128,9 @@ def test_expired_reservation_cannot_be_confirmed_after_it_was_cancelled(client, 
             client.delete(user)
         client.init(user, 100)
         assert client.confirm(user, "r").status == "missing"
-        assert client.outcome(user, "r").state == client.refund(user, "r").state == "cancelled"
+        assert (
+            client.outcome(user, "r").state
+            == client.refund(user, "r", idempotency_key="undo").state
+            == "cancelled"
+        )
         assert client.balance(user) == 100

@@ -77,7 +77,7 @@ def test_outcome_of_changes(shop, mugs):
         found = shop.outcome(budget, "order")
         assert (found.status, found.state, found.balances) == ("ok", "confirmed", {"ann": 70, mugs: 8})
         assert (found.paid, found.refunded) == ({"ann": 30, mugs: 2}, {"ann": 5, mugs: 0})
-    assert shop.refund("ann", "order")
+    assert shop.refund("ann", "order", idempotency_key="undo")
     found = shop.outcome("ann", "order")
     assert (found.status, found.state, found.refunded) == ("refunded", "refunded", found.paid)
     assert shop.deposit("ann", 1, idempotency_key="deposit")
@@ -96,7 +96,13 @@ def test_all_changes_return_a_result(shop, mugs):
             shop.transfer("ann", "bob", 1),
             shop.expire("bob", None),
         ),
-        *(mugs.set(5), mugs.add(1, "d"), mugs.order(1, "o"), shop.refund(mugs, "o"), shop.outcome(mugs, "o")),
+        *(
+            mugs.set(5),
+            mugs.add(1, "d"),
+            mugs.order(1, "o"),
+            shop.refund(mugs, "o", idempotency_key="undo"),
+            shop.outcome(mugs, "o"),
+        ),
         *(mugs.reserve(1, "r").result, shop.extend(mugs, "r", 1), shop.cancel(mugs, "r"), mugs.delete()),
     ]
     assert {(type(each), type(each.status)) for each in results} == {(redislock.Result, redislock.Status)}

@@ -24,7 +24,7 @@ CALLS = {
     "confirm": lambda shop: shop.confirm("ann", "k"),
     "cancel": lambda shop: shop.cancel("ann", "k"),
     "extend": lambda shop: shop.extend("ann", "k", 9000),
-    "refund": lambda shop: shop.refund("ann", "k"),
+    "refund": lambda shop: shop.refund("ann", "k", idempotency_key="undo"),
     "refund_part": lambda shop: shop.refund("ann", "k", 1, idempotency_key="r"),
     "outcome": lambda shop: shop.outcome("ann", "k"),
     "order": lambda shop: shop.stock("tee").order(3, request_id="k"),

@@ -37,8 +37,8 @@ def test_confirm_and_refund_keep_the_memo_unless_they_get_one(shop):
     assert shop.confirm("ann", "r", memo="confirmed")
     assert shop.withdraw("ann", 5, idempotency_key="w", memo="charged")
     assert shop.refund("ann", "w", 1, idempotency_key="part", memo="broken")
-    assert shop.refund("ann", "w")
-    assert shop.refund("ann", "r")
+    assert shop.refund("ann", "w", idempotency_key="undo")
+    assert shop.refund("ann", "r", idempotency_key="undo")
     assert shop.withdraw("ann", 1)
     memos = [each.memo for each in reversed(shop.history("ann"))]
     assert memos == ["confirmed", "charged", "broken", "charged", "reserved", None]
@@ -62,7 +62,7 @@ def test_entries_of_the_change_stream(server, raw, user):
         mugs.order(1, "limited", user="bob", limit=1)
         assert not mugs.order(5, "refused")
         mugs.reserve(2, "r", user="eve", memo="cart").confirm(memo="paid")
-        client.refund(mugs, "r")
+        client.refund(mugs, "r", idempotency_key="undo")
         client.expire(mugs, datetime(2100, 1, 1, tzinfo=UTC), memo="season")
         client.delete(mugs, memo="gone")
     entries = [entry for _, entry in raw.xrange(f"{user}:changes")]

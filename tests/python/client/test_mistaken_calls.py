@@ -12,9 +12,9 @@ def test_dict_as_the_budget_of_a_refund_is_not_taken_for_all_that_is_left(shop, 
     assert shop.move(order, idempotency_key="order")
     for part in ({mugs: 1, "ann": 30}, {"ann": 90}):
         with pytest.raises(ValueError, match="amount"):
-            shop.refund(part, "order")
+            shop.refund(part, "order", idempotency_key="undo")
     assert shop.balance("ann") == 10
-    assert shop.refund(order, "order").amounts == {mugs: 3, "ann": 90}
+    assert shop.refund(order, "order", idempotency_key="undo").amounts == {mugs: 3, "ann": 90}
 
 
 def test_dict_as_the_budget_of_a_confirmation_is_not_taken_for_its_charge(shop):
@@ -78,7 +78,7 @@ def test_refund_of_one_item_does_not_restock_the_others(shop, mugs, caps, method
         with pytest.raises(ValueError, match=r"several stocks.*amount must be a dict"):
             shop.refund(budget, "order", 1, idempotency_key="return")
     assert shop.refund(caps, "order", {caps: 1}, idempotency_key="return").balances == {caps: 10, mugs: 9}
-    assert shop.refund(caps, "order").balances == {caps: 10, mugs: 10}
+    assert shop.refund(caps, "order", idempotency_key="undo").balances == {caps: 10, mugs: 10}
 
 
 @pytest.mark.parametrize("number", [0, 1, 2])

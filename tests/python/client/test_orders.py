@@ -149,10 +149,12 @@ def test_late_confirmation_that_cannot_be_paid_cancels_for_good(shop, mugs, limi
     refused = shop.confirm(mugs, "o1")
     assert (refused.status, refused.state, refused.refused_by) == ("insufficient", "cancelled", budget)
     assert (left(), tuple(refused.balances[each] for each in order)) == (before, before)
-    assert shop.refund(budget, "other")  # now it could be paid
+    assert shop.refund(budget, "other", idempotency_key="undo")  # now it could be paid
     for again in (shop.confirm("ann", "o1"), shop.confirm(mugs, "o1", {mugs: 1}), shop.outcome(mugs, "o1")):
         assert (again.status, again.refused_by, again.replayed) == ("insufficient", budget, True)
-    assert shop.cancel(mugs, "o1").status == shop.refund(mugs, "o1").status == "missing"
+    assert (
+        shop.cancel(mugs, "o1").status == shop.refund(mugs, "o1", idempotency_key="undo").status == "missing"
+    )
     with pytest.raises(ReservationError) as caught, shop.reserve(order, "o1"):
         pytest.fail("the block must not run")
     assert (caught.value.result.status, caught.value.result.replayed) == ("insufficient", True)
@@ -181,7 +183,7 @@ def test_order_of_a_hundred_items(shop):
     for stock in order:
         stock.set(100)
     assert shop.reserve(order, "o1").confirm().balances == {stock: 100 - qty for stock, qty in order.items()}
-    assert shop.refund(shop.stock(50), "o1").amounts == order
+    assert shop.refund(shop.stock(50), "o1", idempotency_key="undo").amounts == order
 
 
 def test_buyers_who_name_items_in_opposite_order_never_both_fail(client, user):

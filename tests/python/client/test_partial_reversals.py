@@ -35,7 +35,7 @@ def test_part_is_refunded_once_and_a_complete_refund_returns_the_rest(shop, refu
         refund({"ann": 50, "bob": 50})
     assert refund({"ann": 20, "bob": 20}, "the fee is kept")
     assert shop.outcome("fees", "sale").refunded == {"ann": 70, "bob": 65, "fees": 5}
-    assert shop.refund("ann", "sale").amounts == {"ann": 30, "bob": -25, "fees": -5}
+    assert shop.refund("ann", "sale", idempotency_key="undo").amounts == {"ann": 30, "bob": -25, "fees": -5}
     assert (refund(HALF).replayed, refund(HALF, "late").status) == (True, "insufficient")
     assert (shop.move(SALE, idempotency_key="sale").status, balances()) == ("refunded", [100, 0, 0])
 

@@ -111,7 +111,7 @@ def test_only_load_creates_a_quota_whose_key_was_lost(gateway, quota, raw, user)
     ended = [
         gateway.confirm(quota, "confirmed", 5),
         gateway.cancel(quota, "cancelled"),
-        gateway.refund(quota, "refunded"),
+        gateway.refund(quota, "refunded", idempotency_key="undo"),
     ]
     assert ([each.status for each in ended], gateway.balance("ann")) == (["ok"] * 3, 93)
     assert quota.peek().status == "missing"

@@ -29,7 +29,7 @@ def test_charge_is_refunded_once_and_is_not_made_again(shop, charge):
     assert (part.status, part.state, part.amount, part.balance) == ("ok", "confirmed", 29, 99)
     assert charge(shop).status == "ok"
     for replayed in (False, True):
-        rest = shop.refund("ann", "c")
+        rest = shop.refund("ann", "c", idempotency_key="undo")
         assert (rest.status, rest.state, rest.amount, rest.replayed) == ("ok", "refunded", 1, replayed)
     again = charge(shop)
     assert (bool(again), again.status, again.replayed) == (False, "refunded", True)
@@ -39,7 +39,7 @@ def test_charge_is_refunded_once_and_is_not_made_again(shop, charge):
 
 def test_refunded_reservation_cannot_be_reserved_again(shop):
     assert shop.reserve("ann", 30, "c").confirm()
-    assert shop.refund("ann", "c")
+    assert shop.refund("ann", "c", idempotency_key="undo")
     again = shop.reserve("ann", 30, "c")
     assert (bool(again), again.status, again.result.state) == (False, "refunded", "refunded")
     assert (shop.cancel("ann", "c").status, shop.balance("ann")) == ("missing", 100)
@@ -55,17 +55,16 @@ def test_no_budget_gets_more_than_it_has_paid(shop):
     assert (refused.status, refused.refused_by, refused.state) == ("insufficient", quota, "confirmed")
     assert shop.refund(quota, "c", 10, idempotency_key=1).state == "refunded"
     assert shop.refund(quota, "c", 1, idempotency_key=2).state == "refunded"
-    assert (shop.refund(quota, "c").status, quota.peek().used) == ("insufficient", 50)
+    assert (shop.refund(quota, "c", idempotency_key="undo").status, quota.peek().used) == ("insufficient", 50)
 
 
-@pytest.mark.parametrize(("first", "second"), [("a", "b"), ("a", None), (None, "b")])
-def test_only_one_refund_completes_a_charge(shop, first, second):
+def test_only_one_refund_completes_a_charge(shop):
     assert shop.withdraw("ann", 30, idempotency_key="c")
-    assert shop.refund("ann", "c", idempotency_key=first)
+    assert shop.refund("ann", "c", idempotency_key="first")
     for _ in range(2):
-        refused = shop.refund("ann", "c", idempotency_key=second)
+        refused = shop.refund("ann", "c", idempotency_key="second")
         assert (refused.status, refused.state, refused.replayed) == ("insufficient", "refunded", False)
-        again = shop.refund("ann", "c", idempotency_key=first)
+        again = shop.refund("ann", "c", idempotency_key="first")
         assert (again.status, again.amount, again.replayed) == ("ok", 30, True)
     assert shop.refund("ann", "c", {"ann": 0}, idempotency_key="nothing").status == "insufficient"
     assert shop.balance("ann") == 100
@@ -91,7 +90,7 @@ def test_returns_of_an_order_add_up_to_the_order(shop, mugs):
     assert refund({mugs: 1, limit: 0}, "r3") == ("ok", 9, 2, 5, 60)
     assert refund({limit: 1, "ann": 40}, "r4") == ("ok", 9, 1, 5, 100)
     assert shop.outcome(mugs, "o1").state == "confirmed"
-    assert refund(None, None) == ("ok", 10, 0, 5, 100)
+    assert refund(None, "r5") == ("ok", 10, 0, 5, 100)
 
 
 def test_number_applies_to_each_budget_if_all_have_paid_the_same(shop, mugs):
@@ -118,15 +117,25 @@ def test_each_repetition_returns_its_first_result(shop):
     assert shop.refund("ann", 7, 2, idempotency_key=7).balance == 72, "each charge has its own keys"
 
 
-def test_charge_has_a_hundred_keys(shop):
+@pytest.mark.parametrize("rest", [None, 100, {"ann": 100, "bob": 100}])
+def test_only_the_whole_rest_follows_a_hundred_partial_refunds(shop, rest):
+    def refund(amount, key):
+        return shop.refund("ann", "c", amount, idempotency_key=key)
+
     shop.init("ann", 200)
-    assert shop.withdraw("ann", 200, idempotency_key="c")
-    assert all(shop.refund("ann", "c", 1, idempotency_key=key) for key in range(100))
-    with pytest.raises(ValueError, match="100 refunds"):
-        shop.refund("ann", "c", idempotency_key=100)
-    assert shop.refund("ann", "c", 1, idempotency_key=99).replayed
-    for _ in range(2):
-        assert shop.refund("ann", "c").balance == 200
+    shop.init("bob", 200)
+    assert shop.move({"ann": -200, "bob": -200}, idempotency_key="c")
+    assert all(refund(1, key) for key in range(100))
+    for part in (1, 99, {"ann": 0}, {"ann": 100}, {"bob": 100}):
+        with pytest.raises(ValueError, match=r"100 partial refunds.*omit amount"):
+            refund(part, "rest")
+    for replayed in (False, True):
+        assert [refund(1, key).balances["ann"] for key in range(100)] == list(range(1, 101))
+        result = refund(rest, "rest")
+        assert (result.status, result.state, result.replayed) == ("ok", "refunded", replayed)
+    for amount in (None, rest, {"ann": 0}):
+        assert refund(amount, "another").status == "insufficient"
+    assert shop.balance("ann") == shop.balance("bob") == 200
 
 
 @on_server
@@ -141,7 +150,9 @@ def test_refund_keeps_the_charge_and_no_call_shortens_this(connect, raw, user):
         assert expected - 60 < raw.ttl(record) <= expected
     raw.delete(record)  # as if it had expired; it contains the keys of the refunds
     assert (
-        client.refund(user, "c").status == client.refund(user, "c", 1, idempotency_key=0).status == "missing"
+        client.refund(user, "c", idempotency_key="undo").status
+        == client.refund(user, "c", 1, idempotency_key=0).status
+        == "missing"
     )
     assert client.balance(user) == 73
 
@@ -162,12 +173,12 @@ def test_usage_of_a_quota_never_falls_below_zero(shop, end, used):
     for key in "ab":
         assert shop.move({quota: -30}, idempotency_key=key)
     quota.reset()
-    assert (shop.refund(quota, "a").status, quota.peek().used) == ("ok", 0)
+    assert (shop.refund(quota, "a", idempotency_key="undo").status, quota.peek().used) == ("ok", 0)
     assert shop.reserve(quota, 20, "open", hold=600)
     assert quota.acquire(5)
     if end == "expire":
         assert shop.reserve(quota, 10, "brief", hold=0.1)
-    refunded = shop.refund(quota, "b")
+    refunded = shop.refund(quota, "b", idempotency_key="undo")
     assert (refunded.amount >= 25, shop.outcome(quota, "b").refunded) == (True, {quota: 30})
     if end == "expire":
         wait_until(lambda: shop.outcome(quota, "brief").state == "expired")
@@ -185,7 +196,7 @@ def test_refund_does_not_read_the_open_reservations_of_a_quota(shop, raw, user):
     assert shop.reserve(quota, 20, "open", hold=600)
     [key] = raw.keys(f"{user}:*:reservations")
     raw.zadd(key, {"reading this member is an error": 2**50})
-    assert shop.refund(quota, "c").balance == 80
+    assert shop.refund(quota, "c", idempotency_key="undo").balance == 80
 
 
 def test_deleted_budgets_are_not_created_again(shop, mugs):
@@ -196,22 +207,22 @@ def test_deleted_budgets_are_not_created_again(shop, mugs):
     assert shop.refund("ann", "o1", {"ann": 20}, idempotency_key="r1").status == "ok"
     one = shop.refund("ann", "o1", {mugs: 1}, idempotency_key="r2")
     assert (one.status, one.shortfalls) == ("partial", {mugs: 1})
-    rest = shop.refund("ann", "o1")
+    rest = shop.refund("ann", "o1", idempotency_key="undo")
     assert (rest.status, rest.state, rest.shortfalls) == ("partial", "refunded", {mugs: 1, "ann": 10})
     assert (mugs.level(), shop.balance("coupon"), shop.balance("ann")) == (None, None, 100)
     mugs.set(5)
-    assert (shop.refund("ann", "o1").shortfalls, mugs.level()) == (rest.shortfalls, 5)
+    assert (shop.refund("ann", "o1", idempotency_key="undo").shortfalls, mugs.level()) == (rest.shortfalls, 5)
 
 
 def test_partial_confirmation_is_refunded_by_what_it_has_paid(shop):
     assert shop.reserve("ann", 50, "c").confirm(120).shortfall == 20
-    assert shop.refund("ann", "c").balance == 100
+    assert shop.refund("ann", "c", idempotency_key="undo").balance == 100
 
 
 def test_refund_that_overflows_changes_nothing(shop):
     assert shop.withdraw("ann", 30, idempotency_key="c")
     shop.init("ann", MAX_BALANCE - 29)
-    assert shop.refund("ann", "c").status == "overflow"
+    assert shop.refund("ann", "c", idempotency_key="undo").status == "overflow"
     assert shop.refund("ann", "c", 29, idempotency_key="r").balance == MAX_BALANCE
 
 
@@ -222,7 +233,7 @@ def test_only_charges_can_be_refunded(shop):
     shop.reserve("ann", 1, "expired", hold=0.001)
     time.sleep(0.003)
     for request in ("unknown", "refused", "reserved", "cancelled", "expired"):
-        result = shop.refund("ann", request)
+        result = shop.refund("ann", request, idempotency_key="undo")
         assert (result.status, result.state) == (
             "missing",
             None if request in ("unknown", "refused") else request,
@@ -233,6 +244,8 @@ def test_only_charges_can_be_refunded(shop):
 def test_invalid_arguments(shop):
     assert shop.withdraw("ann", 30, idempotency_key="c")
     for amount, key, error, message in [
+        (None, None, ValueError, "idempotency_key"),
+        (None, "", ValueError, "idempotency_key"),
         (5, None, ValueError, "idempotency_key"),
         ({"ann": 5}, None, ValueError, "idempotency_key"),
         (5, "", ValueError, "idempotency_key"),
@@ -243,6 +256,8 @@ def test_invalid_arguments(shop):
     ]:
         with pytest.raises(error, match=message):
             shop.refund("ann", "c", amount, idempotency_key=key)
+    with pytest.raises(TypeError, match="idempotency_key"):
+        shop.refund("ann", "c")
     assert shop.balance("ann") == 70
 
 

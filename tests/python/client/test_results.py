@@ -175,7 +175,12 @@ def test_results_with_stocks_and_quotas_are_values(client, user):
     assert refused.as_dict()["refused_by"] == f"limit of ann for {user}"
     balances = {f"stock of {user}": 4, f"limit of ann for {user}": 0, f"{user} per month, {user}": 98}
     assert json.loads(json.dumps(moved.as_dict()))["balances"] == balances
-    for result in (moved, refused, client.outcome(user, "o1"), client.refund(stock, "o1")):
+    for result in (
+        moved,
+        refused,
+        client.outcome(user, "o1"),
+        client.refund(stock, "o1", idempotency_key="undo"),
+    ):
         for same in (*copies_of(result), eval(repr(result))):
             assert (same, hash(same)) == (result, hash(result))
     assert stock not in (user, quota, BudgetName(user, "quota:day"))

@@ -29,7 +29,10 @@ def test_deposit_is_refunded_once_and_is_not_made_again(shop, deposit):
     found = shop.outcome("ann", "d")
     assert (found.amount, found.paid, found.refunded) == (30, {"ann": 0}, {"ann": 10})
     assert shop.refund("ann", "d", 21, idempotency_key="more").status == "insufficient"
-    assert (shop.refund("ann", "d").state, deposit(shop).status) == ("refunded", "refunded")
+    assert (shop.refund("ann", "d", idempotency_key="undo").state, deposit(shop).status) == (
+        "refunded",
+        "refunded",
+    )
     assert [each.amount for each in shop.history("ann")] == [-20, -10, 30]
     assert shop.balance("ann") == 100
 
@@ -60,8 +63,8 @@ def test_floor_is_that_of_the_refund_or_its_client(shop, sale, backend_url, user
     assert shop.refund("ann", "sale", 10, idempotency_key="a", floor=-10)
     assert shop.refund("ann", "sale", 10, idempotency_key="a").replayed
     with redislock.Client(backend_url, prefix=user, floor=-30) as lender:
-        assert not lender.refund("ann", "sale", floor=0)
-        assert lender.refund("ann", "sale")
+        assert not lender.refund("ann", "sale", idempotency_key="undo", floor=0)
+        assert lender.refund("ann", "sale", idempotency_key="undo")
     assert sale() == (100, -30)
 
 
@@ -69,7 +72,7 @@ def test_floor_of_the_move_does_not_apply(shop):
     shop.init("bob", 0)
     assert shop.move({"ann": -30, "bob": 30}, idempotency_key="sale", floor=-500)
     assert shop.withdraw("bob", 1)
-    assert shop.refund("ann", "sale").status == "insufficient"
+    assert shop.refund("ann", "sale", idempotency_key="undo").status == "insufficient"
 
 
 @pytest.mark.parametrize("gone", ["ann", "bob", "mugs"])
@@ -78,11 +81,11 @@ def test_nothing_changes_if_an_account_or_a_stock_is_gone(shop, mugs, gone):
     shop.init("bob", 0)
     after = shop.move(changes, idempotency_key="sale").balances
     shop.delete(gone)
-    refused = shop.refund(changes, "sale")
+    refused = shop.refund(changes, "sale", idempotency_key="undo")
     assert (refused.status, refused.state, refused.refused_by) == ("missing", "confirmed", gone)
     assert {each: shop.balance(each) for each in changes} == {**after, gone: None}
     shop.init(gone, after[gone])
-    assert shop.refund(changes, "sale").balances == {"ann": 100, "bob": 0, mugs: 10}
+    assert shop.refund(changes, "sale", idempotency_key="undo").balances == {"ann": 100, "bob": 0, mugs: 10}
 
 
 def test_quota_and_members_of_a_tuple_that_get_nothing_never_refuse(shop):
@@ -90,7 +93,12 @@ def test_quota_and_members_of_a_tuple_that_get_nothing_never_refuse(shop):
     shop.init("bob", 0)
     assert shop.move({quota: -1, ("no coupon", "ann"): -30, "bob": 30}, idempotency_key="sale")
     quota.reset()
-    assert shop.refund("bob", "sale").amounts == {quota: 0, "no coupon": 0, "ann": 30, "bob": -30}
+    assert shop.refund("bob", "sale", idempotency_key="undo").amounts == {
+        quota: 0,
+        "no coupon": 0,
+        "ann": 30,
+        "bob": -30,
+    }
 
 
 def test_amount_is_one_number_for_budgets_that_have_changed_by_the_same_size(shop, sale):
@@ -99,12 +107,12 @@ def test_amount_is_one_number_for_budgets_that_have_changed_by_the_same_size(sho
         with pytest.raises(ValueError, match="same size"):
             shop.refund("ann", "exchange", amount, idempotency_key="r")
     assert shop.refund("bob", "sale", 5, idempotency_key="r").amounts == {"ann": 5, "bob": -5}
-    assert shop.refund("bob", "exchange").amounts == {"ann": 30, "bob": -3}
+    assert shop.refund("bob", "exchange", idempotency_key="undo").amounts == {"ann": 30, "bob": -3}
     assert sale() == (75, 25)
 
 
 def test_request_that_has_added_to_a_stock_cannot_be_refunded(shop, mugs):
     assert shop.deposit(mugs, 5, idempotency_key="d")
     with pytest.raises(redislock.IdempotencyMismatchError, match="added to a stock"):
-        shop.refund(mugs, "d")
+        shop.refund(mugs, "d", idempotency_key="undo")
     assert mugs.level() == 15

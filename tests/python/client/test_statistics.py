@@ -29,7 +29,7 @@ def test_calls_are_counted_by_operation_and_result(client, user, user_has_10):
     stock.create(1)
     orders = [stock.order(1, number) for number in "12"]
     assert [bool(each) for each in orders] == [True, False]
-    assert client.refund(stock, "1")
+    assert client.refund(stock, "1", idempotency_key="undo")
     quota = client.quota(user, 1)
     assert [bool(quota.acquire()) for _ in range(2)] == [True, False]
     limit = client.rate_limit(user, 1, per=60)

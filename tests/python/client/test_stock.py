@@ -25,7 +25,7 @@ def test_each_method_in_each_api(client, user):
     assert (stock.create(5).balance, stock.add(2, "d1").balance) == (10, 12)
     assert stock.order(3, "o1", user="ann", limit=5).balance == 9
     assert client.run(call(stock.reserve(2, "o2", user="ann", limit=5).confirm)).balance == 7
-    assert client.refund(stock.wrapped, "o1").balance == stock.level() == 10
+    assert client.refund(stock.wrapped, "o1", idempotency_key="undo").balance == stock.level() == 10
     assert [stock.delete().status for _ in range(2)] == ["ok", "missing"]
     assert (stock.name, repr(stock.wrapped)) == (user, f"<Stock '{user}'>")
 
@@ -168,7 +168,9 @@ def test_delivery_is_added_once_and_is_no_order(shop, mugs):
     with pytest.raises(IdempotencyMismatchError, match="'id'"):
         mugs.add(6, "id")
     assert mugs.add(-1, "lost")
-    assert [shop.refund(mugs, each).status for each in ("id", "lost")] == ["missing"] * 2
+    assert [shop.refund(mugs, each, idempotency_key="undo").status for each in ("id", "lost")] == [
+        "missing"
+    ] * 2
     assert mugs.order(2, "id").balance == 12
 
 

@@ -22,7 +22,8 @@ def check():
 assert stock.set(5) and measured.withdraw(ann, 7, idempotency_key=0)
 assert measured.move({{(bob, ann): -15}}, idempotency_key="m")
 for _ in range(2):
-    assert measured.refund(ann, 0, 2, idempotency_key=0) and measured.refund(ann, 0)
+    assert measured.refund(ann, 0, 2, idempotency_key=0)
+    assert measured.refund(ann, 0, idempotency_key="undo")
     assert measured.refund(ann, "m", 8, idempotency_key=0)
 assert measured.withdraw(ann, 7, idempotency_key=0).status == "refunded"
 assert measured.refund(ann, "m", 8, idempotency_key=1).status == "insufficient"
@@ -33,11 +34,11 @@ assert check().summary == "passed" and plain.balance(ann) == 74
 
 def refund_with_lost_reply(request):
     os.kill({own_server.pid}, signal.SIGSTOP)
-    call = gevent.spawn(measured.refund, stock, request)
+    call = gevent.spawn(measured.refund, stock, request, idempotency_key="undo")
     gevent.sleep(0)  # starts the call
     call.kill()
     os.kill({own_server.pid}, signal.SIGCONT)
-    assert events[-1]["exception"].outcome_unknown and plain.refund(stock, request)
+    assert events[-1]["exception"].outcome_unknown and plain.refund(stock, request, idempotency_key="undo")
 
 refund_with_lost_reply("o")
 assert check().summary == "passed, 1 unknown"

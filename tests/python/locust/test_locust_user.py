@@ -83,7 +83,7 @@ measured, name = buyer.client, {user!r}
 stock = measured.stock(name)
 assert stock.set(10) and stock.add(5, "d-1")
 assert stock.order(2, "o-1", user="bob", limit=2)
-assert measured.refund(stock, "o-1").amounts[stock] == 2
+assert measured.refund(stock, "o-1", idempotency_key="undo").amounts[stock] == 2
 assert stock.order(2, "o-1", user="bob", limit=2).status == "refunded"
 with stock.reserve(1, "o-2") as reservation:
     assert reservation.extend(60)

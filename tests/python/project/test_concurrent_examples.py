@@ -155,7 +155,7 @@ def test_gateway_answers_and_charges_a_repeated_request_once(gateway, bank, user
         assert Counter(callers.map(call, range(CALLERS))) == {200: 1, 409: 63}
         assert call(None) == 409  # the first request has ended
         wait_until(lambda: bank.balance(user) == 10_000 - 2)
-        assert bank.refund(user, f"ask:{user}:the same key")
+        assert bank.refund(user, f"ask:{user}:the same key", idempotency_key="undo")
         assert call(None) == 409
     assert bank.balance(user) == 10_000
     assert not bank.reservations(user).open

@@ -28,7 +28,7 @@ def use_accounts(client, raw):
     assert client.expires_at("ann")
     assert client.reservations("ann").reserved == 15
     assert client.confirm("ann", "confirmed")
-    assert client.refund("ann", "confirmed")
+    assert client.refund("ann", "confirmed", idempotency_key="undo")
     assert client.outcome("ann", "confirmed").state == "refunded"
     assert client.cancel("ann", "cancelled")
     raw.zadd(client.keys("ann")["reservations"], {"5 expired": 1})

@@ -76,7 +76,7 @@ class RandomCalls:
             confirm,
             lambda: self._client.cancel(budget, key),
             lambda: self._client.extend(budget, key, 600),
-            lambda: self._client.refund(*charge),
+            lambda: self._client.refund(*charge, idempotency_key="undo"),
         ]
 
     def _manage(self, *_):

@@ -46,7 +46,7 @@ def calls_of(client, ann, bob):
         "confirm": lambda: client.confirm(ann, "job"),
         "cancel": lambda: client.cancel(ann, "job"),
         "acquire": quota.acquire,
-        "refund": lambda: client.refund(bob, "key"),
+        "refund": lambda: client.refund(bob, "key", idempotency_key="undo"),
         "expire": lambda: client.expire(ann, datetime(2100, 1, 1, tzinfo=UTC)),
         "expire never": lambda: client.expire(ann, None),
         "create": lambda: client.create(f"{ann}2", 1),

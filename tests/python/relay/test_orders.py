@@ -42,7 +42,7 @@ def test_view_has_one_row_for_each_item_of_each_order(shop, database):
     assert client.change(mugs, lambda _: -7)
     assert client.refund(mugs, "both", {mugs: 2, "mug": 7}, idempotency_key=1, memo="broken")
     assert client.refund(mugs, "both", {mugs: 1}, idempotency_key=2)
-    assert client.refund(mugs, "limit")
+    assert client.refund(mugs, "limit", idempotency_key="undo")
     # These are no orders.
     assert mugs.reserve(1, "open")
     assert mugs.reserve(1, "cancelled").cancel()
@@ -87,7 +87,7 @@ def test_no_refund_belongs_to_a_naive_order(shop):
     mugs = client.stock("mug")
     for qty, strategy in enumerate(("naive", "lua", "naive"), 1):
         assert mugs.order(qty, "id", strategy=strategy, user="ann")
-    assert client.refund(mugs, "id")
+    assert client.refund(mugs, "id", idempotency_key="undo")
     assert orders("qty, user_id, returned_qty") == [(1, "ann", 0), (2, "ann", 2), (3, "ann", 0)]
 
 

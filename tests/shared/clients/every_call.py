@@ -72,7 +72,7 @@ add_calls(
         "Client.create": lambda client, name: client.create(f"{name}new", 1),
         "Client.move": lambda client, name: client.move({name: -1, f"{name}other": 1}, **KEY),
         "Client.outcome": lambda client, name: client.outcome(name, "paid"),
-        "Client.refund": lambda client, name: client.refund(name, "paid"),
+        "Client.refund": lambda client, name: client.refund(name, "paid", idempotency_key="undo"),
         "Client.reservations": lambda client, name: client.reservations(name),
         "Client.reserve": lambda client, name: client.reserve(name, 1, "id", hold=LEASE),
         "Client.transfer": lambda client, name: client.transfer(name, f"{name}other", 1, **KEY),

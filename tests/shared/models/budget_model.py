@@ -12,7 +12,7 @@ from shared.models.request_model import CHARGED, UNKNOWN, Budget, Request, missi
 
 from redislock import IdempotencyMismatchError, Result
 
-MAX_REFUND_KEYS = 100
+MAX_PARTIAL_REFUNDS = 100
 
 
 def split(budget, amount):
@@ -336,9 +336,10 @@ class BudgetModel(BalanceModel):
             return replace(result, amounts=UNKNOWN)
         return replace(missing(request.state), amounts=UNKNOWN, replayed=True)
 
-    def refund(self, budget, request_id, amount=None, *, idempotency_key=None, floor=0, memo=None):
-        if amount is not None and idempotency_key is None:
-            raise ValueError("an amount needs a key")
+    def refund(self, budget, request_id, amount=None, *, idempotency_key, floor=0, memo=None):
+        self.count("a refund without a key", idempotency_key is None)
+        if idempotency_key is None:
+            raise ValueError("a refund needs a key")
         if (request := self.find(budget, request_id)) is None:
             return missing()
         asked = request.spread(amount, dict.fromkeys(request.amounts, None if amount is None else 0))
@@ -377,21 +378,22 @@ class BudgetModel(BalanceModel):
 
     def refund_once(self, request, amount, asked, idempotency_key, floor, memo):
         """`asked` contains `amount` for each budget."""
-        is_full = idempotency_key is not None and len(request.refunds.keys() - {None}) == MAX_REFUND_KEYS
-        self.count("too many keys of refunds", is_full)
-        if is_full:
-            raise ValueError("too many keys")
         paid = {sum(abs(source.paid) for source in each.sources) for each in request.budgets}
         if isinstance(amount, int) and len(paid) > 1:
             raise ValueError("the paid amounts differ")
         parts = {each: each.left if amount is None else asked[owner(each.name)] for each in request.budgets}
         is_over = request.state == "refunded"
-        self.count("a second complete refund", is_over and amount is None and idempotency_key)
-        self.count("a refund without a key after a complete one", is_over and not idempotency_key)
+        self.count("a second complete refund", is_over and amount is None)
         if refusals := {
             each.name: "insufficient" for each, part in parts.items() if part > each.left or is_over
         }:
             return Result("insufficient", balances=UNKNOWN, refused_by=refusals, state=request.state)
+        is_full = len(request.refunds) == MAX_PARTIAL_REFUNDS
+        is_partial = any(part < budget.left for budget, part in parts.items())
+        self.count("too many partial refunds", is_full and is_partial)
+        self.count("the rest follows the last partial refund", is_full and not is_partial)
+        if is_full and is_partial:
+            raise ValueError("too many partial refunds")
         if request.has_receiver and (refusals := self.refuse_reversal(parts, floor)):
             return Result(
                 "insufficient", balances=self.balances_of(request), refused_by=refusals, state="confirmed"

@@ -15,7 +15,7 @@ import pytest
 from shared.clients.adapters import call
 from shared.models.balance_model import HISTORY_LIMIT, members, owner
 from shared.models.budget_machine import BUYERS, HOLDS, HOUR, SHORT_HOLD, START, Machine
-from shared.models.budget_model import MAX_REFUND_KEYS
+from shared.models.budget_model import MAX_PARTIAL_REFUNDS
 from shared.models.request_model import CHARGED
 from shared.suite.matrix import LONG
 
@@ -303,7 +303,7 @@ class Steps(Machine):
             self.pick([["confirmed"], ["confirmed"], CHARGED])
         )
         amount = self.make_parts(request, lambda each: each.left)
-        keys = [None] * (1 if amount is not None else 30) + ["k", "l", "m", "n /;="] * 4
+        keys = [None] + ["undo"] * (1 if amount is not None else 30) + ["k", "l", "m", "n /;="] * 4
         self.start(
             self.send_settlement,
             {},
@@ -333,13 +333,14 @@ class Steps(Machine):
     # ---- Steps with several calls, for cases that single random calls seldom reach
 
     def refund_often(self):
-        """Use all keys of a charge. A refund without a key does not count, and is possible afterwards."""
+        """Reach the limit of partial refunds. The whole rest can still be refunded, but only once."""
         account, *_ = self.accounts
         self.compare("init", "init", account, 1)
         self.send_withdrawal({account: -1}, "often", None, self.floor)
-        for key in range(MAX_REFUND_KEYS + 1):
+        for key in range(MAX_PARTIAL_REFUNDS + 1):
             self.settle("refund", account, "often", {account: 0}, idempotency_key=key)
-        self.settle("refund", account, "often")
+        for key in ("rest", "rest", "another"):
+            self.settle("refund", account, "often", idempotency_key=key)
 
     def confirm_late(self):
         """Confirm after a budget has been left with just enough, or with too little."""
@@ -467,8 +468,8 @@ class Steps(Machine):
         self.pick(
             [self.delete, *[lambda each: self.compare("init", "init", each, self.pick([0, 2, 3]))] * 3]
         )(holder)
-        for key in ("x", "x", "y", None):
-            amount = key and self.pick([None, 1, 2, 2, {receiver: 1}])
+        for key in ("x", "x", "y", "undo"):
+            amount = None if key == "undo" else self.pick([None, 1, 2, 2, {receiver: 1}])
             self.settle("refund", receiver, name, amount, idempotency_key=key, floor=self.pick([None, 0, -1]))
         self.compare("init", "init", holder, 12)
 
@@ -490,5 +491,5 @@ class Steps(Machine):
             for _ in range(self.pick([1, 1, 2])):
                 self.settle("refund", seller, name, parts, idempotency_key=key, floor=self.pick([None, -1]))
         if self.pick([True, False]):
-            self.settle("refund", seller, name)
+            self.settle("refund", seller, name, idempotency_key="undo")
         self.compare("init", "init", holder, 12)

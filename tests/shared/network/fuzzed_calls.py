@@ -63,7 +63,12 @@ def calls_on_stock(client: Any, name: str) -> Iterator[partial[Any]]:
     yield partial(stock.reserve, 1, "order", hold=0.01, user="bob", limit=50)
     yield partial(client.reservations, stock)
     yield partial(client.extend, stock, "order", 0.01)
-    for method in (client.confirm, client.cancel, client.refund, client.outcome):
+    for method in (
+        client.confirm,
+        client.cancel,
+        partial(client.refund, idempotency_key="undo"),
+        client.outcome,
+    ):
         yield partial(method, stock, "order")
     yield partial(client.refund, stock, 0, 1, idempotency_key="key")
     yield partial(client.expire, stock, None)
