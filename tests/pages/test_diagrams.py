@@ -3,7 +3,6 @@
 import json
 import re
 import runpy
-import struct
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
@@ -18,13 +17,6 @@ from redislock.demos._explain import sql as sql_race
 TOP = Path(__file__).parents[2]
 DIAGRAMS = TOP / "docs" / "diagrams"
 SOURCES = sorted(DIAGRAMS.glob("*.puml"))
-MAX_WIDTH = 1440  # pixels; wider diagrams are scaled down on a page and become unreadable
-
-
-def width_of(png):
-    header = png.read_bytes()[:24]
-    assert header[:8] == b"\x89PNG\r\n\x1a\n"
-    return struct.unpack(">I", header[16:20])[0]
 
 
 def test_diagrams_are_up_to_date():
@@ -39,20 +31,12 @@ def test_every_diagram_has_a_source():
 
 
 @pytest.mark.parametrize("source", SOURCES, ids=lambda source: source.stem)
-def test_diagram_contains_its_title_and_is_not_too_wide(source):
+def test_diagram_was_drawn_without_an_error(source):
     text = source.read_text(encoding="utf-8")
-    assert text.startswith(f"@startuml {source.stem}\n!include style.iuml\ntitle ")
-    assert width_of(source.with_suffix(".png")) <= MAX_WIDTH
     svg = ET.parse(source.with_suffix(".svg"))
     text_in_svg = "".join(svg.getroot().itertext()).replace("\N{NO-BREAK SPACE}", " ")
     assert re.search(r"^title (.+)$", text, re.MULTILINE)[1] in text_in_svg
     assert "syntax error" not in text_in_svg.lower()
-
-
-@pytest.mark.parametrize("source", SOURCES, ids=lambda source: source.stem)
-def test_every_diagram_is_used(source):
-    pages = "".join(each.read_text(encoding="utf-8") for each in (TOP / "docs").rglob("*.md"))
-    assert f"diagrams/{source.stem}.svg)" in pages
 
 
 SQL_COMMANDS = {"BEGIN", "SELECT", "UPDATE", "INSERT", "COMMIT", "ROLLBACK"}

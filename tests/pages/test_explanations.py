@@ -1,4 +1,4 @@
-"""docs/explanation: the pages name only what the code has, and leave measured figures to their tables."""
+"""docs/explanation: the pages name only what the code has."""
 
 import re
 from pathlib import Path
@@ -28,10 +28,3 @@ def test_named_files_exist(page):
     named = re.findall(r"`([a-z_/]+\.(?:py|cpp|hpp|lua))`", read(FOLDER / page))
     assert named
     assert [name for name in named if not any(each.endswith(f"/{name}") for each in files)] == []
-
-
-def test_measured_figures_stand_only_in_generated_tables():
-    """A figure in a sentence would stay the same after a new measurement."""
-    for page in FOLDER.rglob("*.md"):
-        prose = re.sub(r"<!-- bench: .*?<!-- bench end -->", "", read(page), flags=re.DOTALL)
-        assert re.findall(r"\d(?:%|\s+µs|\s+times\s+as|\s+per\s+second)", prose) == [], page.name

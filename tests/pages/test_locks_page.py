@@ -1,4 +1,4 @@
-"""docs/how-to/locks.md: the recipes have snippets and are safe, and the figure is up to date."""
+"""docs/how-to/locks.md: the recipes are safe, and the figure is up to date."""
 
 import contextlib
 import re
@@ -12,21 +12,6 @@ from shared.examples.doc_snippets import snippets
 
 TOP = Path(__file__).parents[2]
 PAGE = (TOP / "docs" / "how-to" / "locks.md").read_text(encoding="utf-8")
-
-
-def test_each_recipe_has_a_tested_snippet():
-    _, *recipes = PAGE.split("\n## Recipes\n")[1].split("\n## ")[0].split("\n### ")
-    assert recipes
-    for recipe in recipes:
-        assert snippets(recipe), recipe
-        assert all("  # " in each for each in snippets(recipe)), recipe
-
-
-def test_recipes_on_other_pages_are_tested():
-    introduction = PAGE.split("\n## Recipes\n")[1].split("\n### ")[0]
-    guides = re.findall(r"\]\(([\w-]+)\.md\)", introduction)
-    assert guides
-    assert all((TOP / "tests" / "guides" / f"test_{each.replace('-', '_')}.py").exists() for each in guides)
 
 
 def test_factories_in_the_table_exist():

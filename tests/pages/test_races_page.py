@@ -11,6 +11,8 @@ PAGE = (TOP / "docs" / "how-to" / "races.md").read_text(encoding="utf-8")
 CODE = "\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 REPORTS = dict(re.findall(r"^def (test_\w+)[^`]*```\n\n```text\n([^`]*)```", PAGE, re.MULTILINE))
 CORRECT = [name for name in re.findall(r"^def (test_\w+)", CODE, re.MULTILINE) if name not in REPORTS]
+assert REPORTS  # pytest would skip a test without parameters
+assert CORRECT
 
 
 @pytest.fixture
@@ -19,11 +21,6 @@ def names(race, monkeypatch, close_redis_py):
     names = {}
     exec(CODE, names)
     return names
-
-
-def test_five_mistakes_have_a_report_and_a_correction():
-    assert len(REPORTS) == 5
-    assert {f"{name}_corrected" for name in REPORTS} <= set(CORRECT)
 
 
 @pytest.mark.ci

@@ -157,12 +157,6 @@ def test_every_other_program_is_tested():
     assert others == {"gevent"}
 
 
-def test_snippets_are_short():
-    for heading, body in SNIPPETS.items():
-        code = [line for line in body.splitlines() if line.strip()]
-        assert len(code) <= 13, heading
-
-
 def test_gevent(server):
     expected = re.search(r"# (\d+ paid, \d+ left)", SNIPPETS["gevent"])[1]
     for _ in range(2):

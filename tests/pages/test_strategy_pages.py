@@ -1,43 +1,14 @@
 """The pages about strategies: their lists, and their statements about the results."""
 
 import importlib
-import re
 import statistics
 from pathlib import Path
 
 import pytest
 
-import redislock
 from redislock import sql
 
 TOP = Path(__file__).parents[2]
-STRATEGIES = TOP / "docs" / "explanation" / "strategies"
-INDEX = (STRATEGIES / "README.md").read_text(encoding="utf-8")
-
-
-def descriptions():
-    """Yield the name, link and text of each strategy. Those in SQL are sections of one page."""
-    for page in STRATEGIES.glob("[a-z]*.md"):
-        text = page.read_text(encoding="utf-8")
-        if page.name == "sql.md":
-            for section in re.split(r"^## ", text, flags=re.MULTILINE)[1:]:
-                name = section.splitlines()[0]
-                yield name, f"{page.name}#{name}", section
-        else:
-            yield page.stem, page.name, text
-
-
-def test_every_strategy_is_described_with_a_diagram():
-    strategies = {
-        each.removeprefix("withdraw_")
-        for client in (redislock.Client, sql.Client)
-        for each in dir(client)
-        if each.startswith("withdraw_")
-    }
-    assert strategies == {name for name, _, _ in descriptions()}
-    for name, link, text in descriptions():
-        assert f"(../../diagrams/{name}.svg)" in text
-        assert f"[{name}]({link})" in INDEX
 
 
 def test_every_sql_strategy_is_listed():

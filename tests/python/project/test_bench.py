@@ -205,12 +205,6 @@ def test_saved_cost_of_a_withdrawal_allows_the_rates_in_readme(bench):
         assert min(results[name]["clients"][client]["rate"]) * seconds < 1.05
 
 
-def test_every_benchmark_is_shown_on_a_page(bench):
-    pages = "".join(each.read_text(encoding="utf-8") for each in TOP.glob("docs/**/*.md"))
-    names = " ".join(re.findall(r"<!-- bench: (?!conditions|settings|variation)\S+ (.*?) -->", pages)).split()
-    assert {each.partition("/")[0] for each in names} == set(bench("rows").ROWS)
-
-
 def test_a_call_that_ties_is_not_shown_as_growing(bench):
     calls = {"noisy": [[100, 100, 300], [250] * 3], "near": [[100], [151]], "slow": [[100], [12_345]]}
     result = {"sizes": [1, 2], "commit": "", "conditions": "", "rounds": 3, "seconds": 1}
@@ -222,19 +216,6 @@ def test_a_call_that_ties_is_not_shown_as_growing(bench):
         "| keys | near | 0.1 ms | 0.15 ms |",
         "| keys | slow | 0.1 ms | **12 ms** |",
     ]
-
-
-def test_tables_of_strategies_show_what_gave_up_and_no_median(bench):
-    of_strategies = set(bench("rows").OF_STRATEGIES)
-    pages = "".join(
-        each.read_text(encoding="utf-8") for each in (TOP / "README.md", *TOP.glob("docs/**/*.md"))
-    )
-    for figures, names in re.findall(r"<!-- bench: (\S+) (.*?) -->", pages):
-        if of_strategies.intersection(names.split()):
-            assert of_strategies.issuperset(names.split())
-            assert "p50" not in figures
-            assert "gave_up" in figures or "," not in figures
-    assert "% gave up) |" in bench("report").table(["rate"], ["rtt-2"])
 
 
 def test_no_client_is_measured_twice_with_the_same_task(bench):

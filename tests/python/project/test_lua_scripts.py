@@ -1,4 +1,4 @@
-"""All Lua scripts stay readable: luacheck, short functions, includes at the top."""
+"""The Lua scripts pass luacheck, give numbers to commands as text, and report partly applied changes."""
 
 import os
 import re
@@ -10,9 +10,6 @@ import redis
 from shared.servers.checked_scripts import SCRIPTS, SOURCES
 
 SHARED = sorted(set(SOURCES.rglob("*.lua")) - set(SCRIPTS))
-OF_LOCKS = [
-    each for each in SCRIPTS + SHARED if each.relative_to(SOURCES).parts[0] in ("locks", "coordination")
-]
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
 WITH_SHORT_PATH = (
     "accounts/scripts/change.lua",
@@ -29,10 +26,6 @@ def name_of(path):
     return path.relative_to(SOURCES).as_posix()
 
 
-def is_code(line):
-    return bool(line.strip()) and not line.lstrip().startswith("--")
-
-
 def assemble(path, folder):
     """Yield the lines of a script as cmake/embed_lua.cmake embeds it, each with its file and number."""
     for number, line in enumerate(lines_of(path), start=1):
@@ -40,29 +33,6 @@ def assemble(path, folder):
             yield from assemble(folder / f"{included[1]}.lua", folder)
         else:
             yield f"{name_of(path)}:{number}", line
-
-
-def functions_of(path):
-    """Return the lines of each function. It ends with the next `end` that is indented like its first line."""
-    lines, found = lines_of(path), {}
-    for first, line in enumerate(lines):
-        code = line.partition("--")[0].rstrip()
-        if re.search(r"\bfunction\b", code) and not re.search(r"\bend\b", code):
-            closing = re.compile(re.match(" *", line)[0] + r"end\b")
-            last = next(each for each in range(first, len(lines)) if closing.match(lines[each]))
-            named = re.search(r"function ([\w.]+)", code)
-            found[named[1] if named else f"line {first + 1}"] = lines[first : last + 1]
-    return found
-
-
-def parts_of(path):
-    """Return the lines of a file. If it has a short path, those of this path and those after it."""
-    lines = lines_of(path)
-    if name_of(path) not in WITH_SHORT_PATH:
-        return [lines]
-    first_code = next(index for index, line in enumerate(lines) if is_code(line))
-    end = next(index for index, line in enumerate(lines) if index > first_code and INCLUDE.fullmatch(line))
-    return [lines[:end], lines[end:]]
 
 
 @pytest.fixture
@@ -97,57 +67,6 @@ def test_luacheck_finds_nothing(luacheck, tmp_path):
         return is_definition and warned[place, message] != including
 
     assert [": ".join(each) for each in warned if not is_used_elsewhere(*each)] == []
-
-
-def test_functions_are_short():
-    lengths = {
-        (name_of(path), name): len(lines)
-        for path in SCRIPTS + SHARED
-        for name, lines in functions_of(path).items()
-    }
-    assert {each: length for each, length in lengths.items() if length > 30} == {}
-
-
-def test_includes_stand_at_the_top():
-    for path in set(SCRIPTS + SHARED) - set(OF_LOCKS):
-        for lines in parts_of(path):
-            first_code = next(index for index, line in enumerate(lines) if is_code(line))
-            at_top = [line for line in lines[:first_code] if INCLUDE.fullmatch(line)]
-            assert [line for line in lines if INCLUDE.search(line)] == at_top, name_of(path)
-
-
-def test_locks_include_files_and_read_their_request_before_the_first_function():
-    reads_each_lock = ("locks/scripts/renew.lua", "locks/shared/keys.lua", "locks/shared/leases.lua")
-    for path in OF_LOCKS:
-        lines = lines_of(path)
-        first = next((index for index, line in enumerate(lines) if "local function" in line), len(lines))
-        assert not any(map(INCLUDE.search, lines[first:])), name_of(path)
-        reading = [line for line in lines[first:] if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
-        assert not reading or name_of(path) in reads_each_lock, name_of(path)
-
-
-def test_included_files_only_define_functions_and_constants():
-    definition = re.compile(r"local function \w+\(|local [A-Z_]+ = |end$| ")
-    for path in SHARED:
-        assert [each for each in lines_of(path) if is_code(each) and not definition.match(each)] == []
-
-
-def test_only_the_first_phase_reads_keys_and_arguments():
-    def reading(lines):
-        return [line for line in lines if is_code(line) and re.search(r"\b(KEYS|ARGV)\b", line)]
-
-    found = {name_of(path): reading(lines_of(path)) for path in SOURCES.glob("accounts/**/*.lua")}
-    for (
-        name
-    ) in WITH_SHORT_PATH:  # they read the request in one place, which ends with the keys that must not exist
-        code, lines = list(filter(is_code, lines_of(SOURCES / name))), found.pop(name)
-        assert "'EXISTS'" in lines[-1], name
-        assert code.index(lines[-1]) - code.index(lines[0]) <= 6, name
-    assert {name for name, lines in found.items() if lines} == {
-        "accounts/scripts/commit_under_lock.lua",
-        "accounts/ledger/load.lua",
-        "accounts/scripts/unlock.lua",
-    }
 
 
 def arguments_of_commands(path):

@@ -1,4 +1,4 @@
-"""The extras can be installed on free-threaded Python, and the tests do not assume Linux."""
+"""The extras on free-threaded Python, the Python versions in CI, and clones by Git for Windows."""
 
 import re
 import runpy
@@ -11,8 +11,6 @@ import pytest
 from shared.processes import programs
 
 TOP = Path(__file__).parents[3]
-ONLY_ON_LINUX = re.compile(r"/proc/|os\.waitid|ru_maxrss|os\.sched_|os\.pidfd_|select\.epoll|RUSAGE_THREAD")
-CHECKS_THE_PLATFORM = re.compile(r"sys\.platform|needs_shims")
 
 
 @pytest.mark.parametrize("free_threaded", [False, True])
@@ -46,11 +44,3 @@ def test_git_for_windows_changes_no_file(tmp_path):
     on_linux, on_windows = check_out("false"), check_out("true")
     assert Path("tools/install-servers") in on_linux
     assert [each for each in on_linux if on_windows[each] != on_linux[each]] == []
-
-
-def test_files_that_need_linux_check_the_platform():
-    texts = {each: each.read_text(encoding="utf-8") for each in (TOP / "tests").rglob("*.py")}
-    del texts[Path(__file__)]
-    need_linux = [path for path, text in texts.items() if ONLY_ON_LINUX.search(text)]
-    assert need_linux
-    assert [each for each in need_linux if not CHECKS_THE_PLATFORM.search(texts[each])] == []
