@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
-from shared.examples.recipes import DAY, TOP, section
+from shared.examples.recipes import DAY, section
 
 from redislock import Client, IdempotencyMismatchError, ReservationError
 
@@ -142,14 +142,6 @@ def test_refunds_above_the_payment_raise(client, page, send):
     with pytest.raises(RuntimeError, match="insufficient"):
         page.on_event("refunded", "ann", "payment", 500, refund_id="all")
     assert client.balance("ann") == 400
-
-
-def test_memory_of_400_days_follows_from_the_benchmark():
-    benchmarks = (TOP / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
-    (size,) = re.findall(r"\| withdrawal with an idempotency key \| (\d+) bytes", benchmarks)
-    payments_page = (TOP / "docs/how-to/payments.md").read_text(encoding="utf-8")
-    assert f"{size} bytes" in payments_page
-    assert f"{int(size) * 1_000 * 400 / 1e6:.0f} MB" in payments_page
 
 
 # --- the monthly fee --------------------------------------------------------------------------------

@@ -41,6 +41,12 @@ def test_examples_fit_into_maxmemory_if_the_page_says_so():
         assert (needed <= 0.8 * MAXMEMORY) == (fits == "yes")
 
 
+def test_memory_of_400_days_follows_from_the_formula():
+    payments_page = (RESULTS.parents[1] / "docs/how-to/payments.md").read_text(encoding="utf-8")
+    assert f"{RESULT} bytes" in payments_page
+    assert f"{RESULT * 1_000 * 400 / 1e6:.0f} MB" in payments_page
+
+
 def test_sustained_rate_fills_maxmemory():
     rate = int(re.search(r"about (\d+) payments a second", PAGE)[1])
     assert rate == round(MAXMEMORY / RESULT / (DAYS * 86_400))
