@@ -27,8 +27,9 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --user-group --no-create-home --home-dir /srv --shell /usr/sbin/nologin redislock
 COPY --from=build /opt/redislock /opt/redislock
-COPY locust /srv/locust
-COPY examples /srv/examples
+# COPY keeps the permissions of the clone. With a umask such as 027, other users cannot read its files.
+COPY --chown=10001:10001 locust /srv/locust
+COPY --chown=10001:10001 examples /srv/examples
 ENV PATH=/opt/redislock/bin:$PATH \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONUNBUFFERED=1

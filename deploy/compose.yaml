@@ -58,7 +58,8 @@ services:
       POSTGRES_DB: redislock
     volumes: ["postgres:/var/lib/postgresql/data"]
     healthcheck:
-      test: [CMD, pg_isready, --username, redislock]
+      # Over TCP, because a temporary server listens on the Unix socket while the database is created.
+      test: [CMD, pg_isready, --host, 127.0.0.1, --username, redislock]
       interval: 2s
       timeout: 2s
       retries: 15

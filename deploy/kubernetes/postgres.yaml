@@ -42,7 +42,8 @@ spec:
           ports:
             - {name: postgres, containerPort: 5432}
           readinessProbe:
-            exec: {command: [pg_isready, --username, redislock]}
+            # Over TCP, because a temporary server listens on the Unix socket while the database is created.
+            exec: {command: [pg_isready, --host, 127.0.0.1, --username, redislock]}
             periodSeconds: 2
           livenessProbe:
             tcpSocket: {port: postgres}

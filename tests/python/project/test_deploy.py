@@ -90,6 +90,14 @@ def test_compose_and_kubernetes_run_the_same_servers():
     assert [valkey] == [each["args"] for each in containers() if each["name"] == "valkey"]
 
 
+def test_postgresql_is_ready_only_when_it_listens_on_tcp():
+    (compose,) = read(DEPLOY / "compose.yaml")
+    _, *command = compose["services"]["postgres"]["healthcheck"]["test"]
+    (container,) = pods()["postgres"]["spec"]["containers"]
+    assert command[:3] == ["pg_isready", "--host", "127.0.0.1"]
+    assert container["readinessProbe"]["exec"]["command"] == command
+
+
 def test_no_two_services_build_the_same_tag():
     (compose,) = read(DEPLOY / "compose.yaml")
     tags = [each.get("image", name) for name, each in compose["services"].items() if "build" in each]
@@ -114,7 +122,7 @@ def test_host_names_exist():
 def copied_paths():
     """Return the paths that the Dockerfile copies from the repository."""
     text = DOCKERFILE.read_text(encoding="utf-8")
-    lines = re.findall(r"^COPY ((?!--from).+) \S+$", text, re.MULTILINE)
+    lines = re.findall(r"^COPY (?:--chown=\S+ )?((?!--).+) \S+$", text, re.MULTILINE)
     return {each for line in lines for each in line.split()}
 
 
@@ -123,6 +131,13 @@ def test_copied_paths_exist_and_are_not_ignored():
     assert {each[1:] for each in ignore if each.startswith("!")} == copied_paths()
     for each in copied_paths():
         assert (TOP / each).exists(), each
+
+
+def test_user_of_the_image_owns_the_files_from_the_clone():
+    """Otherwise it cannot read them if the clone was made with umask 027."""
+    last_stage = DOCKERFILE.read_text(encoding="utf-8").rpartition("\nFROM ")[2]
+    (user,) = re.findall(r"^USER (.+)", last_stage, re.MULTILINE)
+    assert set(re.findall(r"^COPY (?!--from)(\S+)", last_stage, re.MULTILINE)) == {f"--chown={user}"}
 
 
 def test_extras_of_the_image_exist():
