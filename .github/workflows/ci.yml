@@ -1,4 +1,5 @@
-# Runs .ci/run, which contributors can also run themselves, and the Python tests on other Python versions and on macOS.
+# Runs .ci/run, which contributors can also run themselves, the Python tests on other Python versions and on macOS, and
+# the sale of deploy/compose.yaml.
 name: CI
 
 on:
@@ -50,3 +51,31 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: tools/install-servers redis postgresql && pip install '.[test]' && pytest
+
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    defaults:
+      run:
+        working-directory: deploy
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: docker compose up --build --detach
+      - name: The three processes of the sale succeed
+        timeout-minutes: 5
+        run: |
+          for service in sale-a sale-b sale-c; do
+            test "$(docker wait "$(docker compose ps --all --quiet "$service")")" = 0
+          done
+      - name: PostgreSQL has ten orders
+        timeout-minutes: 2
+        run: |
+          count_orders() {
+            docker compose exec -T postgres psql --username redislock --tuples-only --no-align \
+              --command "SELECT count(*) FROM redislock_orders"
+          }
+          until [ "$(count_orders)" = 10 ]; do sleep 1; done
+      - if: always()
+        run: docker compose logs
