@@ -31,6 +31,7 @@ FAULT: Final = 3
 INTERRUPTED: Final = 130  # 128 + SIGINT, as in shells
 PIPE_CLOSED: Final = 141  # 128 + SIGPIPE
 
+_DEMONSTRATIONS: Final = ("compare", "explain", "bank", "flash-sale")  # they ignore URLs in the environment
 _DISK_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO})
 # The base class of all usage errors. Typer does not export it.
 UsageError: Final[Any] = typer.BadParameter.__mro__[1]
@@ -187,7 +188,7 @@ def explain(error: Exception, command: str | None) -> tuple[int, str] | None:
     if isinstance(error, _INVALID_ARGUMENTS):
         return USAGE, str(error)
     if isinstance(error, (redislock.Error, ServerError)):
-        return FAULT, with_advice(str(error))
+        return FAULT, with_advice(str(error), reads_environment=command not in _DEMONSTRATIONS)
     if isinstance(error, OSError) and (error.filename is not None or error.errno in _DISK_ERRORS):
         return USAGE, _write_error(error) if error.filename is None else f"{error.filename}: {error.strerror}"
     if isinstance(error, (ValueError, OverflowError)):
@@ -195,16 +196,17 @@ def explain(error: Exception, command: str | None) -> tuple[int, str] | None:
     return None
 
 
-def with_advice(message: str) -> str:
+def with_advice(message: str, *, reads_environment: bool = True) -> str:
     """Return the error message of a client, with advice for the user."""
+    source = "--url or REDISLOCK_URL" if reads_environment else "--url"
     advice = ""
     if "postgresql://" in message or "sqlite://" in message:
         if "cannot" in message:
             advice = "; check that the database runs and its URL is correct"
     elif "cannot connect" in message or "cannot be found" in message:
-        advice = "; set the address with --url or REDISLOCK_URL, or start a server: redislock serve"
+        advice = f"; set the address with {source}, or start a server: redislock serve"
     elif "not connected to" in message or "does not speak" in message:
-        advice = "; check the address in --url or REDISLOCK_URL"
+        advice = f"; check the address in {source}"
     return message + advice
 
 

@@ -138,7 +138,7 @@ def _connect(url: str, timeout: float) -> Target:
     with open_client(url, None, timeout) as client:
         health = client.health()
         if not health:
-            fail(with_advice(health.error), FAULT)
+            fail(with_advice(health.error, reads_environment=False), FAULT)
         if health.role in ("slave", "replica"):
             fail(f"{client.url} is a replica and refuses writes; use the URL of its master", FAULT)
         shown_nodes = f"; nodes: {nodes}" if (nodes := health.details.get("nodes")) else ""

@@ -268,8 +268,10 @@ def silent():
 @each_command
 def test_unreachable_server_is_named_with_advice(command):
     message = message_of(f"{command} --url {NOWHERE}", FAULT)
-    for part in ("cannot connect to 127.0.0.1:1", "--url", "REDISLOCK_URL", "redislock serve"):
+    for part in ("cannot connect to 127.0.0.1:1", "--url", "redislock serve"):
         assert part in message
+    reads_environment = command not in ("compare", "explain lua", "bank", "flash-sale")
+    assert ("REDISLOCK_URL" in message) == reads_environment
 
 
 @each_command
