@@ -361,7 +361,8 @@ def show_existing(result: redislock.Result, text: str, add_command: str, *, if_m
     if if_missing:
         return show_result(result, text)
     advice = f"To add to it, use `redislock {add_command}`. To overwrite it, pass --force"
-    return Output(result.as_dict(), text, error=f"{text}; nothing was changed. {advice}")
+    refusal = result.as_dict() | {"status": "exists"}
+    return Output(refusal, text, error=f"{text}; nothing was changed. {advice}")
 
 
 def show_change(result: redislock.Result, name: str, **texts: str) -> Output:

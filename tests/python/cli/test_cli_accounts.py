@@ -35,7 +35,8 @@ def test_only_force_overwrites(cli, command, read, advice, balance):
     message = error_message(cli(*words, "5"), REFUSED)
     for part in (f"has {balance}", f"redislock {advice}", "--force"):
         assert part in message
-    assert not json.loads(cli(*words, "5", "--json", code=REFUSED).stdout)["created"]
+    refusal = json.loads(cli(*words, "5", "--json", code=REFUSED).stdout)
+    assert (refusal["status"], refusal["balance"], refusal["created"]) == ("exists", int(balance), False)
     assert "--if-missing" in error_message(cli(*words, "5", "--force", "--if-missing"), USAGE)
     assert cli(*read.split()).stdout == f"{balance}\n"
     cli(*words, "5", "--force", code=OK)
