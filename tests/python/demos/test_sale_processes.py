@@ -4,10 +4,12 @@ import contextlib
 import dataclasses
 import math
 import re
+import shlex
 import signal
 
 import pytest
 from shared.processes import programs
+from shared.processes.command_line import OK, invoke
 from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background, wait_until
 
@@ -228,3 +230,13 @@ def test_sale_begins_a_whole_pause_before_its_first_orders(sale):
     with joined(dataclasses.replace(sale, processes=1), "A") as participant:
         begins_at = participant.begin()["begins_at"]
     assert abs(math.remainder(begins_at, GROUP_PAUSE)) < 1e-6
+
+
+def test_advised_refill_overwrites_only_the_stock_of_the_sale(server, user):
+    place = "--url", server.url, "--prefix", user
+    invoke("stock", "set", "lamp", "0", *place, code=OK)
+    options = "--processes", "1", "--orders", "1", "--sku", "lamp", "--prefix", user
+    output = invoke("flash-sale", "--process", "A", "--join", server.url, *options).stdout
+    refill = re.search(r"run: redislock (.*)", output)[1]
+    invoke(*shlex.split(refill), REDISLOCK_URL="redis://127.0.0.1:1", code=OK)
+    assert invoke("stock", "level", "lamp", *place).stdout == "10\n"

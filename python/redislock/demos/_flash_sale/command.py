@@ -22,6 +22,7 @@ from redislock._cli._common import (
     fail,
     invalid,
     number,
+    open_client,
     option,
 )
 from redislock._cli._group import FAULT, INTERRUPTED, REFUSED, print_error, print_text
@@ -225,9 +226,17 @@ def _run(
             typer.echo()
         print_report(report, servers=servers)
         if process is not None and not report.sale.stock:
-            add = f"redislock stock set {shlex.quote(sale.sku)} 10 --force"
-            print_text(f"there was nothing to sell; to add units, run: {add}", err=json)
+            print_text(f"there was nothing to sell; to add units, run: {_refill_command(sale)}", err=json)
     return report
+
+
+def _refill_command(sale: Sale) -> str:
+    """Return a command that names the sale's server, because the environment may name a production server."""
+    with open_client(sale.url, sale.prefix, sale.timeout) as client:
+        words = ["redislock", "stock", "set", sale.sku, "10", "--force", "--url", client.url]  # no password
+    if sale.prefix is not None:
+        words += ["--prefix", sale.prefix]
+    return shlex.join(words)
 
 
 def _print_introduction(sale: Sale, servers: Sequence[str]) -> None:
