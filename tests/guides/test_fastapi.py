@@ -67,6 +67,14 @@ def test_refusals(serve, bank):
     assert bank.balance("alice") == 1000
 
 
+def test_browser_is_not_told_to_repeat_a_partly_applied_payment(serve, bank, own_raw, project):
+    _, url = serve()
+    own_raw.zadd(bank.keys("alice")["reservations"], {"45 expired": 1})
+    own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+    assert pay(url).status_code == 424
+    assert "PartlyAppliedError" in (project / "output.txt").read_text()
+
+
 def test_request_without_a_reply_of_redis_is_repeated(serve, bank, own_server, project):
     _, url = serve(timeout=2)
     assert pay(url, 10, "order-16").status_code == 200

@@ -81,7 +81,7 @@ def test_concurrent_workers_load_the_usage_once_after_a_loss(recipes, app):
 
 def test_only_rows_of_this_customer_and_period_are_loaded(app):
     for customer, started in ("ann", 1), ("bob", time.time()):
-        app["execute"]("INSERT INTO requests VALUES (?, 'old', ?, '', ?)", customer, started, 9 * COST)
+        app["execute"]("INSERT INTO requests VALUES (?, 'old', ?, '', ?, FALSE)", customer, started, 9 * COST)
     assert (ask(app, "a"), app["quota_of"]("ann").peek().used) == ("ok", COST)
 
 
@@ -100,6 +100,18 @@ def test_failed_work_counts_nothing_and_can_be_repeated(app):
         ask(app, "a")
     assert usage(app) == (0, 0)
     assert (ask(app, "a"), usage(app)) == ("ok", (COST, COST))
+
+
+def test_partly_applied_confirm_is_not_repeated(recipes, app, caplog):
+    def set_acl(*rules):
+        recipes.raw.execute_command("ACL", "SETUSER", "default", *rules)
+
+    during_the_next_request(app, lambda: set_acl("-incrby", "-set", "-zadd"))
+    assert ask(app, "a") == "ok"
+    assert "PartlyAppliedError" in caplog.text
+    set_acl("+@all")
+    before = usage(app)
+    assert (ask(app, "a"), usage(app)) == ("ok", before)
 
 
 def test_prepaid_credits_cover_an_overrun(recipes, app):
