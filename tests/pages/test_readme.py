@@ -295,7 +295,7 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 def test_documented_acl_suffices_for_the_change_stream(tmp_path, monkeypatch):
     rule = " ".join(["ACL SETUSER shop", *documented_rule("shop")])
     (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", SERVERS)
-    (health_commands,) = re.findall(r"commands\s+also\s+need\s+`([^`]+)`", CHANGES)
+    (health_commands,) = re.findall(r"relay\s+only\s+if\s+you\s+add\s+`([^`]+)`", CHANGES)
     database = f"sqlite:///{tmp_path}/bank.db"
     with TemporaryServer(port=0) as server, redis.Redis(port=server.port) as redis_client:
         commands = f"{rule} {stream_commands}"
