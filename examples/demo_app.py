@@ -12,7 +12,7 @@
     curl -X POST 'localhost:8000/order?sku=lamp'
 
 locust/service.py puts load on it. /withdraw_naive and orders with the strategy `naive` have no protection:
-they lose updates.
+they lose updates. No request writes to the change stream of the URL, so keep real accounts elsewhere.
 
 This example has no login: everybody can change every account.
 """
@@ -23,6 +23,7 @@ from typing import Annotated, Literal
 from fastapi import HTTPException, Path, Query
 from fastapi.responses import JSONResponse
 from fastapi_app import (
+    CLIENT_OPTIONS,
     Amount,
     AppClient,
     Key,
@@ -36,6 +37,9 @@ from fastapi_app import (
     withdraw_lock,
     withdraw_lua,
 )
+
+# Even if the URL has a change stream: a load test could fill it, which would stop real payments.
+CLIENT_OPTIONS["change_stream"] = False
 
 MAX_LEVEL = 10**15 - 1
 INITIAL_BALANCES = dict.fromkeys(("{bank}:1", "{bank}:2", "{bank}:3", "1", "2", "3"), 1000)

@@ -41,6 +41,9 @@ from redislock.asyncio import Client
 MAX_AMOUNT: Final = 10**15 - 1
 MAX_BALANCE: Final = 2**53 - 1
 
+# Further options of the client. They take precedence over the URL.
+CLIENT_OPTIONS: Final[dict[str, Any]] = {}
+
 # What a response shows of a result.
 FIELDS: Final = ("status", "balance", "amount", "attempts", "elapsed", "replayed", "created")
 
@@ -69,7 +72,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     prefix, retries = (os.environ.get(name, "").strip() or None for name in ("KEY_PREFIX", "MAX_RETRIES"))
     if retries is not None and not retries.isdecimal():
         raise ValueError(f"MAX_RETRIES must be an integer, not {retries!r}")
-    async with Client(prefix=prefix, max_retries=retries and int(retries)) as client:
+    async with Client(prefix=prefix, max_retries=retries and int(retries), **CLIENT_OPTIONS) as client:
         app.state.client = client
         yield
 

@@ -5,9 +5,12 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
+from shared.examples.web_application import serve
 from shared.processes.command_line import OK, invoke
+from shared.processes.programs import skip_without
 from shared.relay.relay_steps import STREAM, changes
 
 LOCUSTFILES = Path(__file__).parents[3] / "locust"
@@ -110,3 +113,17 @@ def test_own_load_test_follows_the_url(own_server, raw, tmp_path):
     (tmp_path / "buyer.py").write_text(BUYER)
     run_python(own_server, "-m", "locust", "-f", tmp_path / "buyer.py", "--headless", "-t", "100")
     assert [int(fields["amount"]) for _, fields in raw.xrange(STREAM)] == [100, -1]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("app", "routes", "amounts"),
+    [("fastapi_app", [], [100, -3]), ("demo_app", ["withdraw_naive", "deposit", "reset"], [])],
+)
+def test_only_the_real_web_application_follows_the_url(own_server, raw, app, routes, amounts):
+    skip_without("fastapi")
+    skip_without("uvicorn")
+    with serve(app, REDISLOCK_URL=f"{own_server.url}?change_stream=yes") as url:
+        for route in ("init", "withdraw_lua", *routes):
+            urlopen(f"{url}/{route}?user=ann&balance=100&amount=3", b"", timeout=60).close()
+    assert [int(fields["amount"]) for _, fields in raw.xrange(STREAM)] == amounts
