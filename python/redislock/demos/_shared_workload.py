@@ -162,7 +162,7 @@ class SharedWorkload:
         except Error as error:  # Locust would only log it, and continue
             self._failed = True
             console_logger.error("%s cannot start: %s", self.name, error)
-            self.environment.process_exit_code = 1
+            run_of(self.environment).mark_failed()
             self._stop_runner()
 
     def _on_spawning_complete(self, **_: object) -> None:
@@ -182,7 +182,7 @@ class SharedWorkload:
         if not run.conclusion:  # without accounts, this is the check that the web UI and the report show
             run.passed, run.conclusion = correct, conclusion
         if not correct:
-            self.environment.process_exit_code = 1
+            run.mark_failed()
 
     def _on_message(self, msg: Message, **_: object) -> None:
         """Add the counts of a worker."""

@@ -20,7 +20,7 @@ from redislock.locust._greenlets import use_client
 from redislock.locust._hosts import check_host, default_url
 from redislock.locust._ramp_up import start_no_users_after_stop
 from redislock.locust._report import extend_reports, keep_two_digits, update_report_file
-from redislock.locust._run import missed_start, run_of
+from redislock.locust._run import Run, missed_start, run_of
 from redislock.locust._user import redislock_classes
 from redislock.locust._workload import Workload
 
@@ -131,11 +131,32 @@ def follow_runs(
         on(events.test_stop, run.print_results)
     on(events.quit, run.print_results)
     events.quitting.add_listener(_on_quitting)  # type: ignore[no-untyped-call]
+    _keep_failure(events.quitting, run)
+    _keep_failure(events.quit, run)
     start_no_users_after_stop(environment, run)  # last, because Locust fires `quitting` in reverse order
     if started or missed_start(environment):
         begin()
     if environment.web_ui is not None and not started:  # Flask accepts no routes after its first request
         web.extend(environment, run, partial(find_error, environment))
+
+
+def _keep_failure(event: Any, run: Run) -> None:
+    """Let no listener of this event give a failed run the exit code 0, whenever it was added."""
+    fire = event.fire
+
+    def fire_and_keep_failure(**arguments: Any) -> None:
+        try:
+            fire(**arguments)
+        except SystemExit as request:  # the remaining listeners were skipped
+            run.stop_before_exit()
+            run.print_results()
+            if run.failed and not request.code:
+                sys.exit(1)
+            raise
+        if run.failed:
+            run.mark_failed()
+
+    event.fire = fire_and_keep_failure
 
 
 def _add_listener(own: Environment, event: Any, action: Callable[[], None]) -> None:

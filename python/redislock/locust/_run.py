@@ -61,10 +61,11 @@ class Run:
         self._stopped_at: float | None = None
         self._closed_workers: set[str] = set()
         self._workers: set[str] = set()
-        self._failed = False  # any run of this process
         self._has_new_results = False
         self._check_is_due = False
         self._stops = Stops()
+        self.failed = False
+        """Whether any run of this process has failed."""
         self.registered = False
         """Whether this object gets Locust's events."""
         self.check: Consistency | None = None
@@ -264,7 +265,7 @@ class Run:
         )
         runner.send_message(_PLACE, {"text": text, "differs": same is False})
         if same is False:
-            self._environment.process_exit_code = 1
+            self.mark_failed()
             raise StopTest(text)
 
     def _on_place(self, msg: Message, **_: object) -> None:
@@ -345,8 +346,12 @@ class Run:
     def _conclude(self, conclusion: str, check: Consistency | None = None) -> None:
         self.passed, self.conclusion, self.check = bool(check), conclusion, check
         if not self.passed:
-            self._failed = True
-            self._environment.process_exit_code = 1
+            self.mark_failed()
+
+    def mark_failed(self) -> None:
+        """Let the process end with an exit code other than 0."""
+        self.failed = True
+        self._environment.process_exit_code = self._environment.process_exit_code or 1
 
     def print_results(self) -> None:
         """Print the table, and then the consistency check, once for each run that has ended."""
@@ -368,8 +373,8 @@ class Run:
         """
         environment = self._environment
         runner = environment.runner
-        if self._failed:
-            environment.process_exit_code = 1
+        if self.failed:
+            self.mark_failed()
         if runner is None or environment.process_exit_code is not None:
             return
         if runner.exceptions or locust.log.unhandled_greenlet_exception:
