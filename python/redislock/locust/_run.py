@@ -11,7 +11,7 @@ import functools
 import logging
 import time
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
 import gevent
 import locust.log
@@ -263,17 +263,30 @@ class Run:
         text = (
             f"a worker uses {own}, and the master checks {master}; {problem}. Set {variable} on each worker"
         )
-        runner.send_message(_PLACE, {"text": text, "differs": same is False})
         if same is False:
-            self.mark_failed()
-            raise StopTest(text)
+            self.abort(text)
+        runner.send_message(_PLACE, {"text": text, "differs": False})
+
+    def abort(self, reason: str) -> NoReturn:
+        """Fail and stop the run in all processes, because a user would use the wrong server or keys."""
+        runner = self._environment.runner
+        self.mark_failed()
+        if isinstance(runner, WorkerRunner):
+            runner.send_message(_PLACE, {"text": reason, "differs": True})
+        else:
+            self._fail_and_stop(reason)
+        raise StopTest(reason)
 
     def _on_place(self, msg: Message, **_: object) -> None:
-        runner = self._environment.runner
-        if not msg.data["differs"]:
+        if msg.data["differs"]:
+            self._fail_and_stop(msg.data["text"])
+        else:
             logger.warning("%s", msg.data["text"])
-        elif runner is not None and not self.conclusion:
-            self.fail(msg.data["text"])
+
+    def _fail_and_stop(self, reason: str) -> None:
+        runner = self._environment.runner
+        if runner is not None and not self.conclusion:
+            self.fail(reason)
             # In a greenlet, because the end of a run waits for further messages.
             gevent.spawn(runner.quit if self._environment.web_ui is None else runner.stop)
 

@@ -15,6 +15,7 @@ from locust.user.task import LOCUST_STATE_RUNNING
 import redislock
 from redislock._base.limits import MAX_BALANCE
 from redislock._base.options import environment_prefix
+from redislock.locust._class_settings import CLASS_SETTINGS, check_class_settings, explain_class_setting
 from redislock.locust._greenlets import use_client
 from redislock.locust._hosts import check_host
 from redislock.locust._measured import MeasuredClient
@@ -36,7 +37,8 @@ if TYPE_CHECKING:
 class RedisLockUser(locust.User):
     """A user whose `self.client` is connected to the server `host`.
 
-    If `host` is not set, the server is the default of `redislock.Client`.
+    If `host` is not set, the server is the default of `redislock.Client`. `host` and `client_options` must
+    be class attributes. Setting them on an instance stops the run.
 
     In the user's greenlet, and in greenlets that it starts, functions like `redislock.withdraw` use the
     server and options of `self.client`. They are measured and checked, too, but they raise their errors.
@@ -65,9 +67,11 @@ class RedisLockUser(locust.User):
 
     client: MeasuredClient
     _has_started = False
+    _refused_setting = ""
 
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
+        self._stop_if_setting_was_refused()
         try:
             key = (type(self), environment.host or self.host, *client_options(environment).items())
             if key not in _shared:
@@ -79,6 +83,20 @@ class RedisLockUser(locust.User):
         self._shared.users.add(self)
         self._meter = Meter(self, self.failure_statuses, run_of(environment).recorder)
         self.client = MeasuredClient(self._shared.client, self._meter)
+
+    if not TYPE_CHECKING:  # type checkers would accept every attribute
+
+        def __setattr__(self, name: str, value: object) -> None:
+            if name in CLASS_SETTINGS:  # an assignment that `check_settings` cannot find
+                self._refused_setting = name
+                if hasattr(self, "environment"):
+                    self._stop_if_setting_was_refused()
+            else:
+                super().__setattr__(name, value)
+
+    def _stop_if_setting_was_refused(self) -> None:
+        if self._refused_setting:
+            run_of(self.environment).abort(explain_class_setting(type(self), self._refused_setting))
 
     def _ensure_check_is_possible(self) -> None:
         """Fail the run if the consistency check would not see the changes of this user."""
@@ -150,6 +168,7 @@ class RedisLockUser(locust.User):
     @classmethod
     def check_settings(cls, environment: Environment) -> None:
         """Raise ValueError or TypeError if settings of this class are invalid. Sends nothing."""
+        check_class_settings(cls)
         name = cls.__name__
         if unknown := sorted(set(cls.failure_statuses) - set(EXPECTED)):
             raise ValueError(

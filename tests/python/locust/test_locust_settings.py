@@ -6,6 +6,7 @@ import pytest
 from shared.locust.locust_runs import (
     ONLY_LUA,
     balance_of,
+    in_one_and_two_processes,
     needs_locust,
     run_locust,
 )
@@ -113,3 +114,53 @@ def test_locustfile_can_have_its_own_option_strategies(server):
 def test_server_in_memory_needs_a_name():
     assert "memory://name" in run_locust(code=2, REDISLOCK_URL="memory://").message()
     assert "consistency check: passed" in run_locust(*ONLY_LUA, REDISLOCK_URL="memory://name").log
+
+
+OWN_SETTING = """
+from redislock.locust import RedisLockUser
+
+class Base(RedisLockUser):
+    abstract = True
+
+    def __init__(self, environment):
+        {before}
+        super().__init__(environment)
+
+    def on_start(self):
+        {later}
+
+class Buyer(Base):
+    tasks = [lambda self: self.client.init({user!r}, 5)]
+    accounts = classmethod(lambda *_: {accounts})
+"""
+
+
+@pytest.mark.parametrize(
+    ("before", "later", "name"),
+    [
+        ("self.host = 'redis://:s3same@other'", "pass", "host"),
+        ("self.client_options = {'prefix': 'other'}", "pass", "client_options"),
+        ("pass", "url = 'redis://other'; self.host = url", "host"),
+    ],
+)
+def test_setting_of_an_instance_is_refused_before_any_write(server, user, before, later, name):
+    source = OWN_SETTING.format(before=before, later=later, user=user, accounts={user: 5})
+    run = run_locust(file=None, source=source, code=2, REDISLOCK_URL=server.url)
+    assert re.search(f"Buyer .*self.{name}.* class attribute", run.message())
+    assert "s3same" not in run.log
+    assert balance_of(server, user) is None
+
+
+@in_one_and_two_processes
+def test_host_that_is_set_indirectly_stops_the_run(server, user, processes):
+    before = "setattr(self, 'host', 'redis://other')"
+    source = OWN_SETTING.format(before=before, later="pass", user=user, accounts={})
+    options = {"until": False, "code": 1, "REDISLOCK_URL": server.url}
+    assert "self.host" in run_locust("-t", "10", *processes, file=None, source=source, **options).log
+    assert balance_of(server, user) is None
+
+
+def test_host_of_another_object_may_be_set(server, user):
+    later = "self.shop = shop = Exception(); self.shop.host = shop.host = self.host"
+    source = OWN_SETTING.format(before="pass", later=later, user=user, accounts={})
+    assert run_locust(file=None, source=source, REDISLOCK_URL=server.url).ok("init")
