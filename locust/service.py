@@ -152,14 +152,13 @@ class Customer(FastHttpUser):
                 if status == "ok":
                     seconds = response.request_meta["response_time"] / 1000
                     response.success()
-                else:
+                elif status == "insufficient":
                     response.request_meta["response_time"] = None  # it would make the service look fast
-                    if status == "insufficient":
-                        response.success()
-                        self.find_out_whether_empty(amount)
-                    else:
-                        code = response.status_code
-                        response.failure(f"status code {code}" if code else str(response.error))
+                    response.success()
+                    self.find_out_whether_empty(amount)
+                else:
+                    code = response.status_code
+                    response.failure(f"status code {code}" if code else str(response.error))
         finally:
             self.record(name, status, seconds, amount)
 

@@ -113,7 +113,7 @@ class Meter:
             except BaseException:  # the greenlet is killed
                 if changes is not None:
                     self._add_money(name, changes(), options, None)
-                    self._report(name, STOPPED, 0, error=_stopped)
+                    self._report(name, STOPPED, perf_counter() - begin, error=_stopped)
                 raise
             found: Any = getattr(result, "result", result)  # of a reservation
             if changes is not None and found.status in SUCCESSFUL:
@@ -200,9 +200,10 @@ class Meter:
     def _report(
         self, name: str, status: str, seconds: float, response: object = None, error: Exception | None = None
     ) -> None:
-        """Add a request to Locust's statistics. Only successful requests have a duration.
+        """Add a request to the statistics. Only successful requests count in redislock's latencies.
 
         Refusals are cheaper than successes. If an account were empty, they would make a strategy look fast.
+        Locust also gets the duration of failures, because its metrics omit requests without one.
         """
         duration = seconds if status in SUCCESSFUL else None
         self._recorder.count(name, status, duration)
@@ -211,7 +212,7 @@ class Meter:
         self._fire(
             request_type=REQUEST_TYPE,
             name=name,
-            response_time=None if duration is None else duration * 1000,
+            response_time=None if duration is None and error is None else seconds * 1000,
             response_length=0,
             response=response,
             context=self._user.context(),

@@ -55,7 +55,7 @@ def test_run_ends_with_0_and_every_call_finishes(server, user, tmp_path, process
         assert 0 < row["p99"] <= row["max"]
         assert row["error"] == 0
         assert "insufficient" not in row  # contains only zeros
-    assert run.without_time == run.failures  # conflicts
+    assert not any(run.without_time.values())  # conflicts have a duration, too
     assert "StoppedError" not in run.log
     assert "consistency check: passed\n" in run.log
     assert balance_of(server, user) == START - 3 * sum(run.ok(name) for name in STRATEGIES)
@@ -206,7 +206,7 @@ def test_lost_money_fails_the_run(server, user, processes):
     task = f"self.client.withdraw_naive({user!r}, 3)"
     run = run_user(task, *processes, accounts={user: START}, code=1, REDIS_CONN=server.url)
     assert re.search(rf"consistency check: lost [\d,]+: account {user}: balance is", run.log)
-    assert run.failures == run.without_time
+    assert not any(run.without_time.values())
 
 
 def test_accounts_can_have_a_negative_balance(server, user):
@@ -263,7 +263,7 @@ def test_server_that_dies_fails_the_run(own_server, user):
     run = run_locust(*ONLY_LUA, until={"failures": 1}, code=1, **variables)
     killed.result()
     assert run.ok("withdraw_lua") > 0
-    assert run.without_time == run.failures
+    assert not any(run.without_time.values())
 
 
 def test_missing_account_fails_the_run(server, user):

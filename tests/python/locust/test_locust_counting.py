@@ -137,7 +137,7 @@ assert [each.get() for each in calls] == [None] * 3
 os.kill({own_server.pid}, signal.SIGCONT)
 (event,) = (each for each in events if each["name"] == "withdraw_lua")
 assert isinstance(event["exception"], redislock.OutcomeUnknownError), event
-assert event["response_time"] is None
+assert event["response_time"] > 0
 record = recorder.money("Buyer", {user!r})
 assert (record.ok, record.deposits) == (7, 25), record
 # The withdrawal whose WATCH was not answered took nothing, so it is not unknown.
@@ -205,7 +205,7 @@ with FakeServer(lambda command: b"+garbage\\r\\n") as fake:
     ((_, read, _), (_, withdrawn, _)) = totals.rows()
     buyer.on_stop()
     assert isinstance(events[0]["exception"], redislock.ProtocolError), events
-times = [event["response_time"] is None for event in events]
+times = [event["response_time"] > 0 for event in events]
 print(json.dumps([withdrawn, read, times, record.ok, record.unknown, record.unknown_count]))
 """)
     assert counts == [{"unknown": 1}, {"error": 1}, [True, True], 0, 3, 1]

@@ -147,7 +147,7 @@ buyer = Buyer(environment)
 assert buyer.client.withdraw_lua({user!r}, 3) is None
 (event,) = events
 assert isinstance(event["exception"], redislock.ConnectionError)
-assert event["response"] is None and event["response_time"] is None
+assert event["response"] is None and event["response_time"] > 0
 assert not buyer.client.health()
 assert isinstance(events[1]["exception"], redislock.ConnectionError)
 for wrong in (0, -1, 10**15, 1.5, "3", True):
@@ -192,7 +192,7 @@ gevent.killall([*greenlets, read], timeout=30)
 assert all(each.dead for each in greenlets) and read.dead
 assert len(events) == 4, events  # an interrupted read is not reported
 for event in events:
-    assert event["response_time"] is None and event["response"] is None
+    assert event["response_time"] > 0 and event["response"] is None
     assert isinstance(event["exception"], redislock.OutcomeUnknownError), event
 os.kill({own_server.pid}, signal.SIGCONT)
 stopped_user.on_stop()

@@ -44,7 +44,7 @@ class Run:
         self.entries = json.loads(output[start:]) if start >= 0 else []
         self.requests = {entry["name"]: entry["num_requests"] for entry in self.entries}
         self.failures = {entry["name"]: entry["num_failures"] for entry in self.entries}
-        # Requests without a response time, because they did not succeed.
+        # Requests without a response time, because they were refused without failing.
         self.without_time = {entry["name"]: entry["num_none_requests"] for entry in self.entries}
 
     def ok(self, name):
