@@ -14,12 +14,10 @@ Afterwards, `redislock balance '{bank}:1'` prints the balance of user 1.
 
 from locust import events
 
-from redislock.demos.bank._locust_user import Bank, PlanUser, add_bank_arguments
+from redislock.demos.locust import PlanUser
 from redislock.locust import add_arguments
 
 events.init_command_line_parser.add_listener(add_arguments)
-events.init_command_line_parser.add_listener(add_bank_arguments)
-events.init.add_listener(Bank.listen)
 
 
 class Customer(PlanUser):

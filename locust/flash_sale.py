@@ -19,12 +19,10 @@ The orders remain in the change stream with the name of the item. This command m
 
 from locust import events
 
-from redislock.demos._flash_sale.locust_user import FlashSale, SaleUser, add_sale_arguments
+from redislock.demos.locust import SaleUser
 from redislock.locust import add_arguments
 
 events.init_command_line_parser.add_listener(add_arguments)
-events.init_command_line_parser.add_listener(add_sale_arguments)
-events.init.add_listener(FlashSale.listen)
 
 
 class Customer(SaleUser):

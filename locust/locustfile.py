@@ -24,11 +24,10 @@ from collections.abc import Mapping
 from locust import constant, events, task
 from locust.env import Environment
 
-from redislock.locust import RedisLockUser, Workload, add_arguments
-from redislock.locust._workload import STRATEGIES
+from redislock.locust import RedisLockUser, Workload, add_arguments, add_strategies_argument
 
 events.init_command_line_parser.add_listener(add_arguments)
-events.init_command_line_parser.add_listener(STRATEGIES.add_to)
+events.init_command_line_parser.add_listener(add_strategies_argument)
 
 # Even if the URL has a change stream: this test could fill it, which would stop real payments.
 WITHOUT_STREAM = {"change_stream": False}

@@ -48,10 +48,11 @@ def imported_names(path):
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
 
 
-def test_examples_import_only_public_names():
+def test_examples_and_locustfiles_import_only_public_names():
     public = {*PUBLIC, *(f"{module}.{name}" for module, names in PUBLIC.items() for name in names)}
-    imported = {name for path in (TOP / "examples").rglob("*.py") for name in imported_names(path)}
-    assert "redislock.Client" in imported
+    paths = [*TOP.glob("examples/**/*.py"), *TOP.glob("locust/*.py")]
+    imported = {name for path in paths for name in imported_names(path)}
+    assert {"redislock.Client", "redislock.locust.RedisLockUser"} <= imported
     assert {name for name in imported - public if name.partition(".")[0] in PUBLIC} == set()
 
 

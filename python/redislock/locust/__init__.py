@@ -21,16 +21,19 @@ from redislock.locust import _events
 from redislock.locust._measured import MeasuredClient
 from redislock.locust._meter import RefusedError, StoppedError
 from redislock.locust._run import consistency_check
+from redislock.locust._service import ServiceUser
 from redislock.locust._user import RedisLockUser
-from redislock.locust._workload import Workload, add_arguments
+from redislock.locust._workload import Workload, add_arguments, add_strategies_argument
 
 __all__ = [
     "MeasuredClient",
     "RedisLockUser",
     "RefusedError",
+    "ServiceUser",
     "StoppedError",
     "Workload",
     "add_arguments",
+    "add_strategies_argument",
     "consistency_check",
 ]
 

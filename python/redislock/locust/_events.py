@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 import gevent
@@ -22,7 +22,7 @@ from redislock.locust._ramp_up import start_no_users_after_stop
 from redislock.locust._report import extend_reports, keep_two_digits, update_report_file
 from redislock.locust._run import Run, missed_start, run_of
 from redislock.locust._user import redislock_classes
-from redislock.locust._workload import Workload
+from redislock.locust._workload import Argument, Workload
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -37,6 +37,15 @@ def listen() -> None:
     extend_reports()
     keep_two_digits()
     interrupt_only_main_greenlet()  # not at `init`, where it could replace a locustfile's handler
+
+
+@cache
+def listen_once(arguments: tuple[Argument, ...], on_init: Callable[..., None]) -> None:
+    """Add the arguments and the listener of `init` that a kind of user needs, once for all its classes."""
+    events: Any = locust.events  # Locust's events have no types
+    for argument in arguments:
+        events.init_command_line_parser.add_listener(argument.add_to)
+    events.init.add_listener(on_init)
 
 
 def _follow_runners() -> None:

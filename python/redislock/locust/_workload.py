@@ -109,6 +109,11 @@ def add_arguments(parser: LocustArgumentParser, **_: object) -> None:
         argument.add_to(parser)
 
 
+def add_strategies_argument(parser: LocustArgumentParser, **_: object) -> None:
+    """Declare ``--strategies``; a listener for Locust's ``init_command_line_parser``."""
+    STRATEGIES.add_to(parser)
+
+
 @dataclasses.dataclass(frozen=True)
 class Workload:
     """The account that users withdraw from, the amounts and the strategies."""

@@ -130,6 +130,25 @@ def test_withdrawal_without_a_response_has_an_unknown_outcome(other_service, mon
     monkeypatch.setattr(OtherService, "silent_every", 5)
     run = run_service(other_service, *OTHER, users=4, code=1)
     assert re.search(r"consistency check: passed, [\d,]+ unknown\n", run.log)
+    (entry,) = run.entries
+    assert entry["num_failures"] > entry["num_none_requests"] == 0
+
+
+def test_own_classes_share_the_account_and_send_their_headers(other_service, monkeypatch):
+    tokens = set()
+    monkeypatch.setattr(OtherService, "log_message", lambda self, *_: tokens.add(self.headers["Token"]))
+    source = """
+        from redislock.locust import ServiceUser
+
+        class First(ServiceUser):
+            default_headers = {"Token": "t"}
+
+        class Second(First):
+            pass
+    """
+    run = run_locust("--host", other_service, *OTHER, file=None, source=source, users=4)
+    assert "consistency check: passed\n" in run.log
+    assert tokens == {"t"}
 
 
 def test_missing_account_is_reported(other_service):

@@ -13,6 +13,7 @@ from redislock.demos._flash_sale.backends import Counts
 from redislock.demos._flash_sale.model import OrderResult, Sale
 from redislock.demos._flash_sale.report import ProcessReport, SaleReport
 from redislock.demos._shared_workload import STRATEGY, UNKNOWN, SharedWorkload
+from redislock.locust._events import listen_once
 from redislock.locust._measured import MeasuredClient
 from redislock.locust._user import RedisLockUser
 from redislock.locust._workload import Argument
@@ -20,12 +21,11 @@ from redislock.locust._workload import Argument
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from locust.argument_parser import LocustArgumentParser
     from locust.env import Environment
 
     from redislock._base.strategies import Strategy
 
-__all__ = ["FlashSale", "SaleUser", "add_sale_arguments"]
+__all__ = ["FlashSale", "SaleUser"]
 
 _STOCK: Final = Argument("stock", "10", "Units for sale")
 _ORDERS: Final = Argument("orders", "40", "Total number of orders", smallest=1)
@@ -34,12 +34,6 @@ _LIMIT: Final = Argument(
 )
 _SKU: Final = Argument("sku", "flash-sale", "Name of the item")
 _RETRIED: Final = "undecided"
-
-
-def add_sale_arguments(parser: LocustArgumentParser, **_: object) -> None:
-    """Declare the arguments; a listener for Locust's ``init_command_line_parser``."""
-    for argument in (STRATEGY, _SKU, _STOCK, _ORDERS, _LIMIT):
-        argument.add_to(parser)
 
 
 class FlashSale(SharedWorkload):
@@ -86,7 +80,11 @@ class FlashSale(SharedWorkload):
 
 
 class SaleUser(RedisLockUser):
-    """Sends orders until all are sent, and repeats an order while its result is undecided."""
+    """Sends orders until all are sent, and repeats an order while its result is undecided.
+
+    Defining a subclass adds ``--strategy``, ``--sku``, ``--stock``, ``--orders`` and ``--per-user-limit``
+    to the command ``locust``. The run ends by itself, with exit code 1 if its result is wrong.
+    """
 
     abstract = True
     # The stream of the URL is for real changes.
@@ -94,6 +92,10 @@ class SaleUser(RedisLockUser):
 
     # For each shared client, one with the change stream. It sends only orders, so the stream has only these.
     _sellers: ClassVar[weakref.WeakKeyDictionary[object, redislock.Client]] = weakref.WeakKeyDictionary()
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        listen_once((STRATEGY, _SKU, _STOCK, _ORDERS, _LIMIT), FlashSale.listen)
 
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)

@@ -13,27 +13,21 @@ from redislock.demos._backends import InvalidOptionError
 from redislock.demos._shared_workload import STRATEGY, UNKNOWN, SharedWorkload
 from redislock.demos.bank._plan import account_of, choose_plan
 from redislock.demos.bank._report import BankReport, BankUser
+from redislock.locust._events import listen_once
 from redislock.locust._user import RedisLockUser
 from redislock.locust._workload import Argument
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from locust.argument_parser import LocustArgumentParser
     from locust.env import Environment
 
     from redislock._base.strategies import Strategy
     from redislock.demos.bank._plan import PlannedUser
 
-__all__ = ["Bank", "PlanUser", "add_bank_arguments"]
+__all__ = ["Bank", "PlanUser"]
 
 _PLAN: Final = Argument("plan", "", "A plan in TOML; empty: the built-in one")
-
-
-def add_bank_arguments(parser: LocustArgumentParser, **_: object) -> None:
-    """Declare --strategy and --plan; a listener for Locust's ``init_command_line_parser``."""
-    for argument in (STRATEGY, _PLAN):
-        argument.add_to(parser)
 
 
 class Bank(SharedWorkload):
@@ -71,11 +65,19 @@ class Bank(SharedWorkload):
 
 
 class PlanUser(RedisLockUser):
-    """Executes operations of the plan until all are done, and repeats them after conflicts."""
+    """Executes operations of the plan until all are done, and repeats them after conflicts.
+
+    Defining a subclass adds ``--strategy`` and ``--plan``
+    to the command ``locust``. The run ends by itself, with exit code 1 if its result is wrong.
+    """
 
     abstract = True
     # The stream of the URL is for real changes.
     client_options: ClassVar[Mapping[str, Any]] = {"change_stream": False}
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        listen_once((STRATEGY, _PLAN), Bank.listen)
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
