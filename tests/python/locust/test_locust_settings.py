@@ -10,6 +10,7 @@ from shared.locust.locust_runs import (
     needs_locust,
     run_locust,
 )
+from shared.processes import fork_server
 
 pytestmark = needs_locust
 
@@ -152,11 +153,15 @@ def test_setting_of_an_instance_is_refused_before_any_write(server, user, before
 
 
 @in_one_and_two_processes
-def test_host_that_is_set_indirectly_stops_the_run(server, user, processes):
+def test_host_that_is_set_indirectly_stops_the_run(server, user, processes, tmp_path):
     before = "setattr(self, 'host', 'redis://other')"
     source = OWN_SETTING.format(before=before, later="pass", user=user, accounts={})
-    options = {"until": False, "code": 1, "REDISLOCK_URL": server.url}
-    assert "self.host" in run_locust("-t", "10", *processes, file=None, source=source, **options).log
+    (tmp_path / "buyer.py").write_text(source, encoding="utf-8")
+    command = ["-m", "locust", "-f", str(tmp_path / "buyer.py"), "--headless", *processes]
+    # Not `run_locust`: Locust prints a traceback for StopTest.
+    done = fork_server.run(fork_server.LOCUST, command, REDISLOCK_URL=server.url)
+    assert done.returncode == 1
+    assert "consistency check: not possible: Buyer sets self.host" in done.stderr
     assert balance_of(server, user) is None
 
 
