@@ -60,12 +60,15 @@ def make_request(
     return text, dict(fields)
 
 
-class Service(Balances):
+class Service(Balances, contextlib.AbstractContextManager[Balances]):
     """The accounts of the service, for the consistency check."""
 
     def __init__(self, environment: Environment, user_class: type[FastHttpUser]) -> None:
         self.environment = environment
         self.user_class = user_class
+
+    def __exit__(self, *_: object) -> None:
+        """There is no connection to close."""
 
     def create(self, user: str, balance: int) -> None:
         if self.balance(user) is None:
@@ -233,7 +236,7 @@ def _service_classes(environment: Environment) -> list[type[ServiceUser]]:
 def _make_account_sets(environment: Environment) -> Iterator[AccountSet]:
     accounts = Workload.of(environment).accounts()
     for user_class in _service_classes(environment):
-        make_client = functools.partial(contextlib.nullcontext, Service(environment, user_class))
+        make_client = functools.partial(Service, environment, user_class)
         yield AccountSet(user_class.__name__, accounts, make_client, history_limit=0)
 
 
