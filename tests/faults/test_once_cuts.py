@@ -4,6 +4,7 @@ import itertools
 import threading
 
 import pytest
+import redis
 from shared.clients.balance_changes import SHORT_TIMEOUT
 from shared.timing.waiting import in_background, wait_until
 
@@ -89,3 +90,23 @@ def test_forbidden_command_raises_permission_denied(forbidden, start_server, use
             restricted.once(user, ttl=60).run(lambda: next(calls))
         with redislock.Client(server.url) as admin:
             assert admin.once(user, ttl=60, wait=10).run(lambda: "admin") == ("admin", True)
+
+
+@pytest.mark.parametrize("setting", ["maxmemory", "min-replicas-to-write"])
+def test_refused_result_is_unknown_because_it_is_sent_again(setting, own_server, make_proxy, connect, user):
+    proxy = make_proxy(own_server)
+    with redis.Redis(port=own_server.port) as admin:
+        once = connect(proxy.url).once(user, ttl=60)
+        once.peek()
+        proxy.hold_new_connections()  # that of the background thread
+
+        def work():
+            admin.config_set(setting, 1)
+            return "mine"
+
+        with pytest.raises(redislock.OutcomeUnknownError, match=r"OOM|NOREPLICAS") as raised:
+            once.run(work)
+        assert raised.value.result == "mine"
+        admin.config_set(setting, 0)
+        proxy.release()
+        wait_until(lambda: once.peek() == ("mine", False))

@@ -12,7 +12,7 @@ import time
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
-from redislock._base.errors import Error
+from redislock._base.errors import Error, PermissionDeniedError, WrongTypeError
 from redislock._base.guard import async_guarded
 from redislock._base.waiters import check_may_wait
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
@@ -199,6 +199,10 @@ class Once(BaseOnce[T]):
             if turn._has_new_result and self._client._waiter._closed:
                 self._abandon(turn)
                 return
+            if isinstance(error, (PermissionDeniedError, WrongTypeError)):
+                turn._has_new_result = False  # permanent, so `_abandon` must not try again
+            if turn._has_new_result and not error.outcome_unknown:
+                raise self._not_yet_stored_error(turn, error) from error
             error.result = turn.result
             raise
 

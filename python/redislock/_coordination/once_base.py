@@ -13,6 +13,7 @@ from redislock._base.durations import to_seconds
 from redislock._base.errors import (
     LockLostError,
     LockNotOwnedError,
+    OutcomeUnknownError,
     TimeoutError,  # noqa: A004
     WrongTypeError,
 )
@@ -304,6 +305,15 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         timeout = max(self._client._options.timeout, lock.remaining or 0)
         result = self._encode_result(turn)
         return self._core.once_put(self._key, result, lock.token, lock.fence, self._expiry, timeout)
+
+    def _not_yet_stored_error(self, turn: OnceTurn[T], cause: Exception) -> OutcomeUnknownError:
+        """Return the error for a result that `_abandon` will send again."""
+        error = OutcomeUnknownError(
+            f"once {self._key!r} has run, and its result may still be stored in the background; check with "
+            f"peek() before you repeat the call (the first attempt to store it failed: {cause})"
+        )
+        error.result = turn.result
+        return error
 
     def _check_stored(self, stored: bool) -> None:
         if not stored:
