@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import ServerError
 from redislock._client.quota_base import BaseQuota, QuotaResult
 
@@ -97,17 +98,21 @@ class Quota(BaseQuota):
             OutcomeUnknownError: the change may have been applied. Read the present state before you repeat
                 the call; this error's docstring says why.
         """
+        deadline = deadline_of(timeout, self._default_timeout)
         await self.peek(timeout=timeout)  # finds the current period
+        left = seconds_until(deadline)
         if self._creates:
-            operation = self._accounts.reset_quota(self, timeout)
+            operation = self._accounts.reset_quota(self, left)
         else:
-            operation = self._accounts.load_quota(self, 0, if_missing=False, timeout=timeout)
+            operation = self._accounts.load_quota(self, 0, if_missing=False, timeout=left)
         await self._run(operation.continuing())
 
     async def _count(self, cost: int, timeout: Seconds | None, *, only_peeks: bool) -> QuotaResult:
+        deadline = deadline_of(timeout, self._default_timeout)
         for attempt in range(ATTEMPTS):
+            left = seconds_until(deadline) if attempt else timeout  # the core checks `timeout`
             source = self._source  # other callers can replace it with that of the next period
-            operation = self._accounts.quota(self, cost, only_peeks, timeout)
+            operation = self._accounts.quota(self, cost, only_peeks, left)
             if source != self._source:  # the operation may have either period
                 continue
             result = self._to_result(await self._run(operation.continuing(attempt > 0)), source.end)

@@ -10,7 +10,7 @@ import time
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from redislock import _core
-from redislock._base.durations import deadline_of, seconds_until
+from redislock._base.durations import deadline_of, seconds_until, to_seconds
 from redislock._base.errors import Error, ServerError
 from redislock._base.pauses import retry_pause
 from redislock._base.result import Result
@@ -105,6 +105,7 @@ class RuleCall:
                 raise
             return stored
         if held is None:
+            seconds_until(self._deadline)  # raises if the timeout has ended the wait
             return Result(Status.lock_busy)
         try:
             result = self._apply_rule(token)
@@ -124,6 +125,7 @@ class RuleCall:
         check_may_wait(self._client._waiter, wait)  # the rule of the holder may switch to this caller
         lease = self._overrides["lease"] or accounts.lock_lease
         left = seconds_until(self._deadline)
+        wait = min(to_seconds("wait", wait), left)
         return self._client._locks.acquire(
             (key,), "m", token, lease, wait, detect=False, renew=True, as_keys=True, timeout=left
         )

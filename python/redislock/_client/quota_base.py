@@ -170,6 +170,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
             raise ValueError("limit must be from 0 to 10^15-1")
         self._accounts = client._accounts
         self._run = client._run
+        self._default_timeout = client._options.timeout
         kind = f"quota:{unit}{'' if create else ':loaded'}" if buyer is None else f"limit:{unit}:{buyer}"
         self._source = Source(to_name("the name of a quota", name), kind, limit=limit)
         self._per = per

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.client_parts import ClientParts
+from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, OutcomeUnknownError
 from redislock._locks.async_caller import AWAITS, for_caller, sleep
 from redislock._locks.async_lock import Lock, MultiLock, RWLock, Semaphore
@@ -270,19 +271,25 @@ class LockFactory(ClientParts):
                 call `locks` to see who holds the lock now, and pass `holder`.
         """
         key = to_key(name, self._encoding)
+        deadline = deadline_of(None, self._options.timeout)
         if holder is not None:
             holders = [holder]
         else:
             lock = choose_held(*await self.locks(key, _core.Coordination.once_lock_name(key)))
             key, holders = lock.key, [candidate for candidate in lock.holders if candidate.looks_like_a_lock]
-        return await self._release_holders(key, holders)
+        return await self._release_holders(key, holders, deadline)
 
-    async def _release_holders(self, key: bytes, holders: list[LockHolder]) -> list[LockHolder]:
+    async def _release_holders(
+        self, key: bytes, holders: list[LockHolder], deadline: float
+    ) -> list[LockHolder]:
         released: list[LockHolder] = []
         try:
             for holder in holders:
-                if await self._run(self._locks.release_token([key], holder.kind[0], holder.owner.token)):
-                    released.append(holder)  # noqa: PERF401  # the handler needs those so far
+                left = seconds_until(deadline)
+                if await self._run(
+                    self._locks.release_token([key], holder.kind[0], holder.owner.token, left)
+                ):
+                    released.append(holder)
         except Error as error:
             if error.outcome_unknown or not released:
                 raise
