@@ -18,7 +18,7 @@ namespace redislock::bindings {
         waiters.append(py::make_tuple(decode(waiter.owner), decode(waiter.lock),
                                       static_cast<double>(waiter.since_ms) / 1e3));
     }
-    const auto type = py::module_::import("redislock._base.errors").attr("DeadlockError");
+    const auto type = import_name("redislock._base.errors", "DeadlockError");
     const py::object exception = type(to_message(text), waiters);
     PyErr_SetObject(py::type::handle_of(exception).ptr(), exception.ptr());
     throw py::error_already_set();

@@ -24,7 +24,7 @@ bool is_integer(const py::object& object) {
 }
 
 bool is_timedelta(const py::object& object) {
-    return py::isinstance(object, py::module_::import("datetime").attr("timedelta"));
+    return py::isinstance(object, import_name("datetime", "timedelta"));
 }
 
 py::object to_integer(const py::object& object) {

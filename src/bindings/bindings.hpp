@@ -145,6 +145,12 @@ inline py::object bytes_or_none(const std::optional<std::string>& value) {
     return py::bytes(*value);
 }
 
+/// Like `from module import name`. Finalizers can run when Python no longer imports anything. This then still
+/// works for the modules that `keep_imports` lists.
+py::object import_name(const char* module, const char* name);
+/// Each import of the package calls this.
+void keep_imports();
+
 /// Decodes text from a server. Bytes that are not UTF-8 become escape sequences.
 py::str decode(const std::string& text);
 /// Like `decode`, for the message of an exception. Also escapes control characters, which names can contain.

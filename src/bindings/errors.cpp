@@ -2,6 +2,27 @@
 #include "bindings/bindings.hpp"
 
 namespace redislock::bindings {
+namespace {
+
+// The globals of modules, by module name. Never destroyed, and only read by the thread that ends Python.
+PyObject* kept_imports = nullptr;
+
+bool is_finalizing() { return Py_IsInitialized() == 0; }
+
+}  // namespace
+
+void keep_imports() {
+    py::dict kept;
+    for (const char* module : {"datetime", "redislock._base.errors", "redislock._base.text"})
+        kept[module] = py::module_::import(module).attr("__dict__").attr("copy")();
+    Py_XDECREF(kept_imports);
+    kept_imports = kept.release().ptr();
+}
+
+py::object import_name(const char* module, const char* name) {
+    if (is_finalizing() && kept_imports != nullptr) return py::handle(kept_imports)[module][name];
+    return py::module_::import(module).attr(name);
+}
 
 const char* exception_name(errc code) {
     switch (code) {
@@ -37,13 +58,13 @@ py::str decode(const std::string& text) {
 }
 
 py::object to_message(const std::string& text) {
-    return py::module_::import("redislock._base.text").attr("printable")(decode(text));
+    return import_name("redislock._base.text", "printable")(decode(text));
 }
 
 py::object make_exception(const error& error) {
     const bool is_builtin = error.code == errc::cross_slot || error.code == errc::invalid_argument;
-    const auto module = py::module_::import(is_builtin ? "builtins" : "redislock._base.errors");
-    const py::object type = module.attr(exception_name(error.code));
+    const py::object type = is_builtin ? py::reinterpret_borrow<py::object>(PyExc_ValueError)
+                                       : import_name("redislock._base.errors", exception_name(error.code));
     return type(to_message(error.message));
 }
 
@@ -54,7 +75,7 @@ void raise(const error& error) {
 }
 
 void emit_log(const std::vector<engine::log_record>& records) {
-    if (records.empty()) return;
+    if (records.empty() || is_finalizing()) return;  // `logging` has closed its handlers by then
     const py::object emit = py::module_::import("redislock._base.log").attr("emit");
     for (const auto& record : records) {
         try {

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "bindings/bindings.hpp"
+#include "engine/drivers/background_thread.hpp"
 #include "locks/held_lock.hpp"
 #include "locks/identity.hpp"
 #include "locks/lock_service_handle.hpp"
@@ -48,6 +49,7 @@ public:
     void give_back(operation_ptr first = nullptr) const {
         if (!service || lock->released()) return;
         if (auto started = service->start()) (*started)->release_unwanted(lock, std::move(first));
+        engine::finish_late_work();
     }
 
     std::shared_ptr<locks::held_lock> lock;

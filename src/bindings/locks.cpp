@@ -131,6 +131,7 @@ public:
         if (!needed || !operation_ || made_in_ != locks::generation()) return;
         auto started = service_->start();  // fails if the process is exiting
         if (started) (*started)->run_unattended(std::exchange(operation_, nullptr));
+        engine::finish_late_work();
     }
 
     bool needed = true;

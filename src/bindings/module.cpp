@@ -33,6 +33,7 @@ PYBIND11_MODULE(_core, m, pybind11::mod_gil_not_used()) {
     m.def("build_info", &build_info, "Return the version and the features of this build.");
     m.def("default_settings", &default_settings,
           "Return the default of each setting by name; durations are in seconds.");
+    m.def("keep_imports", &keep_imports, "Keep what calls in finalizers need when imports no longer work.");
     register_fork_detector(m);
     register_options(m);
     register_results(m);

@@ -127,10 +127,9 @@ py::object begin_result(const result_class& fields, const receipt& receipt) {
 datetime_object time_of(const history_entry& self) {
     constexpr std::int64_t end_of_year_9999 = 253'402'300'799'999;
     const auto when = std::clamp<std::int64_t>(self.time_ms, 0, end_of_year_9999);
-    const auto datetime = py::module_::import("datetime");
-    const auto whole =
-        datetime.attr("datetime").attr("fromtimestamp")(when / 1000, datetime.attr("timezone").attr("utc"));
-    return datetime_object(whole + datetime.attr("timedelta")("milliseconds"_a = when % 1000));
+    const auto whole = import_name("datetime", "datetime")
+                           .attr("fromtimestamp")(when / 1000, import_name("datetime", "UTC"));
+    return datetime_object(whole + import_name("datetime", "timedelta")("milliseconds"_a = when % 1000));
 }
 
 template <std::string history_entry::* Member>

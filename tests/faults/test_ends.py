@@ -284,3 +284,31 @@ def test_close_ends_calls_with_the_right_error(method, proxy, server, connect, r
         client.balance(user)
     client.close()
     assert server.running
+
+
+OPEN_GENERATOR = """
+    import sys, redislock
+    url, name, block, last_step = sys.argv[1:]
+    if last_step == "gevent":
+        import gevent; gevent.sleep(0)
+    client = redislock.Client(url)
+    client.init(name, 5)
+    def rows():
+        with eval(block), client.reserve(name, 1, "order", hold=600):
+            yield
+    unfinished = rows()
+    next(unfinished)
+    if last_step == "close": client.close()
+    if last_step == "lose": client.unlock(name)
+"""
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("last_step", ["nothing", "close", "lose", "gevent"])
+@pytest.mark.parametrize("block", ["lock(name)", "try_lock(name)", "once(name, ttl=60)"])
+def test_exit_ends_the_blocks_of_a_generator_quietly(block, last_step, server, connect, user):
+    finished = programs.run(programs.python(OPEN_GENERATOR, server.url, user, f"client.{block}", last_step))
+    assert finished.stderr == ""
+    client = connect(server.url)
+    assert client.unlock(user) == []
+    assert client.balance(user) == 5

@@ -322,3 +322,19 @@ def test_only_the_parents_connections_of_an_engine_are_refused(postgres, user):
     engine.dispose()
     """
     run(SQL + source, postgres.url, user)
+
+
+# With this interval, a new thread gets the GIL only if the main thread waits.
+FIRST_RENEWED_LOCK = """
+    import _thread
+    sys.setswitchinterval(100)
+    client = redislock.Client(url)
+    before = _thread._count()  # of the threads that have had the GIL
+    held = client.try_lock(name)
+    assert _thread._count() == before + 1
+"""
+
+
+def test_first_lock_leaves_no_thread_that_waits_for_the_gil(server, user):
+    """uWSGI forks directly after the import. Its workers would wait for such a thread."""
+    run(FIRST_RENEWED_LOCK, server.url, user)

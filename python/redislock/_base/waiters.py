@@ -15,6 +15,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from redislock import _core
+from redislock._base.errors import ClosedError, ConfigurationError
 from redislock._base.fork import needs_reset, notice_fork
 
 if TYPE_CHECKING:
@@ -91,8 +92,6 @@ _get_ident = find_unpatched("get_ident") if is_patched_by_eventlet() else thread
 def check_may_wait(waiter: object, wait: Seconds | None, instead: str = "wait=0") -> None:
     """Raise `ConfigurationError` if a wait would stop all green threads of eventlet, also a lock's holder."""
     if (wait is None or wait) and is_patched_by_eventlet() and isinstance(waiter, BlockingWaiter):
-        from redislock._base.errors import ConfigurationError
-
         raise ConfigurationError(
             "eventlet has patched this process, so a wait would stop all its tasks, also the one that holds "
             f"the lock: use gevent instead of eventlet, or pass {instead}"
@@ -362,6 +361,4 @@ class BlockingWaiter:
 
 def closed_error() -> Exception:
     """Return the exception for a call on a closed client."""
-    from redislock._base.errors import ClosedError
-
     return ClosedError("the client is closed; create a new one")

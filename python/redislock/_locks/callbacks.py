@@ -24,6 +24,7 @@ from redislock._base.state_lock import state_lock
 from redislock._base.waiters import find_unpatched, hub_of_this_thread
 
 _MAX_BLOCK = 3600.0  # maximum seconds for which the thread blocks in the core
+_MAX_START = 5.0  # maximum seconds to wait until the thread runs
 
 Callback = Callable[[Any], Any]
 Runner = Callable[[Callback, Any], None]  # calls a callback with its argument, or schedules the call
@@ -116,27 +117,45 @@ def _notify_safely(native: _core.HeldLock) -> None:
         logger.exception("an on_lost callback raised")
 
 
+# coverage.py can import the package twice. Each import has its own listeners and its own thread, but there is
+# only one core, which reports a loss to any of these threads. So each thread notifies all imports.
+_notifiers: list[Callable[[_core.HeldLock], None]] = vars(_core).setdefault("_loss_notifiers", [])
+_notifiers.append(_notify_safely)
+
+
 def _start_thread() -> None:
+    """Start the thread, and wait until it runs.
+
+    A new thread first waits for the GIL. If C code forked meanwhile, as uWSGI does after the import of an
+    application, the child could wait for ever to hand the GIL to a thread that it does not have.
+    """
     global _thread_running  # noqa: PLW0603  # one thread per process
-    running = find_unpatched("allocate_lock")()
+    allocate_lock = find_unpatched("allocate_lock")
+    starting, running = allocate_lock(), allocate_lock()
+    starting.acquire()
     running.acquire()
     start = find_unpatched("start_new_thread")
     with state_lock:
-        if _thread_running is None:
-            _thread_running = running
-            try:
-                start(_receive_losses, (running,))
-            except RuntimeError:
-                _thread_running = None
-                raise
+        if _thread_running is not None:
+            return
+        _thread_running = running
+        try:
+            start(_receive_losses, (starting, running))
+        except RuntimeError:
+            _thread_running = None
+            raise
+    if not sys.is_finalizing():  # otherwise the thread never runs
+        starting.acquire(timeout=_MAX_START)
 
 
-def _receive_losses(running: Any) -> None:
+def _receive_losses(starting: Any, running: Any) -> None:
+    starting.release()
     with contextlib.suppress(BaseException):  # the interpreter may be ending
         while not _stopping:
             native = _core.next_lost(_MAX_BLOCK)
             if native is not None:
-                _notify_safely(native)
+                for notify in _notifiers.copy():
+                    notify(native)
             del native  # do not keep it alive during the next wait
     running.release()
 
@@ -208,6 +227,7 @@ def _at_exit() -> None:
     _core.end_locks()
     if _thread_running is not None:
         _thread_running.acquire(timeout=1.0)  # a callback may be running
+    _notifiers.remove(_notify_safely)  # the core would keep this module from being garbage-collected
 
 
 def _after_fork_in_child() -> None:
@@ -217,6 +237,7 @@ def _after_fork_in_child() -> None:
     _watched.clear()
 
 
+_core.keep_imports()  # for the `with` blocks of generators, which end after the exit functions
 # Exit functions run in reverse order: this one runs after those of the program, which may use locks.
 atexit.register(_at_exit)
 at_end_of_child(_at_exit)

@@ -54,6 +54,7 @@ public:
 
     void add(std::unique_ptr<background_work> work);
     void stop();
+    void finish_late_work();
 
     std::mutex& mutex() noexcept { return mutex_; }
     void abandon_after_fork() noexcept;
@@ -68,12 +69,16 @@ private:
     };
 
     void run();
+    void work_until_stopped();
     void take_new();
     void delete_ended();
     /// How long the thread may still wait for events; 0: it ends now.
     nanos time_left();
 
     engine::poller poller_;
+    std::atomic<bool> may_take_over_ = false;  // the thread has ended, and no other one does its work
+    nanos late_time_left_ = exit_timeout;      // used by the thread that has taken over
+
     std::mutex mutex_;                                   // guards all members below; locked during a fork
     std::vector<std::unique_ptr<polled_work>> running_;  // changed only by the thread
     std::vector<std::unique_ptr<background_work>> new_;
@@ -155,6 +160,10 @@ void background_thread::run() {
 #ifdef __linux__
     pthread_setname_np(pthread_self(), "redislock");
 #endif
+    work_until_stopped();
+}
+
+void background_thread::work_until_stopped() {
     while (const nanos timeout = time_left()) {
         poller_.wait(timeout);
         poller_.dispatch();
@@ -170,7 +179,21 @@ void background_thread::stop() {
         stop_at_ = monotonic_now() + exit_timeout;
     }
     poller_.wake_handle()->wake();
-    if (thread_.joinable()) thread_.join();
+    if (!thread_.joinable()) return;
+    thread_.join();
+    may_take_over_ = true;
+}
+
+void background_thread::finish_late_work() {
+    if (!may_take_over_.exchange(false)) return;
+    const nanos deadline = monotonic_now() + late_time_left_;
+    {
+        const std::scoped_lock lock(mutex_);
+        stop_at_ = deadline;
+    }
+    work_until_stopped();
+    late_time_left_ = deadline - monotonic_now();
+    may_take_over_ = true;
 }
 
 void background_thread::abandon_after_fork() noexcept {
@@ -227,6 +250,10 @@ void stop_background_thread() {
         thread = current.load();
     }
     if (thread != nullptr) thread->stop();
+}
+
+void finish_late_work() {
+    if (auto* thread = current.load()) thread->finish_late_work();
 }
 
 }  // namespace redislock::engine

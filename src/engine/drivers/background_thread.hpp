@@ -35,4 +35,8 @@ void finish_in_background(std::unique_ptr<reactor> reactor);
 /// Ends the thread. Call this when the process ends: afterwards, `run_in_background` fails.
 void stop_background_thread();
 
+/// After `stop_background_thread`, runs urgent work in the calling thread, such as a release by a finalizer.
+/// All calls together take at most one second. Before, it does nothing. Thread-safe.
+void finish_late_work();
+
 }  // namespace redislock::engine

@@ -27,3 +27,24 @@ SECOND_IMPORT = """
 @pytest.mark.ci
 def test_results_and_errors_have_the_classes_of_the_latest_import():
     programs.run_python(SECOND_IMPORT)
+
+
+LOCKS_OF_BOTH_IMPORTS = """
+    import queue, sys
+    before = set(sys.modules)
+    import redislock as first
+    with first.Client("memory://") as client, client.lock("at import"): pass
+    for module in set(sys.modules) - before: del sys.modules[module]
+    import redislock as second
+
+    lost = queue.Queue()
+    for package in [second] * 10 + [first] * 10:
+        with package.Client("memory://") as client:
+            held = client.try_lock("job", on_lost=lost.put, wait=10)
+        assert lost.get(timeout=5) is held
+"""
+
+
+@pytest.mark.ci
+def test_each_import_gets_all_its_lost_locks():
+    programs.run_python(LOCKS_OF_BOTH_IMPORTS)

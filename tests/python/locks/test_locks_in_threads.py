@@ -184,6 +184,7 @@ def test_only_one_thread_for_lost_locks_is_started(monkeypatch):
         return (lambda *_: started.append(1)) if name == "start_new_thread" else find_unpatched(name)
 
     monkeypatch.setattr(callbacks, "find_unpatched", find)
+    monkeypatch.setattr(callbacks, "_MAX_START", 0)
     for race in switch_points():
         monkeypatch.setattr(callbacks, "_thread_running", None)
         started.clear()
