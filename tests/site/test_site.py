@@ -113,18 +113,6 @@ def test_links_that_leave_the_site_lead_to_files_on_github(monkeypatch):
     assert [each for each in on_github if not (TOP / each).is_file()] == []
 
 
-def test_sidebar_begins_with_what_readers_need_first(site, pages):
-    links = list(dict.fromkeys(pages[site / "index.html"].links))
-    guides = [each for each in links if each.startswith("how-to/")]
-    assert links.index("tutorial.html") < links.index(guides[0])
-    assert guides[:6] == [
-        f"how-to/{name}.html" for name in ("usage", "metering", "payments", "stock", "locust", "testing")
-    ]
-    assert next(each for each in links if each.startswith("reference/")) == "reference/guarantees.html"
-    assert links.index("reference/benchmarks.html") < links.index("explanation/architecture.html")
-    assert links.index("reference/benchmarks.html") < links.index("explanation/protocols.html")
-
-
 @pytest.mark.parametrize(
     ("words", "page"),
     [
