@@ -1,4 +1,4 @@
-"""The built site: all links lead somewhere, and the sidebar and the search show what readers need first."""
+"""The built site: all links lead somewhere, and the search shows what readers need first."""
 
 import dataclasses
 import re
