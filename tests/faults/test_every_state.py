@@ -39,6 +39,7 @@ SEND_NOTHING = {
     "Quota": "period_start",
     "RWLock": "read write",
     "Reservation": "__enter__",
+    "Result": "raise_for_status",
     "Stock": "limit",
 }
 

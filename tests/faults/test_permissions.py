@@ -9,7 +9,7 @@ from shared.network.proxy import Proxy
 from shared.servers.passwords import SECRET, all_messages, assert_no_password, url_of
 from shared.timing.waiting import at_most
 
-from redislock import OutcomeUnknownError, PermissionDeniedError
+from redislock import OutcomeUnknownError, PartlyAppliedError, PermissionDeniedError
 from redislock._servers.redis import send_command
 
 EXPIRED_AFTER = 0.003  # seconds, for a hold of 1 ms: the server counts in whole milliseconds
@@ -105,7 +105,7 @@ def test_permission_error_after_losing_multi_means_no_withdrawal(acl_server, con
         before = int(raw.get(client.keys("alice")["balance"]))
         try:
             client.withdraw_watch("alice", 1)
-        except OutcomeUnknownError as error:
+        except PartlyAppliedError as error:
             assert "NOPERM" in str(error)  # noqa: PT017 - both errors are correct
         except PermissionDeniedError:
             assert int(raw.get(client.keys("alice")["balance"])) == before
