@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import dis
 import inspect
-from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from redislock import ConfigurationError
@@ -39,10 +38,14 @@ def check_class_settings(user_class: type) -> None:
 
 
 def _assigned_attributes(code: CodeType) -> Iterator[str]:
-    """Yield the name in each ``self.name = ...``."""
-    for load, store in pairwise(dis.get_instructions(code)):
-        if store.opname == "STORE_ATTR":
-            # Since Python 3.13, one instruction can load two variables.
-            target = load.argval[-1] if isinstance(load.argval, tuple) else load.argval
-            if target == "self":
-                yield store.argval
+    """Yield the name in each ``self.name = ...`` and ``self.name += ...``."""
+    steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
+    for load, second, third in zip(steps, steps[1:], steps[2:], strict=False):
+        # Since Python 3.13, one instruction can load two variables.
+        loaded = load.argval[-1:] if isinstance(load.argval, tuple) else (load.argval,)
+        if loaded != ("self",):
+            continue
+        if second.opname == "STORE_ATTR":
+            yield second.argval
+        elif (second.opname, third.opname) == ("COPY", "LOAD_ATTR"):
+            yield third.argval

@@ -142,6 +142,7 @@ class Buyer(Base):
         ("self.host = 'redis://:s3same@other'", "pass", "host"),
         ("self.client_options = {'prefix': 'other'}", "pass", "client_options"),
         ("pass", "url = 'redis://other'; self.host = url", "host"),
+        ("self.host += '/1'", "pass", "host"),
     ],
 )
 def test_setting_of_an_instance_is_refused_before_any_write(server, user, before, later, name):
