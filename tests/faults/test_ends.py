@@ -287,8 +287,11 @@ def test_close_ends_calls_with_the_right_error(method, proxy, server, connect, r
 
 
 OPEN_GENERATOR = """
-    import sys, redislock
+    import sys, typing
     url, name, block, last_step = sys.argv[1:]
+    if last_step == "patched":
+        import gevent.monkey; gevent.monkey.patch_all()
+    import redislock
     if last_step == "gevent":
         import gevent; gevent.sleep(0)
     client = redislock.Client(url)
@@ -300,11 +303,12 @@ OPEN_GENERATOR = """
     next(unfinished)
     if last_step == "close": client.close()
     if last_step == "lose": client.unlock(name)
+    if last_step == "annotate": typing.Optional[type("Report", (), {"rows": rows})]
 """
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("last_step", ["nothing", "close", "lose", "gevent"])
+@pytest.mark.parametrize("last_step", ["nothing", "close", "lose", "gevent", "patched", "annotate"])
 @pytest.mark.parametrize("block", ["lock(name)", "try_lock(name)", "once(name, ttl=60)"])
 def test_exit_ends_the_blocks_of_a_generator_quietly(block, last_step, server, connect, user):
     finished = programs.run(programs.python(OPEN_GENERATOR, server.url, user, f"client.{block}", last_step))

@@ -12,6 +12,7 @@ import contextlib
 import functools
 import os
 import sys
+import typing
 import weakref
 from collections.abc import Callable
 from typing import Any
@@ -228,6 +229,17 @@ def _at_exit() -> None:
     if _thread_running is not None:
         _thread_running.acquire(timeout=1.0)  # a callback may be running
     _notifiers.remove(_notify_safely)  # the core would keep this module from being garbage-collected
+    _clear_caches_of_typing()
+
+
+def _clear_caches_of_typing() -> None:
+    """Let Python finalize the program's objects, such as a generator that holds a lock.
+
+    The core never frees its classes, which refer to `typing`. After ``Optional[Order]``, a cache of `typing`
+    refers to `Order`, and so to all globals of its module.
+    """
+    for clear in getattr(typing, "_cleanups", ()):
+        clear()
 
 
 def _after_fork_in_child() -> None:

@@ -156,6 +156,10 @@ def _owner_of_thread() -> Owner:
     except AttributeError:
         _threads.owner = owner = Owner("t")
         return owner
+    except RuntimeError:  # gevent's and eventlet's `local` no longer work when Python closes generators
+        if not sys.is_finalizing():
+            raise
+        return Owner("t")
 
 
 async def act_for(owner: Owner, coroutine: Coroutine[Any, Any, R]) -> R:
