@@ -2,8 +2,8 @@
 
 The tables are between two comments: `<!-- bench: FIGURES BENCHMARKS -->` and `<!-- bench end -->`.
 
-- With one figure, each benchmark is a row, and each client of the first benchmark is a column. If calls of
-  a strategy gave up, its cell also has their share.
+- With one figure, each benchmark is a row, and each client of the largest benchmark is a column. If calls
+  of a strategy gave up, its cell also has their share.
 - With several figures, separated by commas, each client is a row. The first benchmark is the title.
   `asyncio/redislock` selects one client of a benchmark. `asyncio/` gives this layout to one figure, too.
 - With the word `conditions` instead of figures, the text says how the benchmarks were measured. With
@@ -189,7 +189,7 @@ def table(figures: list[str], names: list[str]) -> str:
         sys.exit(f"{', '.join(benchmarks)} do not take turns; put them into one group or separate tables")
     titles, rows = [FIGURES[figure].title for figure in figures], {}
     if len(figures) == 1 and "/" not in names[0]:
-        columns = list(results[names[0]]["clients"])
+        columns = max((list(results[name]["clients"]) for name in names), key=len)
         for name in names:
             clients = results[name]["clients"]
             cells = [_Cell(figures[0], clients.get(column, {}), name in OF_STRATEGIES) for column in columns]

@@ -74,11 +74,15 @@ def _clients(kind: str, *names: str, **settings: Any) -> tuple[Client, ...]:
     return tuple(client for client in known if not names or client.name in names)
 
 
-def _with_idempotency_keys() -> Row:
+def _with_idempotency_keys() -> dict[str, Row]:
+    """Return the benchmarks of "Speed in Python" in README.md. One thread has no calls to batch."""
     with_key = {"idempotency_key": True}
     ours, redis_py, glide = _clients("asyncio", options=with_key)
     batching = Client("redis-py with batching", "redis_py", "asyncio", {**with_key, "batching": True})
-    return Row("64 asyncio tasks, with idempotency keys", (ours, redis_py, batching, glide))
+    return {
+        "keys-sync": Row("1 thread", _clients("sync", options=with_key), users=1),
+        "keys": Row("64 asyncio tasks", (ours, redis_py, batching, glide)),
+    }
 
 
 def _locust(title: str, clients: dict[str, str]) -> Row:
@@ -255,7 +259,7 @@ _STRATEGIES: Final = {
 }
 GROUPS: Final = {
     "clients": _CLIENTS,
-    "keys": {"keys": _with_idempotency_keys()},
+    "keys": _with_idempotency_keys(),
     "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
     "stream": {
         "server-stream": _batches(

@@ -1,4 +1,4 @@
-"""docs/how-to/cache.md: one request computes an entry, and the others get the old one or wait."""
+"""docs/how-to/once.md: one request computes an entry, and the others get the old one or wait."""
 
 import json
 from collections import Counter
@@ -41,7 +41,7 @@ def start_web_server(page, start_python):
     """Start a program with the code of the page and a query that takes 0.5 s."""
 
     def start(options="lease=1"):
-        code = page("cache.md")["python"][0].replace("lease=5", options)
+        code = page("once.md")["python"][0].replace("lease=5", options)
         return start_python(code.replace("    return", f"    {QUERY}\n    return") + REQUESTS)
 
     return start
@@ -115,14 +115,14 @@ def test_another_request_asks_the_database_if_a_process_dies(start_web_server, r
 def test_forget(page, start_web_server, bank):
     web_server = start_web_server()
     (old,) = send_requests(web_server)
-    exec(page("cache.md")["python"][1], {"client": bank})
+    exec(page("once.md")["python"][1], {"client": bank})
     ((new, count),) = send_requests(web_server).items()
     assert new != old
     assert count == 25
 
 
 def test_query_without_redis(page, start_python, own_server):
-    code = page("cache.md")["python"][0].replace("Client()", "Client(timeout=2)")
+    code = page("once.md")["python"][0].replace("Client()", "Client(timeout=2)")
     program = start_python(code + WITHOUT_REDIS)
     assert "lamp" in program.stdout.readline()
     own_server.kill()

@@ -11,9 +11,9 @@ from shared.examples.doc_snippets import run_snippets
 from redislock import Client
 
 DOCS = Path(__file__).parents[2] / "docs"
-METERING, PAYMENTS, CREDITS = (
+METERING, PAYMENTS, RETRIES = (
     (DOCS / "how-to" / f"{name}.md").read_text(encoding="utf-8")
-    for name in ("metering", "payments", "credits")
+    for name in ("metering", "payments", "retries")
 )
 GUARANTEES = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 
@@ -29,10 +29,10 @@ def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop, tmp_
     admin, url = shop
     monkeypatch.chdir(tmp_path)  # for the database of payouts
     monkeypatch.setenv("REDISLOCK_URL", url)
-    for page in (METERING, CREDITS, PAYMENTS[: PAYMENTS.index("## When the balance is low")]):
+    for page in (METERING, RETRIES, PAYMENTS[: PAYMENTS.index("## When the balance is low")]):
         run_snippets(page)
     for_once = [each for each in documented_rule("worker") if each[0] in "+&"]
-    admin.execute_command("ACL", "SETUSER", "shop", "~low:*", "~user-*", "~{*", *for_once)
+    admin.execute_command("ACL", "SETUSER", "shop", "~low:*", "~{*", *for_once)
     run_snippets(PAYMENTS)
 
 

@@ -1,6 +1,6 @@
-"""examples/cart.py and the returns in stock.md: a card pays once, and gets its money back at most once."""
+"""examples/cart.py, which shop.md shows: a card pays once, and gets its money back at most once."""
 
-import runpy
+import ast
 
 import pytest
 from shared.examples.recipes import DAY, TOP, section
@@ -21,14 +21,15 @@ def levels(shop):
     return shop.stock("tee").level(), shop.stock("cap").level()
 
 
-# --- examples/cart.py -----------------------------------------------------------------------------
-
+EXAMPLE = (TOP / "examples" / "cart.py").read_text(encoding="utf-8")
 ITEMS = {"tee": 2, "cap": 1}
 
 
 @pytest.fixture
-def cart(recipes, shop):
-    recipes.names.update(runpy.run_path(str(TOP / "examples" / "cart.py")), ITEMS=ITEMS)
+def cart(recipes, shop, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    recipes.names.update(__name__="cart", ITEMS=ITEMS)
+    recipes.run(EXAMPLE)
     return recipes.names
 
 
@@ -39,7 +40,18 @@ def check_out(cart):
 
 @pytest.fixture
 def webhook(cart):
-    return lambda event="paid": cart["on_payment"]("order", ITEMS, event)
+    return lambda event="paid": cart["on_payment"]("order", ITEMS, event, "refund-1")
+
+
+@pytest.fixture
+def rows(cart):
+    return lambda: dict(cart["execute"]("SELECT id, status FROM orders"))
+
+
+def test_page_shows_the_whole_example():
+    _docstring, *recipe, _main, _call_of_main = ast.parse(EXAMPLE).body
+    shown = section("docs/how-to/shop.md", "# A shop")
+    assert {ast.get_source_segment(EXAMPLE, statement) for statement in recipe} <= set(shown)
 
 
 @pytest.mark.ci
@@ -90,7 +102,7 @@ def test_unknown_item_is_sold_out(shop, check_out):
 
 def test_webhook_of_a_sold_order_is_unknown_after_30_days(recipes, shop, check_out, webhook):
     check_out()
-    assert [webhook(), webhook(), webhook("abandoned")] == ["ordered"] * 3
+    assert [webhook(), webhook(), webhook("abandoned")] == ["ordered", "ordered", "ignored"]
     recipes.pass_time(30 * DAY + 3600)
     assert [webhook(), webhook("abandoned")] == ["unknown order"] * 2
     assert levels(shop) == (1, 0)
@@ -112,33 +124,68 @@ def test_webhook_cannot_succeed_after_the_money_was_returned(recipes, shop, chec
     assert levels(shop) == (3, 1)
 
 
-# --- stock.md: return a card payment ----------------------------------------------------------------
+# --- the provider's refund event --------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("before", [[], ["paid"], ["abandoned"], ["abandoned", "paid"]])
+def test_refunded_order_is_neither_shipped_nor_refunded_again(shop, check_out, webhook, rows, before):
+    check_out()
+    for event in before:
+        webhook(event)
+    assert [webhook(event) for event in ("fully refunded", "paid") * 2] == ["refunded"] * 4
+    assert (rows(), levels(shop)) == ({"order": "returned"}, (3, 1))
+
+
+def test_refund_event_marks_an_order_whose_goods_a_person_has_returned(shop, check_out, webhook, rows):
+    assert (check_out(), webhook()) == ("please pay", "ordered")
+    assert shop.refund(shop.stock("tee"), "order", idempotency_key="by hand")
+    assert (webhook("fully refunded"), rows(), levels(shop)) == ("refunded", {"order": "returned"}, (3, 1))
+
+
+@pytest.mark.parametrize(
+    ("event", "days", "answer"),
+    [
+        ("partly refunded", 0, "ask a person"),
+        ("chargeback", 0, "ask a person"),
+        ("fully refunded", 31, "unknown order"),
+    ],
+)
+def test_event_for_a_person_changes_nothing(recipes, shop, check_out, webhook, rows, event, days, answer):
+    assert (check_out(), webhook()) == ("please pay", "ordered")
+    recipes.pass_time(days * DAY)
+    assert (webhook(event), rows(), levels(shop)) == (answer, {"order": "ordered"}, (1, 0))
+
+
+def test_refund_event_goes_to_a_person_if_the_stock_refuses_the_goods(shop, check_out, webhook):
+    assert (check_out(), webhook()) == ("please pay", "ordered")
+    shop.stock("cap").set(2**53 - 1)
+    assert webhook("fully refunded") == "ask a person"
+
+
+# --- the shop's own return --------------------------------------------------------------------------
 
 
 @pytest.fixture
-def return_order(recipes, shop):
-    """Return the function. The payment provider adds its keys to a set in Redis."""
+def return_order(recipes, cart, check_out, webhook):
+    """Return the function, for a paid order. The payment provider adds its keys to a set in Redis."""
 
-    def refund_card(_order_id, key):
+    def refund_card(_order, key):
         recipes.raw.sadd("returned", key)
         recipes.count_call()
 
-    recipes.run(
-        next(each for each in section("docs/how-to/stock.md", "# Stock") if "def return_order" in each)
-    )
-    recipes.names.update(client=shop, tees=shop.stock("tee"), refund_card=refund_card)
-    assert shop.reserve({shop.stock("tee"): 2, shop.stock("cap"): 1}, "order").confirm()
-    return recipes.names["return_order"]
+    cart["refund_card"] = refund_card
+    assert (check_out(), webhook()) == ("please pay", "ordered")
+    return lambda return_id: cart["return_order"]("order", ITEMS, return_id)
 
 
-@pytest.mark.parametrize("call", [1, 2])
+@pytest.mark.parametrize("call", [2, 3], ids=["refund", "refund_card"])
 def test_card_payment_is_returned_once(recipes, shop, return_order, call):
-    recipes.kill_after(call, lambda: return_order("order", "first"))
-    statuses = [return_order("order", each) for each in ("second", "first") * 2]
+    recipes.kill_after(call, lambda: return_order("first"))
+    statuses = [return_order(return_id) for return_id in ("second", "first") * 2]
     assert statuses == ["insufficient", "ok"] * 2
     assert (recipes.raw.scard("returned"), levels(shop)) == (1, (3, 1))
 
 
 def test_card_payment_is_returned_if_a_stock_was_deleted(recipes, shop, return_order):
     shop.stock("cap").delete()
-    assert (return_order("order", "first"), recipes.raw.scard("returned")) == ("partial", 1)
+    assert (return_order("first"), recipes.raw.scard("returned")) == ("partial", 1)

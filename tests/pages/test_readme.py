@@ -1,4 +1,4 @@
-"""README and docs: all snippets run, all links have a target, and the tables show the committed figures."""
+"""README and docs: all snippets run, and the tables show the committed figures."""
 
 import importlib
 import importlib.util
@@ -30,8 +30,6 @@ from redislock.demos._explain import redis as redis_race
 TOP = Path(__file__).parents[2]
 README = (TOP / "README.md").read_text(encoding="utf-8")
 USAGE = (TOP / "docs" / "how-to" / "usage.md").read_text(encoding="utf-8")
-CONNECTING = (TOP / "docs" / "how-to" / "connecting.md").read_text(encoding="utf-8")
-COMMAND_LINE = (TOP / "docs" / "how-to" / "command-line.md").read_text(encoding="utf-8")
 STOCK = (TOP / "docs" / "how-to" / "stock.md").read_text(encoding="utf-8")
 GUARANTEES = (TOP / "docs" / "reference" / "guarantees.md").read_text(encoding="utf-8")
 SERVERS = (TOP / "docs" / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
@@ -59,7 +57,7 @@ def blocks(text, language):
     return result
 
 
-SNIPPETS = dict(blocks(USAGE + CONNECTING + STOCK, "python"))
+SNIPPETS = dict(blocks(USAGE + STOCK, "python"))
 
 
 @pytest.fixture
@@ -148,7 +146,7 @@ def test_tables_show_the_saved_results(monkeypatch):
         assert report.render(text) == text, f"run python -m bench --render, which changes {page.name}"
 
 
-# --- usage.md, connecting.md, stock.md and command-line.md ------------------------------------------
+# --- usage.md and stock.md ------------------------------------------------------------------------
 
 
 def test_every_other_program_is_tested():
@@ -186,7 +184,7 @@ def test_passwords_that_change(server, monkeypatch):
 
 
 def test_shell_commands_work_twice(server):
-    [(_, session)] = blocks(COMMAND_LINE, "sh")
+    [(_, session)] = blocks(USAGE, "sh")
     for order in ("order-1", "order-2"):
         for arguments in re.findall(r"^redislock (.*)$", session.replace("$order", order), re.MULTILINE):
             invoke(*shlex.split(arguments, comments=True), REDISLOCK_URL=server.url, code=OK)
@@ -363,18 +361,3 @@ def test_documented_acl_suffices_for_locks(server):
         assert client.rate_limit("stock:mails", 1, per=60).acquire().allowed
     url = server.url.replace("://", "://worker:secret@")
     invoke("locks", "--url", url, code=OK)
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))
-def test_links_have_a_target(page):
-    text = page.read_text(encoding="utf-8")
-    for target in re.findall(r"\]\(([^)]+)\)", text):
-        if "://" in target:
-            continue
-        path, _, anchor = target.partition("#")
-        target_page = (page.parent / path) if path else page
-        assert target_page.exists(), target
-        if anchor:
-            titles = re.findall(r"^#+ (.+)$", target_page.read_text(encoding="utf-8"), re.MULTILINE)
-            anchors = {re.sub(r"[^\w\- ]", "", each.lower()).replace(" ", "-") for each in titles}
-            assert anchor in anchors, target

@@ -1,7 +1,5 @@
 """The recipes on pages lose neither money nor goods if they are killed or repeated."""
 
-import os
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -18,8 +16,7 @@ PAGES = {
     ],
     "metering": section("docs/how-to/metering.md", "## One account"),
     "payments": section("docs/how-to/payments.md", "## Refunds", "## When the balance is low"),
-    "credits": section("docs/how-to/credits.md", "## Credit limits"),
-    "usage": section("docs/how-to/usage.md", "## Lost connections"),
+    "retries": section("docs/how-to/retries.md", "## Idempotency keys"),
     "stock": section("docs/how-to/stock.md", "# Stock"),
 }
 
@@ -104,6 +101,27 @@ def test_sale_is_refunded_in_two_halves_and_no_more(recipes, client):
         assert recipes.names["refund_half"]("ann", "bob", "sale", return_id).status == status
         assert client.balance("bob") == left
     assert {name: client.balance(name) for name in accounts} == accounts
+
+
+@pytest.mark.parametrize("payer", ["ann", ("coupon", "ann")], ids=["account", "tuple"])
+def test_rest_of_a_sale_is_refunded_after_its_coupon_has_expired(recipes, client, payer):
+    recipes.names.update(FEES="fees", KEEP=DAY)
+    for code in PAGES["payments"]:
+        if code.startswith(("def sell", "def refund_without_coupon")):
+            recipes.run(code)
+    page = SimpleNamespace(**recipes.names)
+    for name, balance in {"coupon": 200, "ann": 800, "bob": 0, "fees": 0}.items():
+        client.init(name, balance)
+    if payer == "ann":
+        assert page.sell_with_coupon("coupon", "ann", "bob", "sale")
+    else:
+        assert page.sell(payer, "bob", "sale")
+    assert recipes.raw.pexpire(client.keys("coupon")["balance"], 0)
+    assert client.refund(payer, "sale", idempotency_key="return").status == "missing"
+    assert client.outcome("ann", "sale").paid["ann"] == 800
+    for _ in range(2):
+        assert page.refund_without_coupon(payer, "bob", "sale", "return").status == "ok"
+        assert [client.balance(name) for name in ("coupon", "ann", "bob", "fees")] == [None, 800, 180, 20]
 
 
 def test_another_time_zone_begins_a_new_allowance(client):
@@ -241,23 +259,13 @@ def test_buyer_who_was_too_late_gets_no_free_ticket_by_a_repetition(interrupted_
 
 @pytest.fixture
 def low(recipes, client):
-    """Return the names of the recipes. Ann has 600. Warnings and payments are appended to lists in Redis."""
-    for each in section("docs/how-to/payments.md", "## When the balance is low"):
-        if each.startswith(("def ", "LOW =", "TOP_UP =")):
+    """Return the names of the recipes. Ann has 600. Warnings are appended to a list in Redis."""
+    for each in section("docs/how-to/payments.md", "## When the balance is low", "## Payouts"):
+        if each.startswith(("def ", "LOW =")):
             recipes.run(each)
     recipes.names["send_warning"] = lambda user: recipes.raw.rpush("warnings", user)
-    recipes.names["charge_card"] = lambda _user, _amount, key: recipes.raw.rpush("payments", key)
     client.init("ann", 600)
     return recipes.names
-
-
-TOP_UP_CALLS = range(1, 11)  # all calls to the server of a withdrawal and a top-up
-
-
-def end_leases(raw):
-    """Free the locks of `once` that killed processes have held."""
-    for key in raw.keys("*:redislock:turn") + raw.keys("*:holders"):
-        raw.delete(key)
 
 
 @pytest.mark.ci
@@ -277,112 +285,3 @@ def test_repeated_request_sends_the_warning_of_a_killed_process(recipes, client,
     for _ in range(2):
         assert low["charge"]("ann", 101, "request").replayed
         assert (client.balance("ann"), recipes.raw.llen("warnings")) == (499, 1)
-
-
-@pytest.mark.ci
-def test_each_fall_tops_up_once_with_concurrent_and_repeated_requests(recipes, client, low):
-    def charge_and_top_up(request_id):
-        assert low["charge"]("ann", 20, request_id)
-        low["top_up_if_low"]("ann")
-
-    for fall in (1, 2):
-        with ThreadPoolExecutor(8) as threads:
-            list(threads.map(charge_and_top_up, [f"{fall}-{number // 2}" for number in range(40)]))
-        assert (client.balance("ann"), recipes.raw.llen("payments")) == (2200, fall)
-        client.withdraw("ann", 1600)
-    assert len(set(recipes.raw.lrange("payments", 0, -1))) == 2
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("method", ["create", "balance"])
-def test_caller_that_is_overtaken_after_a_read_adds_no_top_up(recipes, client, low, monkeypatch, method):
-    read = getattr(Client, method)
-
-    def read_and_let_another_caller_run(*arguments, **options):
-        found = read(*arguments, **options)
-        monkeypatch.setattr(Client, method, read)
-        low["top_up_if_low"]("ann")
-        return found
-
-    client.withdraw("ann", 200)
-    monkeypatch.setattr(Client, method, read_and_let_another_caller_run)
-    low["top_up_if_low"]("ann")
-    assert (client.balance("ann"), recipes.raw.llen("payments")) == (2400, 1)
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("call", TOP_UP_CALLS)
-def test_next_caller_completes_the_top_up_of_a_killed_process(recipes, client, low, call):
-    def charge_and_top_up():
-        client.withdraw("ann", 200, idempotency_key="request")
-        low["top_up_if_low"]("ann")
-
-    recipes.kill_after(call, charge_and_top_up)
-    end_leases(recipes.raw)
-    for _ in range(2):
-        low["top_up_if_low"]("ann")
-        assert (client.balance("ann"), recipes.raw.llen("payments")) == (2400, 1)
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("call", TOP_UP_CALLS)
-@pytest.mark.parametrize("refund", ["none", "at once", "later"])
-def test_old_payment_is_never_credited_again(recipes, client, low, call, refund):
-    def charge_and_top_up():
-        client.withdraw("ann", 200, idempotency_key="request")
-        low["top_up_if_low"]("ann")
-
-    recipes.kill_after(call, charge_and_top_up)
-    end_leases(recipes.raw)
-    refunds = refund == "at once" and bool(client.refund("ann", "ann:top-ups:0", idempotency_key="undo"))
-    low["top_up_if_low"]("ann")  # the periodic job
-    if refund == "later":
-        assert client.refund("ann", "ann:top-ups:0", idempotency_key="undo")
-        refunds = 1
-    recipes.pass_time(401 * DAY)
-    spent = client.balance("ann") - 400
-    assert not spent or client.withdraw("ann", spent)
-    for _ in range(2):
-        low["top_up_if_low"]("ann")
-    payments = recipes.raw.lrange("payments", 0, -1)
-    assert len(payments) == len(set(payments))
-    assert client.balance("ann") == 2400 == 400 - spent + 2000 * (len(payments) - refunds)
-
-
-def test_top_up_is_killed_after_each_of_its_calls(recipes, client, low):
-    client.withdraw("ann", 200)
-    assert 1 + recipes.calls_of(lambda: low["top_up_if_low"]("ann")) == len(TOP_UP_CALLS)
-
-
-@pytest.mark.ci
-def test_payment_of_a_killed_process_is_repeated_with_the_same_key(recipes, client, low):
-    def pay_and_die(_user, _amount, key):
-        recipes.raw.rpush("payments", key)
-        os.kill(os.getpid(), signal.SIGKILL)
-
-    def top_up():
-        low["charge_card"] = pay_and_die
-        low["top_up_if_low"]("ann")
-
-    client.withdraw("ann", 200)
-    recipes.kill_after(None, top_up)
-    end_leases(recipes.raw)
-    client.deposit("ann", 1000)  # the credits that were paid for wait until the balance is low again
-    low["top_up_if_low"]("ann")
-    assert client.withdraw("ann", 1000).balance == 400
-    low["top_up_if_low"]("ann")
-    first, second = recipes.raw.lrange("payments", 0, -1)
-    assert (client.balance("ann"), second) == (2400, first)
-
-
-@pytest.mark.ci
-def test_declined_card_adds_no_credits(client, low):
-    def decline(*_):
-        raise RuntimeError("declined")
-
-    low["charge_card"] = decline
-    client.withdraw("ann", 200)
-    for _ in range(2):
-        with pytest.raises(RuntimeError, match="declined"):
-            low["top_up_if_low"]("ann")
-    assert client.balance("ann") == 400

@@ -1,17 +1,16 @@
-"""The payout, the card payment, and the payments across masters of docs/how-to/payments.md lose no money.
+"""The payout and the payments across masters of docs/how-to/payments.md lose no money.
 
 Each random schedule has one payment. Processes die, run at the same time, lose replies, and come late.
 """
 
-import ast
 import contextlib
-import functools
 import sqlite3
 from collections import Counter
-from types import SimpleNamespace
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
+from shared.examples.goods import Goods
 from shared.examples.recipes import DAY, TOP, section
 from shared.examples.schedules import HOUR, Schedule, as_step
 from shared.suite.matrix import LONG
@@ -23,6 +22,10 @@ PAGE = "docs/how-to/payments.md"
 SEEDS = range(1_500 if LONG else 300)
 MAX_BALANCE = 2**53 - 1
 PRICE = 30
+INVALID_IDS_AND_AMOUNTS = [
+    *(("id", amount) for amount in (19.99 * 100, 1.0, "30", True, None, 0, -1, 10**15)),
+    *((payment_id, PRICE) for payment_id in (None, "", "x" * 1_024)),
+]
 
 pytestmark = pytest.mark.timeout(600 if LONG else 120)
 
@@ -37,11 +40,11 @@ class Program:
     def __init__(self, code, servers, **names):
         self.names, self._servers = {"__name__": "recipe", **names}, servers
         exec(code, self.names)
-        self.client, self.db = self.names["client"], self.names.get("db")
+        self.client = self.names["client"]
         for call in ("balance", "withdraw", "deposit", "refund", "reserve", "extend", "confirm", "cancel"):
             setattr(self.client, call, as_step(getattr(self.client, call)))
-        if self.db:
-            self.names["db"] = SimpleNamespace(execute=as_step(self.db.execute))
+        if "execute" in self.names:
+            self.names["execute"] = as_step(self.execute)
 
     def __getattr__(self, name):
         return self.names[name]
@@ -49,23 +52,29 @@ class Program:
     def schedule(self, seed=0, longest_pause=10 * DAY):
         """Delete all data, and return a new schedule."""
         schedule = self.names["time"] = Schedule(seed, self._servers, longest_pause)
-        if self.db:
-            (table,) = self.db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchone()
-            self.db.execute(f"DELETE FROM {table}")
+        if "execute" in self.names:
+            for (table,) in self.execute("SELECT name FROM sqlite_master WHERE type = 'table'"):
+                self.execute(f"DELETE FROM {table}")
         return schedule
 
     def row(self, table):
         """Return the status and the age of the only row."""
-        assert not self.db.in_transaction, "a crash would undo the last statements"
-        row = self.db.execute(f"SELECT status, created FROM {table}").fetchone()
-        return (row[0], self.time.time() - row[1]) if row else (None, 0)
+        for status, created in self.execute(f"SELECT status, created FROM {table}"):
+            return status, self.time.time() - created
+        return None, 0
 
 
 @pytest.fixture
-def load(monkeypatch):
-    """Return a function that loads a program for these servers. Its database is in memory."""
-    connect = functools.partial(sqlite3.connect, ":memory:", check_same_thread=False)
-    monkeypatch.setattr(sqlite3, "connect", lambda _path, **options: connect(**options))
+def load(monkeypatch, tmp_path):
+    """Return a function that loads a program for these servers. Its database is a temporary file."""
+    connect = sqlite3.connect
+
+    def connect_without_fsync(name, **options):
+        db = connect(tmp_path / name, **options)
+        db.execute("PRAGMA synchronous = OFF")
+        return db
+
+    monkeypatch.setattr(sqlite3, "connect", connect_without_fsync)
     with contextlib.ExitStack() as stack:
 
         def load(code, url, servers, **names):
@@ -73,8 +82,6 @@ def load(monkeypatch):
             raw = [stack.enter_context(redis.Redis.from_url(server.url)) for server in servers]
             program = Program(code, raw, **names)
             stack.callback(program.client.close)
-            if program.db:
-                stack.callback(program.db.close)
             return program
 
         yield load
@@ -117,36 +124,24 @@ class Budget:
         self.set(self._usual if self.balance() == balance else balance)
 
 
-class Goods:
-    """A stock of one unit, which other customers buy and return."""
-
-    def __init__(self, client, sku):
-        self.stock, self._others, self._orders = client.stock(sku), [], 0
-        self.stock.set(1)
-        self._client = client
-
-    def sold(self):
-        """Return how many units the payment has taken, if nothing is reserved."""
-        return 1 - self.stock.level() - len(self._others)
-
-    def other_buys_or_returns(self):
-        self._orders += 1
-        if self._others:
-            assert self.stock.add(1, self._others.pop())
-        elif self.stock.order(1, f"other-{self._orders}"):
-            self._others.append(f"return-{self._orders}")
-
-
 def check_payment(schedule, status, *, is_late, paid, received):
     """Check the end of a payment, after a job has run without faults. 1 means the whole amount."""
     allowed = {
         None: [(0, 0)],
         "refused": [(0, 0)],
+        "failed": [(0, 0)],
         "done": [(1, 1)],
         "pending": [(0, 0), (1, 0), (1, 1)] if is_late else [],  # left to a person
     }
     assert (paid, received) in allowed[status], f"{status}, but paid {paid} and received {received}"
-    assert schedule.answers <= {"pending", status}
+    earlier_statuses = {"pending", "done"} if status == "failed" else {"pending"}
+    assert schedule.answers <= {*earlier_statuses, status}
+
+
+def in_threads(pay):
+    """Send each of eight payments twice, and return their statuses."""
+    with ThreadPoolExecutor(4) as threads:
+        return set(threads.map(pay, [f"id-{number // 2}" for number in range(16)]))
 
 
 def check_partly_applied_withdrawal_is_not_repeated(program, server, pay):
@@ -169,7 +164,7 @@ class Bank:
 
     def __init__(self, schedule):
         self.paid, self._schedule, self._stored = 0, schedule, {}
-        self.is_busy = self.refuses = False
+        self.is_busy = self.refuses = self.has_failed = False
 
     def send(self, _user, amount, key):
         if self.is_busy:
@@ -181,6 +176,11 @@ class Bank:
             self.paid += amount if answer == "paid" else 0
         return answer
 
+    def fail_if_accepted(self):
+        """The money comes back. A repetition with the key still gets the stored answer, "paid"."""
+        if self.paid and not self.has_failed:
+            self.paid, self.has_failed = self.paid - PRICE, True
+
     def change_load(self):
         self.is_busy = not self.is_busy
 
@@ -190,11 +190,11 @@ class Bank:
 
 @pytest.fixture
 def payouts(load, own_server):
-    code = "\n".join(section(PAGE, "## Payouts", "## Card payments"))
+    code = "\n".join(section(PAGE, "## Payouts", "## Transfers and orders"))
     return load(code, own_server.url, [own_server], client=Client(own_server.url))
 
 
-def run_payout(program, schedule):
+def run_payout(program, schedule, *, fails_later):
     seller, bank = Budget(program.client, "ann", 100), Bank(schedule)
     program.names["send_to_bank"] = as_step(bank.send)
     bank.refuses = schedule.random.random() < 0.5
@@ -203,22 +203,37 @@ def run_payout(program, schedule):
         return program.pay_out("id", "ann", PRICE)
 
     def job():
-        for (payout_id,) in program.names["db"].execute("SELECT id FROM payouts").fetchall():
+        for (payout_id,) in program.execute("SELECT id FROM payouts"):
             program.finish(payout_id)
 
+    def report_failure():
+        as_step(bank.fail_if_accepted)()
+        if bank.has_failed:
+            with contextlib.suppress(RuntimeError):  # the bank repeats its report
+                program.on_payout_failed("id")
+
     events = [seller.empty_or_reset, seller.fill_or_reset, bank.change_load, bank.change_decision]
-    schedule.run([request, job], events)
+    schedule.run([request, job, report_failure] if fails_later else [request, job], events)
     seller.reset()
     bank.is_busy = False
     job()
+    if bank.has_failed:
+        report_failure()
     status, age = program.row("payouts")
     paid, received = -seller.change() / PRICE, bank.paid / PRICE
+    if bank.has_failed and status in ("pending", "done"):
+        assert age >= 30 * DAY, "only a forgotten withdrawal is left to a person"
+        assert (paid, received) in [(0, 0), (1, 0)]
+        return "forgotten"
     check_payment(schedule, status, is_late=age > 12 * HOUR, paid=paid, received=received)
     return status
 
 
 def test_partly_applied_payout_is_left_to_a_person(payouts, own_server):
-    pay = functools.partial(payouts.pay_out, "id", "ann", PRICE)
+    def pay():
+        payouts.execute("INSERT OR IGNORE INTO payouts VALUES ('id', 'ann', ?, 0, 'pending')", (PRICE,))
+        return payouts.finish("id")
+
     check_partly_applied_withdrawal_is_not_repeated(payouts, own_server, pay)
 
 
@@ -241,11 +256,13 @@ def test_payout_to_an_account_with_a_number_can_be_repeated(payouts):
 
 
 @pytest.mark.ci
-def test_payout_is_charged_exactly_if_the_bank_pays(payouts):
+@pytest.mark.parametrize("fails_later", [False, True])
+def test_payout_is_charged_exactly_if_the_bank_pays(payouts, fails_later):
     statuses = Counter()
     for seed in SEEDS:
         with payouts.schedule(seed, longest_pause=8 * HOUR).explained() as schedule:
-            statuses[run_payout(payouts, schedule)] += 1
+            statuses[run_payout(payouts, schedule, fails_later=fails_later)] += 1
+    assert ("failed" in statuses) == fails_later
     assert statuses.keys() >= {"done", "refused", "pending"}
 
 
@@ -260,54 +277,78 @@ def test_person_can_refund_a_payout_that_the_job_has_left(payouts):
 def test_bank_pays_nothing_for_an_unknown_account(payouts):
     bank = Bank(payouts.schedule())
     payouts.names["send_to_bank"] = bank.send
-    assert (payouts.pay_out("id", "nobody", PRICE), bank.paid) == ("pending", 0)
+    assert (payouts.pay_out("id", "nobody", PRICE), bank.paid) == ("refused", 0)
+    payouts.execute("UPDATE payouts SET status = 'pending'")  # as if it was deleted after the check
+    assert (payouts.finish("id"), bank.paid) == ("pending", 0)
 
 
-# --- a card payment -------------------------------------------------------------------------------
+@pytest.fixture
+def accepting(payouts):
+    """The program, with a bank that accepts all payouts. Ann has 100."""
+    payouts.schedule()
+    payouts.names["send_to_bank"] = lambda *_: "paid"
+    payouts.client.init("ann", 100)
+    return payouts
 
 
-def run_card_payment(cart, schedule):
-    tees, caps = Goods(cart.client, "tee"), Goods(cart.client, "cap")
-    items = {"tee": 1, "cap": 1}
-
-    def check_out():
-        # The example's docstring forbids a late checkout.
-        return cart.check_out("id", items) if schedule.time() < 12 * HOUR else paid()
-
-    def paid():
-        return cart.on_payment("id", items, "paid")
-
-    def abandoned():
-        return cart.on_payment("id", items, "abandoned")
-
-    schedule.run(
-        [check_out, check_out, paid, abandoned], [tees.other_buys_or_returns, caps.other_buys_or_returns]
-    )
-    last_answer = paid()
-    answers = {*schedule.answers, last_answer}
-    if "please pay" in answers and schedule.time() < 29 * DAY:
-        assert last_answer in ("ordered", "return the money")
-    assert "ordered" not in answers or not answers & {"return the money", "cancelled"}
-    assert tees.sold() == caps.sold()
-    if answers & {"ordered", "return the money"}:
-        assert tees.sold() == ("ordered" in answers)
-    return last_answer
+def test_payouts_work_from_several_threads(accepting):
+    assert in_threads(lambda payout_id: accepting.pay_out(payout_id, "ann", 10)) == {"done"}
+    assert accepting.client.balance("ann") == 20
 
 
-@pytest.mark.ci
-def test_card_payment_gets_either_the_goods_or_the_money_back(load, own_server):
-    cart, answers = load(example("cart.py"), own_server.url, [own_server]), Counter()
-    for seed in SEEDS:
-        with cart.schedule(seed).explained() as schedule:
-            answers[run_card_payment(cart, schedule)] += 1
-    assert answers.keys() == {"ordered", "return the money", "unknown order"}
+def test_invalid_payout_leaves_no_row(accepting):
+    for payout_id, amount in INVALID_IDS_AND_AMOUNTS:
+        with pytest.raises(ValueError, match="must be"):
+            accepting.pay_out(payout_id, "ann", amount)
+    for user in (None, "", 1.5):
+        with pytest.raises((TypeError, ValueError)):
+            accepting.pay_out("id", user, PRICE)
+    assert accepting.row("payouts") == (None, 0)
 
 
-def test_page_shows_the_webhook_of_the_example():
-    (shown,) = section(PAGE, "## Card payments", "## Transfers and orders across masters")
-    functions = {getattr(node, "name", None): node for node in ast.parse(example("cart.py")).body}
-    _docstring, *body = functions["on_payment"].body
-    assert list(map(ast.dump, ast.parse(shown).body[0].body)) == list(map(ast.dump, body))
+@pytest.mark.parametrize(("answer", "status"), [("paid", "done"), (None, "pending")])
+def test_payout_that_fails_weeks_later_is_refunded_once(accepting, answer, status):
+    accepting.names["send_to_bank"] = lambda *_: answer
+    assert accepting.pay_out("id", "ann", PRICE) == status
+    for _ in range(2):
+        accepting.time.pass_time(29 * DAY)
+        accepting.on_payout_failed("id")
+        assert (accepting.pay_out("id", "ann", PRICE), accepting.client.balance("ann")) == ("failed", 100)
+
+
+@pytest.mark.parametrize("answer", ["paid", "refused"])
+def test_failure_can_arrive_before_the_answer_of_the_bank(accepting, answer):
+    def send(*_):
+        accepting.on_payout_failed("id")
+        return answer
+
+    accepting.names["send_to_bank"] = send
+    assert (accepting.pay_out("id", "ann", PRICE), accepting.client.balance("ann")) == ("failed", 100)
+
+
+@pytest.mark.parametrize("status", ["missing", "partial"])
+def test_failed_payout_that_cannot_be_refunded_is_left_to_a_person(accepting, status):
+    accepting.pay_out("id", "ann", PRICE)
+    if status == "missing":
+        accepting.time.pass_time(31 * DAY)
+    else:
+        accepting.client.delete("ann")
+    for _ in range(2):
+        with pytest.raises(RuntimeError, match=status):
+            accepting.on_payout_failed("id")
+    assert accepting.finish("id") == "done"
+
+
+def test_partly_applied_refund_of_a_failed_payout_is_not_repeated(accepting, own_raw):
+    accepting.pay_out("id", "ann", PRICE)
+    own_raw.zadd(accepting.client.keys("ann")["reservations"], {"45 expired": 1})
+    own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+    with pytest.raises(PartlyAppliedError):
+        accepting.on_payout_failed("id")
+    own_raw.execute_command("ACL", "SETUSER", "default", "+@all")
+    with pytest.raises(RuntimeError, match="broken"):
+        accepting.on_payout_failed("id")
+    assert accepting.client.balance("ann") == 100 - PRICE
 
 
 # --- a transfer and an order across masters ---------------------------------------------------------
@@ -422,8 +463,34 @@ def test_id_of_another_payment_is_refused(shop):
 def test_transfer_to_an_account_with_a_number_can_be_repeated(shop):
     shop.client.init(42, 0)
     assert [shop.transfer("id", PAYER, 42, PRICE) for _ in range(2)] == ["done", "done"]
-    assert shop.transfer("other", PAYER, 42, 1.0) == "done"
-    assert shop.client.balance(42) == PRICE + 1
+    assert shop.client.balance(42) == PRICE
+
+
+@pytest.mark.ci
+def test_transfers_work_from_several_threads(shop):
+    assert in_threads(lambda payment_id: shop.transfer(payment_id, PAYER, PAYEE, 10)) == {"done"}
+    assert (shop.client.balance(PAYER), shop.client.balance(PAYEE)) == (20, 180)
+
+
+@pytest.mark.ci
+def test_invalid_payment_leaves_no_row_and_reserves_nothing(shop):
+    for payment_id, amount in INVALID_IDS_AND_AMOUNTS:
+        with pytest.raises(ValueError, match="must be"):
+            shop.transfer(payment_id, PAYER, PAYEE, amount)
+        for quantity, price in ((1, amount), (amount, PRICE)):
+            with pytest.raises(ValueError, match="must be"):
+                shop.order(payment_id, PAYER, SKU, quantity, price)
+    assert (shop.row("payments"), shop.client.stock(SKU).level()) == ((None, 0), 1)
+
+
+@pytest.mark.ci
+def test_new_transfer_undoes_a_transfer_but_a_refund_creates_money(shop):
+    for _ in range(2):
+        assert shop.transfer("id", PAYER, PAYEE, PRICE) == "done"
+        assert shop.transfer("back", PAYEE, PAYER, PRICE) == "done"
+        assert (shop.client.balance(PAYER), shop.client.balance(PAYEE)) == (100, 100)
+    assert shop.client.refund(PAYER, "pay:id", idempotency_key="undo")
+    assert (shop.client.balance(PAYER), shop.client.balance(PAYEE)) == (100 + PRICE, 100)
 
 
 @pytest.mark.ci

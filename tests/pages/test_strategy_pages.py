@@ -67,6 +67,15 @@ def test_statements_about_strategies_match_the_results(measured, is_faster):
     assert measured("server-key", "redislock", "server_cpu") > measured("server", "redislock", "server_cpu")
 
 
+def test_statements_about_batching_match_the_results(measured):
+    """If this fails after a new measurement, change README and benchmarks.md."""
+    ours, batching, plain = (
+        measured("keys", client, "cpu") for client in ("redislock", "redis-py with batching", "redis-py")
+    )
+    # Batching "explains most of the difference in CPU time"
+    assert plain - batching > batching - ours > 0
+
+
 def test_statements_about_databases_match_the_results(measured, is_faster):
     def rate(row, client):
         return measured(row, client, "rate")

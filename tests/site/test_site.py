@@ -125,7 +125,7 @@ def test_links_that_leave_the_site_lead_to_files_on_github(monkeypatch):
         ("chargeback", "how-to/payments.html"),
         ("monthly fee", "how-to/payments.html"),
         ("rollover", "how-to/metering.html"),
-        ("zero amount", "how-to/credits.html"),
+        ("zero amount", "how-to/payments.html"),
     ],
 )
 def test_search_shows_the_page_among_the_first_three_results(site, browser, words, page):

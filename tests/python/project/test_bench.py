@@ -33,6 +33,7 @@ def bench(monkeypatch):
 CLOSED_LOOPS = [
     "sync",
     "threads",
+    "keys-sync",
     "keys",
     "http",
     "gevent",
@@ -125,6 +126,13 @@ def test_saved_results_appear_in_pages(report):
         report.render(page.format("rate", "old"))
 
 
+def test_a_client_that_only_a_later_row_has_gets_a_column(report):
+    report.save("keys-sync", "abc", "today", {"redis-py": [{"rate": 1}]})
+    report.save("keys", "abc", "today", {"redis-py": [{"rate": 2}], "batching": [{"rate": 3}]})
+    rows = report.table(["rate"], ["keys-sync", "keys"]).splitlines()[2:]
+    assert rows == ["| 1 thread | 1 | - |", "| 64 asyncio tasks | 2 | 3 |"]
+
+
 def test_figures_have_two_significant_digits(bench):
     shown = map(bench("figures").two_digits, (81_700, 15.3, 0.6541, 0.0000123, 99.7, 0))
     assert list(shown) == ["82,000", "15", "0.65", "0.000012", "100", "0"]
@@ -201,7 +209,7 @@ def test_saved_cost_of_a_withdrawal_allows_the_rates_in_readme(bench):
     """They come from different runs, so only their ranges must fit."""
     results = bench("report").load()
     seconds = min(results["server"]["clients"]["redislock"]["server_cpu"]) / 1e6
-    for name, client in (("users-64", "lua"), ("asyncio", "redislock")):
+    for name, client in (("users-64", "lua"), ("asyncio", "redislock"), ("keys", "redislock")):
         assert min(results[name]["clients"][client]["rate"]) * seconds < 1.05
 
 

@@ -31,9 +31,10 @@ def bank(blocking_client):
 
 
 @pytest.fixture
-def load_example(server, monkeypatch):
+def load_example(server, monkeypatch, tmp_path):
     """Import a program from examples/ and let it use the shared server."""
     monkeypatch.setenv("REDISLOCK_URL", server.url)
+    monkeypatch.chdir(tmp_path)
 
     def load(name):
         spec = importlib.util.spec_from_file_location(name, EXAMPLES / f"{name}.py")

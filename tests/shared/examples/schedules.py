@@ -103,10 +103,11 @@ class Schedule:
             if self._now - process.started_at > self._longest_pause:
                 self._advance(process, "dies")
 
-    def run(self, programs, events):
+    def run(self, programs, events, check=lambda: None):
         """Start the first program, and then any, while events happen. Collect what they return in `answers`.
 
         Each schedule has only some of the events and delays, so that rare combinations of them occur.
+        `check` is called after each turn.
         """
         events = self.random.sample(events, self.random.randint(1, 2))
         delay = self.random.choice(DELAYS)
@@ -124,6 +125,7 @@ class Schedule:
             else:
                 (fate,) = self.random.choices(list(FATES), FATES.values())
                 self._advance(self.random.choice(self._processes), fate)
+            check()
         self._kill_all()
 
     @contextlib.contextmanager
