@@ -608,8 +608,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         The block runs only if this call has reserved the money, so not for a repeated id. If it ends without
         `confirm`, the money returns. **Never call a bank or charge a card in the block:** an exception
-        cancels the reservation, even if only the bank's reply was lost. docs/how-to/payments.md has recipes
-        for payouts and card payments.
+        cancels the reservation, even if only the bank's reply was lost. docs/how-to/payments.md has a recipe
+        for payouts, and docs/how-to/shop.md for card payments.
 
         A request can reserve in several budgets, in all or in none: ``client.reserve({"key:k1": 5_000,
         "team:ml": 5_000}, "req-81")``. A budget is an account, a stock, a quota, or a tuple of accounts and
