@@ -108,17 +108,20 @@ def run_steps(payment: Payment) -> str:
     if withdrawal.status in ("insufficient", "refunded"):  # refunded: by an earlier attempt, see below
         if payment.sku:
             client.cancel(client.stock(payment.sku), f"get:{payment.id}")
-        return end(payment, "refused")
+        return refund_and_refuse(payment) if withdrawal.status == "refunded" else end(payment, "refused")
     if not withdrawal:
         return "pending"
 
     status = confirm_goods(payment) if payment.sku else pay_payee(payment)
     if status == "done":
         return end(payment, "done")
-    # The payment stays pending if its refund overflows.
-    if status == "refused" and client.refund(payment.payer, f"pay:{payment.id}", idempotency_key="undo"):
-        return end(payment, "refused")
-    return "pending"
+    return refund_and_refuse(payment) if status == "refused" else "pending"
+
+
+def refund_and_refuse(payment: Payment) -> str:
+    """End the payment only if the money is back: a refund can overflow, or find the account deleted."""
+    refund = client.refund(payment.payer, f"pay:{payment.id}", idempotency_key="undo")
+    return end(payment, "refused") if refund.status == "ok" else "pending"
 
 
 def pay_payee(payment: Payment) -> str:
@@ -179,7 +182,7 @@ def load(payment_id: str) -> Payment | None:
 
 def end(payment: Payment, status: str) -> str:
     execute("UPDATE payments SET status = ? WHERE id = ? AND status = 'pending'", (status, payment.id))
-    return status
+    return load(payment.id).status  # another process may have ended it first
 
 
 def main() -> None:

@@ -339,6 +339,24 @@ def test_failed_payout_that_cannot_be_refunded_is_left_to_a_person(accepting, st
     assert accepting.finish("id") == "done"
 
 
+def test_job_does_not_end_a_payout_whose_refund_has_not_arrived(payouts):
+    payouts.schedule()
+    payouts.client.init("ann", 100)
+    assert payouts.pay_out("id", "ann", PRICE) == "pending"  # the page's bank gives no answer
+    payouts.client.delete("ann")
+    payouts.names["send_to_bank"] = lambda *_: pytest.fail("a refunded payout was sent")
+    for _ in range(2):
+        with pytest.raises(RuntimeError, match="partial"):
+            payouts.on_payout_failed("id")
+        assert payouts.finish("id") == "pending"
+
+
+def test_credit_limit_is_not_paid_out(accepting, own_server):
+    with Client(own_server.url, floor=-500) as client:
+        accepting.names["client"] = client
+        assert (accepting.pay_out("id", "ann", 101), client.balance("ann")) == ("refused", 100)
+
+
 def test_partly_applied_refund_of_a_failed_payout_is_not_repeated(accepting, own_raw):
     accepting.pay_out("id", "ann", PRICE)
     own_raw.zadd(accepting.client.keys("ann")["reservations"], {"45 expired": 1})
@@ -375,6 +393,17 @@ def test_partly_applied_transfer_is_left_to_a_person(load, own_server):
         return program.finish("id")
 
     check_partly_applied_withdrawal_is_not_repeated(program, own_server, pay)
+
+
+def test_job_does_not_end_a_transfer_whose_refund_has_not_arrived(load, own_server):
+    program = load(example("across_masters.py"), own_server.url, [own_server])
+    program.schedule()
+    program.client.init("ann", 100)
+    program.client.init("bob", MAX_BALANCE)
+    program.save(program.Payment("id", "pending", 0, "ann", PRICE, payee="bob"))
+    program.client.withdraw("ann", PRICE, idempotency_key="pay:id")
+    program.client.delete("ann")
+    assert [program.finish("id") for _ in range(2)] == ["pending", "pending"]
 
 
 def run_transfer(program, schedule):
