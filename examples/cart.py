@@ -57,12 +57,12 @@ def check_out(order: str, items: dict[str, int]) -> str:
     reservation = client.reserve(stocks_of(items), order, hold=TIME_TO_PAY)
     result = reservation.result
     if result.replayed and result.state == "reserved":
-        # The customer is back, and needs time to pay. This delivers nothing new: it is the same order.
+        # The customer is back, and needs time to pay. It is the same order, so it ships only once.
         result = reservation.extend(TIME_TO_PAY)
     match result.state:
         case "reserved":
             return "please pay"
-        case "confirmed":  # this result is true, too, but the customer has paid already
+        case "confirmed":  # the status is "ok" here, too, but the customer has paid already
             return "ordered"
         case "cancelled" | "refunded":
             return result.state
@@ -140,7 +140,7 @@ def return_order(order: str, items: dict[str, int], return_id: str) -> str:
     found = client.outcome(stocks_of(items), order)
     if found is None or found.state not in ("confirmed", "refunded"):
         return "missing"
-    key = f"return:{order}:{return_id}"
+    key = f"goods-return:{order}:{return_id}"
     result = return_goods(order, items, key)
     if result.status in ("ok", "partial"):  # partial: an item's stock was deleted
         refund_card(order, key)

@@ -189,3 +189,18 @@ def test_card_payment_is_returned_once(recipes, shop, return_order, call):
 def test_card_payment_is_returned_if_a_stock_was_deleted(recipes, shop, return_order):
     shop.stock("cap").delete()
     assert (return_order("first"), recipes.raw.scard("returned")) == ("partial", 1)
+
+
+def test_key_of_a_return_cannot_be_that_of_another_order(recipes, return_order):
+    """A browser can choose the id "order:1", whose late payment is refunded under "return:order:1"."""
+    assert return_order("1") == "ok"
+    assert not recipes.raw.sismember("returned", "return:order:1")
+
+
+def test_repeated_refund_event_invalidates_a_ticket_from_after_its_crash(
+    recipes, shop, check_out, webhook, rows
+):
+    check_out()
+    recipes.kill_after(1, lambda: webhook("fully refunded"))
+    assert (webhook(), rows()) == ("ordered", {"order": "ordered"})
+    assert (webhook("fully refunded"), rows(), levels(shop)) == ("refunded", {"order": "returned"}, (3, 1))
