@@ -34,8 +34,8 @@ result<done> check_acks(const wire::reply& first, const wire::reply& last, std::
     return {errc::not_replicated,
             "the master has applied the change, but only " + std::to_string(confirmed) + " of " +
                 std::to_string(acks) +
-                " replicas have acknowledged it in time; repeating the call with the same "
-                "idempotency_key is safe"};
+                " replicas have acknowledged it in time; repeat the call only if it has an "
+                "idempotency_key or a request id, and use the same one"};
 }
 
 }  // namespace redislock::engine
