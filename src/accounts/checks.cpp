@@ -114,8 +114,7 @@ result<done> check_move(const request& request, bool is_exchange) {
     if (std::none_of(request.budgets.begin(), request.budgets.end(), pays))
         return invalid(
             "nothing pays, because changes has no negative amount; a dict keeps only the last of equal keys, "
-            "so "
-            "check that the payer is not also a receiver; to add money, use deposit");
+            "so check that the payer is not also a receiver; to add money, use deposit");
     if (is_exchange || std::none_of(request.budgets.begin(), request.budgets.end(), receives)) return done{};
     const amount sum = sum_of_money(request);
     if (sum == 0) return done{};
