@@ -221,6 +221,18 @@ def test_end_of_a_block_reports_a_change_that_cannot_be_undone(own_server, own_r
         own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
 
 
+def test_end_of_a_block_does_not_repeat_a_partly_applied_cancel(own_server, own_raw):
+    with redislock.Client(own_server.url) as client:
+        client.init("ann", 1000)
+        with client.reserve("ann", 45, "open") as reservation:
+            own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+            with pytest.raises(redislock.PartlyAppliedError):
+                reservation.cancel()
+            own_raw.execute_command("ACL", "SETUSER", "default", "+@all")
+            own_raw.config_resetstat()
+    assert not {"cmdstat_eval", "cmdstat_evalsha"} & own_raw.info("commandstats").keys()
+
+
 def test_deletion_that_stops_halfway_has_an_unknown_outcome(own_server, own_raw, connect):
     require_redis(7, reason="selectors in the ACL")
     client = connect(own_server.url)

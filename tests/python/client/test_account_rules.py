@@ -53,6 +53,16 @@ def test_rule_conflicts_if_the_balance_changes_during_every_attempt(client, url,
     assert (seen, client.balance(user)) == ([100, 101, 102], 103)
 
 
+def test_rule_does_not_run_while_another_call_has_the_lock(shop):
+    def rule(_):
+        second = threads.submit(shop.change, "ann", lambda _: 1 // 0, strategy="lock", wait=0)
+        assert second.result().status == "lock_busy"
+        return -30
+
+    with ThreadPoolExecutor(1) as threads:
+        assert shop.change("ann", rule, strategy="lock").balance == 70
+
+
 def test_lock_is_free_when_the_call_has_ended(client, user, user_has_100):
     for _ in range(50):
         assert client.change(user, lambda _: -1, strategy="lock", wait=0).status == "ok"
