@@ -36,7 +36,7 @@ class Stream:
             return [parse_entry(*entry) for entry in self.call("read", acks=acks, count=count)]
         except redislock.NotReplicatedError as error:
             # The rest of the message is for callers that have changed something.
-            reason = str(error).split(", but ", 1)[-1].partition("; repeating")[0]
+            reason = str(error).split(", but ", 1)[-1].partition("; repeat")[0]
             raise redislock.NotReplicatedError(
                 f"copying pauses, because a failover could undo the next change: {reason}"
             ) from None
