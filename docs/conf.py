@@ -31,7 +31,7 @@ default_role = "py:obj"  # names in docstrings become links if the reference has
 autodoc_default_options = {
     "members": True,
     "member-order": "groupwise",
-    "inherited-members": "BaseException,User,object,str,tuple",  # without those of these classes
+    "inherited-members": "BaseException,FastHttpUser,RestMixin,User,object,str,tuple",  # except from these
 }
 autodoc_typehints_format = "short"
 maximum_signature_line_length = 100
