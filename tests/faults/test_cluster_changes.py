@@ -63,7 +63,10 @@ def client(cluster):
 @contextlib.contextmanager
 def locks_in_use(cluster):
     """Let callers take turns with two locks. The second one is held only when a replica has stored it."""
-    with Turns(cluster.url, f"{TAG}a") as plain, Turns(f"{cluster.url}?acks=1", f"{TAG}b") as replicated:
+    with (
+        Turns(f"{cluster.url}?timeout=20", f"{TAG}a") as plain,  # the servers may take 15 s for a promotion
+        Turns(f"{cluster.url}?acks=1", f"{TAG}b") as replicated,
+    ):
         wait_until(lambda: min(len(plain.turns), len(replicated.turns)) > 4, 20)
         yield
     assert plain.other_errors() == []
