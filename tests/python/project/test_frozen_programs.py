@@ -26,7 +26,7 @@ def test_import_statements_name_all_modules_that_are_imported_by_a_string():
     files = [each.__file__ for each in finder.modules.values() if str(each.__file__).endswith(".py")]
     files += (TOP / "src" / "bindings").glob("*.[ch]pp")
     text = "".join(Path(each).read_text(encoding="utf-8") for each in files)
-    names = set(re.findall(r'(?:import_module|__import__|module_::import)\("([\w.]+)"', text))
+    names = set(re.findall(r'(?:import_module|import_name|__import__|module_::import)\("([\w.]+)"', text))
     assert "redislock._base.errors" in names
     assert names - {"builtins", *finder.modules, *finder.badmodules} == set()  # bad: outside of the package
 
