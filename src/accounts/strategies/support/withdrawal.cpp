@@ -77,7 +77,7 @@ result<decision> withdrawal::decide(const engine::batch_replies& replies) const 
 // reply also waits until the replicas have the balance that it has read.
 decision withdrawal::refuse(receipt refusal) const {
     if (has_idempotency_key() || has_acks_ || keys().is_stock()) return {next_step::ask_ledger};
-    return {next_step::refuse, std::move(refusal)};
+    return {next_step::refuse, refusal};
 }
 
 // The same data as the ledger writes. The rule for trimming is that of `save_history` in ledger/save.lua.
@@ -118,7 +118,7 @@ result<std::optional<receipt>> withdrawal::result_of(const decision& decision,
     if (reply.is_failure() || reply.type == wire::reply::kind::status) return std::optional<receipt>{};
     auto decided = decode_outcome(reply, change_.idempotency_key);
     if (!decided) return std::move(decided.error());
-    return std::optional(std::move(*decided));
+    return std::optional(*decided);
 }
 
 }  // namespace redislock::accounts
