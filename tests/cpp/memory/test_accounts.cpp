@@ -191,7 +191,7 @@ TEST_F(memory_accounts, init_and_remove_end_reservations) {
     EXPECT_EQ(**ann.balance(), 50);
     reserve("s", 20);
     ann.remove();
-    EXPECT_EQ(confirm("s"), "missing");
+    EXPECT_EQ(confirm("s"), "missing by 0");
     EXPECT_EQ(c("EXISTS", ann.keys().balance, ann.keys().reservations()), "0");
 }
 
