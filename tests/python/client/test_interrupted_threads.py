@@ -1,6 +1,7 @@
 """`PyThreadState_SetAsyncExc`, as in Dramatiq's time limit, ends the waits of any thread."""
 
 import ctypes
+import gc
 import threading
 import time
 
@@ -16,6 +17,14 @@ pytestmark = pytest.mark.threads
 
 class TimeLimitExceeded(BaseException):
     """Like Dramatiq's exception."""
+
+
+@pytest.fixture(autouse=True)
+def _no_garbage_collection():
+    """Python discards an exception that hits a finalizer, or the collector's callback of Hypothesis."""
+    gc.disable()
+    yield
+    gc.enable()
 
 
 @pytest.fixture
