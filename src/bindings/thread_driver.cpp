@@ -31,7 +31,12 @@ bool run_empty_code() {
 // Sets the exception of a signal handler or of another thread, and returns whether there is one.
 bool is_interrupted(bool checks_signals) {
     if (checks_signals && PyErr_CheckSignals() != 0) return true;
-    return has_async_exception() && run_empty_code();
+    if (!has_async_exception()) return false;
+    // A garbage collection could run a finalizer first, in which Python would discard the exception.
+    const bool was_collecting = PyGC_Disable() != 0;
+    const bool has_raised = run_empty_code();
+    if (was_collecting) PyGC_Enable();
+    return has_raised;
 }
 
 // Thread-safe.

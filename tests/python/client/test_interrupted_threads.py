@@ -19,14 +19,6 @@ class TimeLimitExceeded(BaseException):
     """Like Dramatiq's exception."""
 
 
-@pytest.fixture(autouse=True)
-def _no_garbage_collection():
-    """Python discards an exception that hits a finalizer, or the collector's callback of Hypothesis."""
-    gc.disable()
-    yield
-    gc.enable()
-
-
 @pytest.fixture
 def blocking(server):
     with redislock.Client(server.url) as client:
@@ -81,6 +73,20 @@ def test_wait_for_the_loss_of_a_lock(blocking, name):
     with blocking.lock(name) as held:
         interrupt(held.lost.wait)
         held.raise_if_lost()
+
+
+def test_garbage_collection_does_not_swallow_the_exception(blocking, name):
+    """Python discards an exception in a finalizer or a callback of the collector."""
+    threshold = gc.get_threshold()
+    with blocking.lock(name):
+        gc.callbacks.append(lambda *_: None)
+        gc.set_threshold(1)
+        try:
+            interrupt(blocking.lock(name).acquire, lambda: count_waiters(blocking, name) == 1)
+        finally:
+            gc.set_threshold(*threshold)
+            gc.callbacks.pop()
+    assert gc.isenabled()
 
 
 def test_pause_between_the_attempts_of_a_decorator(blocking, name):
