@@ -114,5 +114,17 @@ class TemporarySentinel(ServerGroup):
             view = read_info(sentinel, "INFO sentinel").get("master0", "")
             if "status=ok" not in view or not view.endswith(expected):
                 return f"the Sentinel on port {sentinel.port} reports {view}"
+            if not self._reaches_other_sentinels(sentinel):
+                return f"the Sentinel on port {sentinel.port} cannot reach all other Sentinels"
             masters.add(view.partition("address=")[2].partition(",")[0])
         return "" if len(masters) == 1 else f"there are several masters: {', '.join(sorted(masters))}"
+
+    def _reaches_other_sentinels(self, sentinel: TemporaryServer) -> bool:
+        """Return whether this Sentinel is connected to all others, and considers none of them down.
+
+        It needs a second to connect to those that started after it, and may consider them down meanwhile.
+        A client would then not discover them.
+        """
+        entries = send_command(sentinel.socket, f"SENTINEL SENTINELS {self._service}")
+        others = [dict(zip(entry[::2], entry[1::2], strict=True)) for entry in entries]
+        return all(other["flags"] == "sentinel" for other in others)

@@ -148,6 +148,16 @@ def test_sentinels_know_the_master_and_its_replicas():
         assert client.master_for("redislock").set("name", "value")
 
 
+def test_sentinels_are_connected_to_each_other_after_the_start():
+    """A client discovers only those that are. Without replicas, nothing else delays the start."""
+    with TemporarySentinel(replicas=0, down_after=60) as deployment:
+        for sentinel in deployment.sentinels:
+            with redis.Redis(port=sentinel.port, protocol=2) as client:
+                assert [other["flags"] for other in client.sentinel_sentinels("redislock")] == [
+                    "sentinel"
+                ] * 2
+
+
 @pytest.mark.timing
 @pytest.mark.usefixtures("close_redis_py")
 def test_killed_master_is_replaced_by_the_sentinels():
