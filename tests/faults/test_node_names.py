@@ -9,7 +9,7 @@ from shared.timing.clocks import needs_shims
 from shared.timing.waiting import wait_until
 
 from redislock._servers.cluster import _Node
-from redislock._servers.group import BUS_OFFSET, _find_free_ports, read_info
+from redislock._servers.group import BUS_OFFSET, _reserve_ports, read_info
 from redislock._servers.redis import find_server
 
 pytestmark = needs_shims
@@ -83,8 +83,8 @@ def test_one_address_drops_packets(names, start_server):
 
 
 @pytest.mark.ci
-def test_name_with_several_addresses(names):
-    [port] = _find_free_ports(1)
+def test_name_with_several_addresses(names, request):
+    [port] = _reserve_ports(1, request)
     hosts = {"127.0.0.2": "0-8191", "127.0.0.3": "8192-16383"}
     layout = [
         f"{number:040x} {host}:{port}@{port + BUS_OFFSET} master - 0 0 {number} connected {slots}"

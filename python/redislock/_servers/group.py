@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import secrets
+import socket
 import time
+import weakref
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from redislock._base.clock import monotonic
 from redislock._servers.process import ServerError
-from redislock._servers.redis import PortInUseError, check_port, find_server, send_command
+from redislock._servers.redis import PortInUseError, bind_port, check_port, find_server, send_command
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -40,7 +42,7 @@ class ServerGroup:
                 f"port must be at most {self._max_port - size + 1} for {size} servers, not {port}"
             )
         self.program = program if program is not None else find_server()
-        self._ports = range(port, port + size) if port else _find_free_ports(size)
+        self._ports = range(port, port + size) if port else _reserve_ports(size, self)
         self._start_timeout = deadline
 
     @property
@@ -105,13 +107,20 @@ def read_info(server: TemporaryServer, command: str) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def _find_free_ports(size: int) -> range:
-    """Return consecutive ports that are free, and whose ports for the cluster bus are free, too."""
+def _reserve_ports(size: int, owner: object) -> range:
+    """Return consecutive ports that are free, and whose ports for the cluster bus are free, too.
+
+    While `owner` exists, no other group gets them, not even in another process.
+    """
     while True:
         first = secrets.choice(_FREE_PORTS)
         ports = range(first, first + size)
-        with contextlib.suppress(PortInUseError):
+        with contextlib.suppress(PortInUseError), contextlib.ExitStack() as reservations:
             for port in ports:
+                # A server's TCP port is free before its start and after a kill. So a group also holds the
+                # UDP port with the same number, which the server does not need.
+                bind_port(reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)), port)
                 check_port(port)
                 check_port(port + BUS_OFFSET)
+            weakref.finalize(owner, reservations.pop_all().close)
             return ports

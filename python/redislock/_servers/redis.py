@@ -193,16 +193,21 @@ def check_port(port: int) -> int:
     """Return the port, or a free one for 0. Raise PortInUseError if it is taken."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as redis-server does
-        try:
-            probe.bind((HOST, port))
-        except OSError as error:
-            if error.errno == errno.EADDRINUSE:
-                raise _port_in_use(port) from None
-            raise ServerError(f"port {port} cannot be opened: {error.strerror}") from None
+        bind_port(probe, port)
         bound: int = probe.getsockname()[1]
         if port == 0:
             _reserve(probe)
         return bound
+
+
+def bind_port(probe: socket.socket, port: int) -> None:
+    """Bind the socket to this loopback port. Raise PortInUseError if it is taken."""
+    try:
+        probe.bind((HOST, port))
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
+            raise _port_in_use(port) from None
+        raise ServerError(f"port {port} cannot be opened: {error.strerror}") from None
 
 
 def _reserve(probe: socket.socket) -> None:

@@ -105,6 +105,13 @@ def test_busy_port_of_a_cluster_is_refused(offset):
     assert not any(each.running for each in cluster.nodes)
 
 
+def test_clusters_that_are_not_running_get_different_ports(monkeypatch):
+    """Otherwise, a parallel test could take the port of a server that is starting, or was killed."""
+    monkeypatch.setattr("redislock._servers.group._FREE_PORTS", range(10_000, 10_200))
+    clusters = [TemporaryCluster(3) for _ in range(20)]
+    assert len({node.port for cluster in clusters for node in cluster.nodes}) == 60
+
+
 @pytest.mark.timing
 def test_cluster_that_does_not_become_ready_says_why():
     cluster = TemporaryCluster(1, deadline=0.1)
