@@ -69,6 +69,9 @@ def test_killed_master(deployment):
 
 
 def test_killed_master_and_sentinel(deployment):
+    # If both remaining Sentinels start an election, each votes for itself, and they try again after 20 s.
+    # With this quorum, one of them only votes.
+    assert send_command(deployment.sentinels[2].socket, "SENTINEL SET redislock quorum 3") == "OK"
     with redislock.Client(url_of_first_sentinel(deployment), timeout=20, acks=2) as client:
         client.init("user", 10)
         deployment.sentinels[0].kill()
