@@ -160,9 +160,8 @@ def test_sentinels_are_connected_to_each_other_after_the_start():
     with TemporarySentinel(replicas=0, down_after=60) as deployment:
         for sentinel in deployment.sentinels:
             with redis.Redis(port=sentinel.port, protocol=2) as client:
-                assert [other["flags"] for other in client.sentinel_sentinels("redislock")] == [
-                    "sentinel"
-                ] * 2
+                others = client.sentinel_sentinels("redislock")
+            assert [other["flags"] for other in others] == ["sentinel", "sentinel"]
 
 
 @pytest.mark.timing
