@@ -35,6 +35,8 @@ def test_next_caller_does_only_work_that_has_not_ended(start):
         for number, interrupted in interrupt_each_call(use):
             later = client.once("job", ttl=60, wait=10).run(lambda: "second")
             assert later.value == ("first" if number in done else "second"), interrupted
+            # Until the release, the background thread may store the result again, also after `forget`.
+            wait_until(lambda: not client.locks())
             client.once("job", ttl=60).forget()
 
 
