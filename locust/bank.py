@@ -2,7 +2,7 @@
 
 Together, the users execute each operation of the plan once. Then the run ends. It prints the expected and the
 actual balances and SUCCESS or FAIL, and its exit code is 0 or 1. --processes can be used.
-The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or REDIS_URL. Other arguments:
+The server is that of `--host redis://…`, REDISLOCK_URL or REDIS_CONN. Other arguments:
 
     --strategy     STRATEGY     lua (the default), lock, watch or naive
     --plan         PLAN         a plan in TOML, as for `redislock bank`

@@ -2,7 +2,7 @@
 
 Together, the users send a fixed number of orders for one item. Then the run ends. It prints the sold and the
 remaining units, and its exit code is 1 if the item was oversold. With --processes, each process is a replica.
-The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or REDIS_URL. Other arguments:
+The server is that of `--host redis://…`, REDISLOCK_URL or REDIS_CONN. Other arguments:
 
     --strategy        STRATEGY        lua (the default), lock, watch or naive
     --stock           STOCK           units for sale, default 10

@@ -1,8 +1,8 @@
 """Compare the strategies: `locust -f locust/locustfile.py --headless -u 64 -r 64 -t 30s`.
 
 The strategies take turns: all users withdraw with one of them for a second, then with the next. So the
-strategies do not compete for the CPU. The server is that of `--host redis://…`, REDISLOCK_URL, REDIS_CONN or
-REDIS_URL. The other settings are arguments, environment variables or fields of the web UI:
+strategies do not compete for the CPU. The server is that of `--host redis://…`, REDISLOCK_URL or REDIS_CONN.
+The other settings are arguments, environment variables or fields of the web UI:
 
     --strategies       STRATEGIES       default: lua,lock,watch; there is also naive
     --user-id          USER_ID          one account for everything; default: load-test-lua,

@@ -25,10 +25,12 @@ if TYPE_CHECKING:
 
 # The environment variables of each option, and its default if none of them is set.
 VARIABLES: Final = {
-    "url": (("REDISLOCK_URL", "REDIS_CONN", "REDIS_URL"), "redis://localhost:6379"),
+    "url": (("REDISLOCK_URL", "REDIS_CONN"), "redis://localhost:6379"),
     "prefix": (("REDISLOCK_PREFIX",), "redislock"),
     "max_retries": (("REDISLOCK_MAX_RETRIES",), "20"),
 }
+# Many programs use this variable, often for a cache. Clearing that cache would delete all balances.
+_SHARED_URL: Final = "REDIS_URL"
 
 
 class ClientOptions(TypedDict, total=False):
@@ -283,16 +285,24 @@ def read_default(option: str) -> tuple[str | None, str]:
     """Return the environment variable that sets an option, if any, and the option's default value.
 
     The first variable in `VARIABLES` that is set and not empty counts.
+
+    Raises:
+        ConfigurationError: only ``REDIS_URL`` names a server, so localhost is probably the wrong one.
     """
     variables, default = VARIABLES[option]
     variable = next((name for name in variables if os.environ.get(name)), None)
+    if variable is None and option == "url" and os.environ.get(_SHARED_URL):
+        raise ConfigurationError(
+            f"set the environment variable REDISLOCK_URL, or pass a URL: {_SHARED_URL} is not used, "
+            "because it often names a cache, and clearing that cache would delete all balances and locks"
+        )
     return variable, default if variable is None else os.environ[variable]
 
 
 @contextlib.contextmanager
 def url_in_environment(url: str) -> Iterator[None]:
-    """Set all environment variables that name the server, until the end of the `with` block."""
-    previous = {name: os.environ.get(name) for name in VARIABLES["url"][0]}
+    """Set all environment variables that name a server, also that of other programs, in a `with` block."""
+    previous = {name: os.environ.get(name) for name in (*VARIABLES["url"][0], _SHARED_URL)}
     os.environ.update(dict.fromkeys(previous, url))
     try:
         yield

@@ -110,7 +110,7 @@ Url = Annotated[
         "URL",
         "Redis server: redis://user:password@host:port/db, rediss:// for TLS, unix:///path, "
         "redis+cluster://host,host or redis+sentinel://host,host/service. "
-        "Default: REDISLOCK_URL, REDIS_CONN or REDIS_URL, else localhost:6379.",
+        "Default: REDISLOCK_URL or REDIS_CONN, else localhost:6379.",
     ),
 ]
 Prefix = Annotated[

@@ -86,8 +86,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     Args:
         url: the server's address: ``redis://host:6379/0``, ``rediss://`` for TLS, ``unix:///path``,
             ``redis+cluster://host:6379,host:6380``, ``redis+sentinel://host:26379,host:26380/service`` or
-            ``memory://``. Default: the environment variable ``REDISLOCK_URL``, ``REDIS_CONN`` or
-            ``REDIS_URL``, else ``redis://localhost:6379``.
+            ``memory://``. Default: the environment variable ``REDISLOCK_URL`` or ``REDIS_CONN``, else
+            ``redis://localhost:6379``. If only ``REDIS_URL`` is set, which often names a cache, the client
+            raises `ConfigurationError`.
         options: timeouts, credentials, TLS, key names and defaults of the strategies; see `ClientOptions`.
 
     Example:

@@ -94,7 +94,7 @@ def _on_init(environment: Environment, *, started: bool = False, **_: object) ->
     if run_of(environment).registered or not any(redislock_classes(environment)):
         return
     follow_runs(environment, _make_account_sets, find_error, started=started)
-    if started:
+    if started or environment.host:
         return
     for user_class in redislock_classes(environment):
         user_class.host = user_class.host or default_url()  # so that Locust shows it

@@ -32,7 +32,7 @@ def message_of(command, code):
     """
     words = shlex.split(command)
     variables = dict([words.pop(0).split("=", 1)]) if words[0].startswith("REDIS") else {}
-    message = error_message(invoke(*words, REDIS_URL=NOWHERE, **variables), code)
+    message = error_message(invoke(*words, **{"REDIS_CONN": NOWHERE} | variables), code)
     assert "s3same" not in message
     return message
 
@@ -379,3 +379,10 @@ def test_ctrl_c_ends_a_running_command(server, user, tmp_path, command, ready, c
     result = finish(program, code)
     assert re.fullmatch(rest, result.stdout, re.DOTALL), result.stdout
     assert not result.stderr
+
+
+@pytest.mark.parametrize("command", ["balance ann", "health", "locks", "relay --database sqlite:///x.db"])
+def test_redis_url_alone_is_a_usage_error(command):
+    message = error_message(invoke(*command.split(), REDIS_URL=NOWHERE), USAGE)
+    assert "REDISLOCK_URL" in message
+    assert "s3same" not in message

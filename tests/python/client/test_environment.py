@@ -95,22 +95,50 @@ def test_address_without_a_scheme(monkeypatch, server):
 
 
 def test_default_url_is_localhost(monkeypatch):
-    for name in ("REDIS_CONN", "REDISLOCK_PREFIX", "REDISLOCK_MAX_RETRIES"):
+    for name in ("REDIS_CONN", "REDIS_URL", "REDISLOCK_PREFIX", "REDISLOCK_MAX_RETRIES"):
         monkeypatch.setenv(name, "")
     assert redislock.Client().url == "redis://localhost:6379/0"
 
 
 def test_precedence_of_url_variables(monkeypatch):
-    for name in ("REDIS_URL", "REDIS_CONN", "REDISLOCK_URL"):  # in order of increasing precedence
+    monkeypatch.setenv("REDIS_URL", "redis://cache")
+    for name in ("REDIS_CONN", "REDISLOCK_URL"):  # in order of increasing precedence
         monkeypatch.setenv(name, f"redis://{name.lower().replace('_', '-')}")
         assert redislock.Client().url == f"redis://{name.lower().replace('_', '-')}:6379/0"
 
 
-def test_redis_url_may_contain_options_of_redis_py(monkeypatch, server):
+@pytest.mark.parametrize("client_class", [redislock.Client, redislock.asyncio.Client])
+def test_redis_url_alone_is_an_error_if_a_default_is_needed(monkeypatch, client_class):
+    monkeypatch.setenv("REDIS_URL", "redis://:hunter2@cache")
+    monkeypatch.setenv("REDISLOCK_URL", "")
+    with pytest.raises(redislock.ConfigurationError, match="REDISLOCK_URL") as caught:
+        client_class()
+    assert "hunter2" not in str(caught.value)
+    assert client_class("redis://argument").url == "redis://argument:6379/0"
+
+
+USE_DEFAULT_SERVER = """
+import redislock, redislock.load
+for call in (lambda: redislock.init("ann", 1), lambda: redislock.load.run(None, duration=0.1)):
+    try:
+        call()
+    except redislock.ConfigurationError as error:
+        print(error)
+"""
+
+
+def test_functions_and_load_tests_do_not_connect_to_redis_url(own_server, own_raw):
+    before = own_raw.info("stats")["total_connections_received"]
+    errors = run_python(USE_DEFAULT_SERVER, REDIS_URL=own_server.url).splitlines()
+    assert ["REDISLOCK_URL" in each for each in errors] == [True, True]
+    assert own_raw.info("stats")["total_connections_received"] == before
+
+
+def test_url_may_contain_options_of_redis_py(monkeypatch, server):
     query = "decode_responses=True&protocol=3&health_check_interval=30&socket_timeout=3&retry_on_timeout=True"
     address = server.url.removeprefix("redis://")
     for scheme in ("redis", "valkey"):
-        monkeypatch.setenv("REDIS_URL", f"{scheme}://{address}?{query}")
+        monkeypatch.setenv("REDISLOCK_URL", f"{scheme}://{address}?{query}")
         with redislock.Client() as client, client.lock("any"):
             assert client.url == f"redis://{address}/0"
 
@@ -169,7 +197,7 @@ def test_max_retries_variable(monkeypatch, server, retries):
         ("REDIS_CONN", "http://host"),
         ("REDIS_CONN", "redis://bob:hunter2@host:port"),
         ("REDISLOCK_URL", "http://host"),
-        ("REDIS_URL", "redis://bob:hunter2@host:port"),
+        ("REDISLOCK_URL", "redis://bob:hunter2@host:port"),
         ("REDISLOCK_MAX_RETRIES", "many"),
         ("REDISLOCK_MAX_RETRIES", "-1"),
         ("REDISLOCK_MAX_RETRIES", "1.5"),

@@ -33,7 +33,7 @@ class Reader(RedisLockUser):
 @in_one_and_two_processes
 def test_listeners_use_the_host_and_the_prefix_and_are_not_measured(server, user, processes):
     arguments = "--host", server.url, "--key-prefix", user, *processes
-    run = run_locust(*arguments, file=None, source=LISTENERS, REDIS_URL=NOWHERE)
+    run = run_locust(*arguments, file=None, source=LISTENERS, REDIS_CONN=NOWHERE)
     assert [balance_of(server, f"at {each}", prefix=user) for each in ("init", "start", "stop")] == [1, 2, 3]
     assert set(run.requests) == {"health"}
 
@@ -42,7 +42,7 @@ def test_listeners_use_the_host_and_the_prefix_and_are_not_measured(server, user
 @pytest.mark.parametrize("workers", [0, 1])
 def test_listeners_use_the_host_in_the_web_ui(start, server, own_server, user, tmp_path, workers):
     (tmp_path / "file.py").write_text(LISTENERS, encoding="utf-8")
-    site = start("--key-prefix", user, locustfile=tmp_path / "file.py", workers=workers, REDIS_URL=NOWHERE)
+    site = start("--key-prefix", user, locustfile=tmp_path / "file.py", workers=workers, REDIS_CONN=NOWHERE)
     site.post("/swarm", user_count=1, spawn_rate=1, host=own_server.url)
     wait_until(lambda: site.ok("health"))
     assert [balance_of(each, "at start", prefix=user) for each in (server, own_server)] == [None, 2]

@@ -46,7 +46,7 @@ class Buyer(RedisLockUser):
 @in_one_and_two_processes
 @pytest.mark.parametrize("stop", [(), pytest.param(("--stop-timeout", "30"), marks=pytest.mark.ci)])
 def test_calls_are_measured_and_checked(server, user, processes, stop):
-    variables = {"REDIS_URL": NOWHERE, "REDISLOCK_PREFIX": user, "GEVENT_TRACK_GREENLET_TREE": "0"}
+    variables = {"REDIS_CONN": NOWHERE, "REDISLOCK_PREFIX": user, "GEVENT_TRACK_GREENLET_TREE": "0"}
     run = run_locust("--host", server.url, *processes, *stop, file=None, source=SPAWNING_BUYER, **variables)
     assert "consistency check: passed\n" in run.log
     assert balance_of(server, "ann", prefix=user) == START - 3 * run.table()["withdraw_lua"]["ok"] < START
@@ -84,7 +84,7 @@ events, children = [], []
 
 @pytest.fixture
 def run(own_server):
-    variables = {"HOST": f"{own_server.url}?timeout=60", "PID": str(own_server.pid), "REDIS_URL": NOWHERE}
+    variables = {"HOST": f"{own_server.url}?timeout=60", "PID": str(own_server.pid), "REDIS_CONN": NOWHERE}
     return lambda source: run_program(PROGRAM + source, **variables)
 
 

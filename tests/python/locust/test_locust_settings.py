@@ -54,6 +54,12 @@ def test_invalid_environment_variable_is_reported(name, value):
     assert name in run_locust(code=2, **{name: value}).message()
 
 
+def test_redis_url_alone_is_an_error_unless_a_host_is_given(server, user):
+    cache = "redis://127.0.0.1:1"
+    assert "REDISLOCK_URL" in run_locust(code=2, REDIS_URL=cache).message()
+    assert run_locust(*ONLY_LUA, "--host", server.url, REDIS_URL=cache, USER_ID=user).ok("withdraw_lua")
+
+
 @pytest.mark.parametrize(
     ("command", "expected"),
     [

@@ -79,10 +79,29 @@ WITHOUT_URL = """
 
 @pytest.mark.parametrize(
     "variable",
-    ["REDISLOCK_URL", *(pytest.param(each, marks=pytest.mark.ci) for each in ("REDIS_CONN", "REDIS_URL"))],
+    ["REDISLOCK_URL", pytest.param("REDIS_CONN", marks=pytest.mark.ci)],
 )
 def test_clients_without_a_url_use_the_server_of_the_fixture(run_beside_real_server, variable):
     run_beside_real_server(WITHOUT_URL, variable=variable).assert_outcomes(passed=7, xfailed=1)
+
+
+@pytest.mark.ci
+def test_fixture_replaces_and_restores_redis_url(run_beside_real_server):
+    suite = """
+        import os
+        import redis, redislock
+
+        BEFORE = os.environ["REDIS_URL"]
+
+        def test_both_clients(redislock_server):
+            assert redislock.init("customer", 1).created
+            with redis.Redis.from_url(os.environ["REDIS_URL"]) as raw:
+                assert raw.getdel("shop:{customer}:balance") == b"1"
+
+        def test_afterwards():
+            assert os.environ["REDIS_URL"] == BEFORE
+    """
+    run_beside_real_server(suite, variable="REDIS_URL").assert_outcomes(passed=2)
 
 
 @pytest.mark.ci
