@@ -9,7 +9,7 @@
 namespace redislock::defaults {
 
 inline constexpr std::string_view prefix = "redislock";
-inline constexpr std::uint32_t history_limit = 1000;       ///< entries kept for each account
+inline constexpr std::uint32_t history_limit = 100;        ///< entries kept for each account
 inline constexpr nanos idempotency_ttl = 86'400 * second;  ///< lifetime of the records of idempotency keys
 inline constexpr std::int64_t backlog = 1'000'000;         ///< entries in the change stream
 inline constexpr std::uint32_t max_retries = 20;  ///< after the first attempt of an optimistic transaction

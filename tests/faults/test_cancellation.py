@@ -16,7 +16,13 @@ import redislock.asyncio
 
 MAX_CONNECTIONS = 2
 # No lock expires by itself.
-OPTIONS = {"max_connections": MAX_CONNECTIONS, "lock_lease": 600, "lock_wait": 5, "max_retries": 100}
+OPTIONS = {
+    "history_limit": 1000,
+    "max_connections": MAX_CONNECTIONS,
+    "lock_lease": 600,
+    "lock_wait": 5,
+    "max_retries": 100,
+}
 
 
 def in_flight(client):

@@ -112,7 +112,7 @@ async def run_task(client, user, rng, name, stop):
 
 def run_loop(url, user, seed, stop):
     async def run():
-        async with redislock.asyncio.Client(url, max_connections=4) as client:
+        async with redislock.asyncio.Client(url, max_connections=4, history_limit=1000) as client:
             return await asyncio.gather(
                 *(run_task(client, user, random.Random(f"{seed}-{n}"), f"t{n}", stop) for n in range(8))
             )
@@ -136,7 +136,7 @@ def test_balance_is_consistent_after_random_faults(unix, make_proxy, server, con
         jobs = [
             pool.submit(
                 run_thread,
-                shared if number < 4 else connect(proxy.url, max_connections=2),
+                shared if number < 4 else connect(proxy.url, max_connections=2, history_limit=1000),
                 user,
                 random.Random(f"{seed}-{number}"),
                 f"w{number}",

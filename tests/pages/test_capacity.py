@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from shared.examples.procedures import REDIS_CONF, SET_UP
 
+import redislock
+
 RESULTS = Path(__file__).parents[2] / "bench" / "results.json"
 PAGE = " ".join(SET_UP.split())
 MAXMEMORY = int(re.search(r"maxmemory (\d+)gb", REDIS_CONF)[1]) * 2**30
@@ -39,6 +41,14 @@ def test_examples_fit_into_maxmemory_if_the_page_says_so():
         assert days == DAYS
         assert gigabytes == pytest.approx(needed / 1e9, rel=0.02)
         assert (needed <= 0.8 * MAXMEMORY) == (fits == "yes")
+
+
+def test_examples_name_the_default_history_limit():
+    with redislock.Client("memory://") as client:
+        client.init("ann", 0)
+        for _ in range(150):
+            client.deposit("ann", 1)
+        assert f"| {len(client.history('ann'))} (the default)" in SET_UP
 
 
 def test_memory_of_400_days_follows_from_the_formula():

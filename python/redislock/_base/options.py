@@ -32,6 +32,8 @@ VARIABLES: Final = {
 # Many programs use this variable, often for a cache. Clearing that cache would delete all balances.
 _SHARED_URL: Final = "REDIS_URL"
 
+DEFAULT_HISTORY: Final = int(_core.default_settings()["history_limit"])
+
 
 class ClientOptions(TypedDict, total=False):
     """Keyword arguments of both clients. None stands for the default."""
@@ -79,7 +81,7 @@ class ClientOptions(TypedDict, total=False):
     ``{stock:product:123}:stock:``. No key may match both this and `balance_key`. Default: keys like
     ``redislock:{ticket}:stock``."""
     history_limit: int | None
-    """Entries to keep in the history of an account. Default: 1000."""
+    """Entries to keep in the history of an account. Default: 100."""
     idempotency_ttl: Seconds | None
     """How long the outcome of a request with an idempotency key is stored. Default: a day."""
     max_retries: int | None

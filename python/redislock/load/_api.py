@@ -14,7 +14,7 @@ from redislock._base.strategies import ON_SQL_ONLY
 from redislock.load._multi_process import MultiProcessGenerator
 from redislock.load._report import PYTHON_LIMIT
 from redislock.load._session import Interrupted, Session
-from redislock.load._settings import DURATIONS, HISTORY_LIMIT, SLOWEST, LoadSettings
+from redislock.load._settings import DURATIONS, SLOWEST, LoadSettings
 from redislock.load._worker import make_generator, open_client
 
 if TYPE_CHECKING:
@@ -114,7 +114,6 @@ def _open_sql_session(stack: contextlib.ExitStack, url: str | None, settings: Lo
             max_retries=settings.max_retries,
             lock_wait=settings.lock_wait,
             lock_lease=settings.lock_lease,
-            history_limit=HISTORY_LIMIT,
             max_connections=connections,
         )
     )

@@ -13,10 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from redislock import CorruptBalanceError, Error, WrongTypeError
+from redislock._base.options import DEFAULT_HISTORY
 from redislock.load._consistency import AccountRecord, check_account, combine
 from redislock.load._multi_process import MultiProcessGenerator
 from redislock.load._report import COUNTERS, Latency, Progress, Report
-from redislock.load._settings import HISTORY_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -177,7 +177,7 @@ class Session:
             ok=money["taken"],
             unknown=money["unknown"],
             unknown_count=money["unknown_count"],
-            history_limit=HISTORY_LIMIT,
+            history_limit=DEFAULT_HISTORY,
         )
         try:
             end, entries = self._read_until_stable(name, settled=not money["unknown_count"])

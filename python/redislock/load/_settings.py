@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
-from redislock._base.options import environment_prefix, environment_retries, read_default
+from redislock._base.options import DEFAULT_HISTORY, environment_prefix, environment_retries, read_default
 
 if TYPE_CHECKING:
     from redislock._base.strategies import AnyStrategy
@@ -22,7 +22,6 @@ AccountChoice: TypeAlias = Literal["hot", "uniform", "zipf"]
 MAX_SEED: Final = 2**63 - 1
 MAX_ACCOUNTS: Final = 1_000_000
 MAX_PROCESSES: Final = 256
-HISTORY_LIMIT: Final = 1000
 DURATIONS: Final = ("duration", "warmup", "rtt", "lock_wait", "lock_lease", "timeout")
 SLOWEST: Final = 0.001  # withdrawals per second; the core does not accept less
 FASTEST: Final = 3_000_000  # withdrawals per second; more than any machine can make
@@ -125,7 +124,7 @@ class LoadSettings:
             **{name: getattr(self, name) for name in names},
             "accounts": self.account_names,
             "seed": (self.seed or 0) % 2**64,
-            "history_limit": HISTORY_LIMIT,
+            "history_limit": DEFAULT_HISTORY,
         }
 
     def split(self) -> list[LoadSettings]:

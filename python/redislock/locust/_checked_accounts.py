@@ -27,7 +27,6 @@ logger = logging.getLogger("redislock.locust")
 
 _MAX_READS: Final = 20  # of a balance that may still change
 _PAUSE: Final = 0.05  # seconds before each read, if a cancelled withdrawal may still be applied
-DEFAULT_HISTORY: Final = 1000  # the default of `redislock.Client`
 
 
 class Balances(Protocol):

@@ -12,8 +12,9 @@ from locust.env import Environment
 from locust.stats import console_logger
 
 import redislock
+from redislock._base.options import DEFAULT_HISTORY
 from redislock.locust import _web as web
-from redislock.locust._checked_accounts import DEFAULT_HISTORY, AccountSet
+from redislock.locust._checked_accounts import AccountSet
 from redislock.locust._ctrl_c import interrupt_only_main_greenlet
 from redislock.locust._functions import redirect_functions, use_classes
 from redislock.locust._greenlets import use_client

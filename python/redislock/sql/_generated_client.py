@@ -78,7 +78,7 @@ class Client(BaseClient):
         database: str | Engine,
         *,
         timeout: Seconds = 5.0,
-        history_limit: int = 1000,
+        history_limit: int = 100,
         idempotency_ttl: Seconds = 86400.0,
         floor: int = 0,
         max_retries: int | None = None,

@@ -161,10 +161,11 @@ def test_name_that_is_not_utf_8_causes_no_traceback(server):
 
 
 @pytest.mark.ci
-def test_closed_output_pipe_ends_the_command_silently(server, user, blocking_client):
-    blocking_client.init(user, 10_000)
-    for _ in range(900):  # for more output than Python buffers
-        blocking_client.withdraw_lua(user, 1)
+def test_closed_output_pipe_ends_the_command_silently(server, user):
+    with redislock.Client(server.url, history_limit=900) as client:
+        client.init(user, 10_000)
+        for _ in range(900):  # for more output than Python buffers
+            client.withdraw_lua(user, 1)
     for arguments in (
         ("history", user, "--limit", "900"),
         ("history", user, "--json"),

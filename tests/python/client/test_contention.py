@@ -30,7 +30,8 @@ def check_history(client, user, initial_balance, results):
         assert newer.balance == older.balance + newer.amount
 
 
-def test_concurrent_withdrawals_from_one_account(client, strategy, user):
+def test_concurrent_withdrawals_from_one_account(connect, strategy, user):
+    client = connect(history_limit=128)
     client.init(user, 1000)
     results = client.run_concurrently([[call(f"withdraw_{strategy}", user, 3)] * 2] * 64)
     statuses = count_statuses(results)

@@ -16,7 +16,7 @@ READS = ("EXISTS reservations", "GET balance", "LLEN history", "TIME")
 WATCH = ("WATCH balance history reservations", *READS)
 EXEC = ("MULTI", "DECRBY balance 1", "LPUSH history entry", "EXEC")
 ACQUIRE = ("SET lock token NX PX 300000", "GET lock", *READS)
-WRITE = ("SET balance 4", "LPUSH history entry", "LTRIM history 0 999")
+WRITE = ("SET balance 4", "LPUSH history entry", "LTRIM history 0 99")
 SCRIPT = ("EVALSHA withdraw balance history reservations",)
 COMMIT = ("EVALSHA commit balance history lock reservations",)
 

@@ -197,7 +197,7 @@ def test_prefix_amount_and_jitter_are_used(server, user, processes):
     assert "was too low" not in run.log
     assert balance_of(server, user) is None
     with redislock.Client(server.url, prefix="shop") as client:
-        withdrawn = {-entry.amount for entry in client.history(user, limit=200)}
+        withdrawn = {-entry.amount for entry in client.history(user)}
     assert withdrawn == {1, 2, 3, 4, 5, 6}  # 2 ± 4, at least 1
 
 

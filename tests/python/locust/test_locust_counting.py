@@ -11,7 +11,7 @@ from redislock.locust._checked_accounts import AccountSet, CheckedAccounts
 
 ann, bob = {user!r}, {user!r} + "-bob"
 accounts, totals, buyer = CheckedAccounts(), Totals(), Buyer(environment)
-accounts.open([AccountSet("Buyer", {{ann: 100, bob: 10}}, redislock.Client, 1000)])
+accounts.open([AccountSet("Buyer", {{ann: 100, bob: 10}}, redislock.Client, 100)])
 measured, plain = buyer.client, redislock.Client()
 stock = measured.stock(ann)
 
@@ -113,7 +113,7 @@ with SlowClient() as client:
     client.init({user!r}, 100)
     client.reserve({user!r}, 40, "r-1", hold=0.3)
 accounts = CheckedAccounts()
-accounts.open([AccountSet("Buyer", {{{user!r}: None}}, SlowClient, 1000)])
+accounts.open([AccountSet("Buyer", {{{user!r}: None}}, SlowClient, 100)])
 found = accounts.check(Totals())
 assert found and not found.unknown, found
 """)

@@ -132,6 +132,13 @@ def test_the_history_is_trimmed_to_its_limit(connect, user):
     assert (without_history.balance(user), connect().history(user)) == (6, [])
 
 
+def test_the_history_has_100_entries_by_default(client, user):
+    client.init(user, 0)
+    for _ in range(101):
+        client.deposit(user, 1)
+    assert [each.balance for each in client.history(user)] == list(range(101, 1, -1))
+
+
 def test_no_update_is_lost_under_contention(client, strategies, user):
     for strategy in strategies:
         client.init(user, 60)

@@ -15,7 +15,7 @@ import redislock
 from redislock import _core
 from redislock._servers.folder import PrivateFolder
 from redislock._servers.proxy import Proxy
-from redislock.demos._explain.model import HISTORY_LIMIT, MAX_BUYERS
+from redislock.demos._explain.model import MAX_BUYERS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -107,7 +107,6 @@ def open_buyers(url: str, names: tuple[str, ...], *, prefix: str, timeout: float
                 prefix=prefix,
                 change_stream=False,
                 timeout=_WAIT,
-                history_limit=HISTORY_LIMIT,
                 max_retries=MAX_BUYERS,  # enough, because one buyer's EXEC succeeds in each round
                 lock_wait=_WAIT,
                 lock_lease=_LOCK_LEASE,

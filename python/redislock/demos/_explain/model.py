@@ -8,6 +8,7 @@ import string
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from redislock._base.arguments import check_integer
+from redislock._base.options import DEFAULT_HISTORY
 from redislock._base.strategies import UNSAFE
 from redislock.load._consistency import AccountRecord, Consistency, check_account, combine
 
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
     from redislock import HistoryEntry, Result
 
 MAX_BUYERS: Final = len(string.ascii_uppercase)
-HISTORY_LIMIT: Final = 1000
 USER: Final = "shared"
 NO_REPLY: Final = "reply lost"
 """`StepText.reply` of a step whose reply did not arrive."""
@@ -116,7 +116,7 @@ class Race:
             unknown=self.amount * unknown,
             unknown_count=unknown,
             entries=entries,
-            history_limit=HISTORY_LIMIT,
+            history_limit=DEFAULT_HISTORY,
         )
         return dataclasses.replace(self, end=end, consistency=combine([check_account(record)]))
 

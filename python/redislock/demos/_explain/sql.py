@@ -22,7 +22,7 @@ import redislock
 from redislock import Error, sql
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_BALANCE
-from redislock.demos._explain.model import HISTORY_LIMIT, Race, Step, logger, name_buyers
+from redislock.demos._explain.model import Race, Step, logger, name_buyers
 from redislock.demos._explain.runner import Runner
 from redislock.demos._explain.sql_steps import Statement, Turn
 
@@ -52,9 +52,7 @@ def run(
     balance = check_integer("balance", balance, 0, MAX_BALANCE)
     race = Race(strategy, balance, amount, name_buyers(buyers))
     user = f"explain-{secrets.token_hex(6)}"
-    with sql.connect(
-        url, timeout=_NO_TIMEOUT, lock_wait=_NO_TIMEOUT, lock_lease=_NO_TIMEOUT, history_limit=HISTORY_LIMIT
-    ) as client:
+    with sql.connect(url, timeout=_NO_TIMEOUT, lock_wait=_NO_TIMEOUT, lock_lease=_NO_TIMEOUT) as client:
         if client.dialect != "postgresql":
             raise TypeError("a race needs PostgreSQL, which has row locks")
         try:
