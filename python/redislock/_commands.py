@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from typer.core import TyperCommand
 
+from redislock._base.log import silence
 from redislock._cli import accounts, relay, server, stock
 from redislock._cli._group import (
     PIPE_CLOSED,
@@ -118,6 +119,7 @@ def redislock(
 
 def main() -> int:
     """Run the command line and return its exit code."""
+    silence()
 
     def end(number: int, _: FrameType | None) -> None:
         # Raises SystemExit, so that temporary servers are stopped, and keys on the user's server are deleted.

@@ -312,7 +312,8 @@ OPEN_GENERATOR = """
 @pytest.mark.parametrize("block", ["lock(name)", "try_lock(name)", "once(name, ttl=60)"])
 def test_exit_ends_the_blocks_of_a_generator_quietly(block, last_step, server, connect, user):
     finished = programs.run(programs.python(OPEN_GENERATOR, server.url, user, f"client.{block}", last_step))
-    assert finished.stderr == ""
+    is_lost = last_step == "lose" and "lock" in block  # then one warning names the lock
+    assert [user in line for line in finished.stderr.splitlines()] == [True] * is_lost
     client = connect(server.url)
     assert client.unlock(user) == []
     assert client.balance(user) == 5

@@ -1,4 +1,7 @@
-"""The logger ``redislock``: outages of the server, lost locks and long waits. Quiet unless configured."""
+"""The logger ``redislock``: outages of the server, lost locks and long waits.
+
+Unless the program configures logging, Python prints the warnings on standard error.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,6 @@ if TYPE_CHECKING:
     from redislock._core import HeldLock
 
 logger = logging.getLogger("redislock")
-logger.addHandler(logging.NullHandler())
 
 _LEVELS = (logging.DEBUG, logging.INFO, logging.WARNING)
 
@@ -34,3 +36,8 @@ def log_loss(lock: HeldLock) -> None:
         names = ", ".join(repr(name.decode(errors="backslashreplace")) for name in lock.names)
         with contextlib.suppress(Exception):  # a filter that raises must not hide the loss from the caller
             logger.warning("lost the lock %s: its lease ended, or the server refused to renew it", names)
+
+
+def silence() -> None:
+    """Print no records in this process. For redislock's own programs, which report each error themselves."""
+    logger.addHandler(logging.NullHandler())

@@ -18,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import IO, TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import redislock
+from redislock._base.log import silence
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -239,6 +240,7 @@ class ParentConnection:
 @contextlib.contextmanager
 def connect_to_parent() -> Iterator[ParentConnection]:
     """Yield the connection of this worker process to its parent."""
+    silence()  # otherwise each worker would repeat what the parent reports
     commands = sys.stdin
     # Redirect standard output to standard error, so that other output does not mix with the messages.
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as messages:

@@ -327,7 +327,9 @@ print(lost_locks == [held])
 def test_locks_in_a_process_patched_by_gevent(backend, server, name):
     url = server.url if backend == "server" else "memory://"
     done = programs.run(programs.python(PATCHED_BY_GEVENT, url, name))
-    assert (done.stdout, done.stderr) == ("True\n", "")
+    assert done.stdout == "True\n"
+    [warning] = done.stderr.splitlines()
+    assert f"b{name}" in warning  # the lost lock
 
 
 def test_garbage_collected_lock_is_not_renewed(server, name):
