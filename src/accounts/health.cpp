@@ -6,35 +6,20 @@
 
 #include "accounts/operations.hpp"
 #include "engine/cluster/masters.hpp"
+#include "wire/info.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::accounts {
 namespace {
 
-using info_fields = std::map<std::string, std::string>;
+using wire::info_fields;
+using wire::value_of;
 using skipped_checks = std::set<std::string>;
 
 // A replica reports to its master once per second, and the master counts whole seconds.
 constexpr std::int64_t max_lag_seconds = 3;
 // The master's pings advance its offset, too, even before the first report of a new replica.
 constexpr std::int64_t max_bytes_before_first_report = 1000;
-
-info_fields parse_info(std::string_view text) {
-    info_fields fields;
-    while (!text.empty()) {
-        auto line = take_until('\n', text);
-        if (!line.empty() && line.back() == '\r') line.remove_suffix(1);
-        const auto colon = line.find(':');
-        if (colon == std::string_view::npos || line.front() == '#') continue;
-        fields.emplace(line.substr(0, colon), line.substr(colon + 1));
-    }
-    return fields;
-}
-
-std::string value_of(const info_fields& info, const std::string& name, const char* fallback = "") {
-    const auto found = info.find(name);
-    return found == info.end() ? fallback : found->second;
-}
 
 void set_server(health_report& report, const info_fields& info) {
     for (const auto& [product, field] :
@@ -131,12 +116,8 @@ void add_acks_warning(health_report& report, const info_fields& info, std::uint3
 }
 
 void add_memory_warnings(health_report& report, const info_fields& info) {
-    if (value_of(info, "maxmemory", "0") == "0") return;
-    const std::string policy = value_of(info, "maxmemory_policy", "noeviction");
-    if (policy != "noeviction") {
-        report.warnings.push_back("maxmemory-policy is " + policy +
-                                  ": balances, records and locks may be evicted; use noeviction");
-    }
+    if (auto warning = wire::eviction_warning(info); !warning.empty())
+        report.warnings.push_back(std::move(warning));
     const std::int64_t limit = number_of(info, "maxmemory");
     const std::int64_t used = number_of(info, "used_memory");
     if (limit > 0 && used >= limit - limit / 10) {
@@ -238,7 +219,7 @@ engine::task<health_report> check_server(engine::context& ctx, engine::backend& 
         else report.warnings.push_back("INFO failed, so the settings are unknown: " + refusal.text);
         co_return report;
     }
-    const auto info = parse_info((*replies)[0].text);
+    const auto info = wire::parse_info((*replies)[0].text);
     server_config config(not_checked);
     std::size_t next_reply = 1;
     for (const auto* setting : server_config::names) config.add(setting, (*replies)[next_reply++]);

@@ -30,6 +30,7 @@ client_options make_options(const std::string& url,
     client_options options;
     options.server = unwrap(wire::parse_url(url));
     options.server.library_version = REDISLOCK_VERSION;
+    options.server.warns_of_eviction = true;
     for (const auto& [name, value] : overrides) unwrap(wire::set_option(options.server, name, value));
     if (credentials) {
         if (!options.server.username.empty() || !options.server.password.empty()) {

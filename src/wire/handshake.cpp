@@ -4,6 +4,7 @@
 #include <array>
 #include <cctype>
 
+#include "wire/info.hpp"
 #include "wire/server_error.hpp"
 
 namespace redislock::wire {
@@ -19,14 +20,16 @@ enum class step : std::uint8_t {
     version,
     set_name,
     select,
+    memory,
     kill,
     wait,
     multi,
     exec
 };
-constexpr std::array<std::string_view, 12> command_names{
-    "HELLO",          "AUTH",   "CLIENT ID",   "CLIENT INFO", "CLIENT SETINFO", "CLIENT SETINFO",
-    "CLIENT SETNAME", "SELECT", "CLIENT KILL", "WAIT",        "MULTI",          "EXEC"};
+constexpr std::array<std::string_view, 13> command_names{
+    "HELLO",          "AUTH",           "CLIENT ID", "CLIENT INFO", "CLIENT SETINFO",
+    "CLIENT SETINFO", "CLIENT SETNAME", "SELECT",    "INFO",        "CLIENT KILL",
+    "WAIT",           "MULTI",          "EXEC"};
 
 // A user name without a password is sent, too: the server may not require one, and without AUTH the
 // connection would belong to the default user.
@@ -48,6 +51,7 @@ std::vector<step> make_steps(const options& settings, const handshake_request& r
     if (!settings.library_version.empty()) steps.insert(steps.end(), {step::library, step::version});
     if (!settings.client_name.empty()) steps.push_back(step::set_name);
     if (settings.db != 0) steps.push_back(step::select);
+    if (request.checks_eviction) steps.push_back(step::memory);
     steps.insert(steps.end(), request.lost.size(), step::kill);
     if (request.replicated) steps.push_back(step::wait);
     if (request.exclusive) {
@@ -194,6 +198,7 @@ commands make_handshake(const options& settings, const handshake_request& reques
             case step::version: out.add("CLIENT", "SETINFO", "LIB-VER", settings.library_version); break;
             case step::set_name: out.add("CLIENT", "SETNAME", settings.client_name); break;
             case step::select: out.add("SELECT", settings.db); break;
+            case step::memory: out.add("INFO", "memory"); break;
             case step::kill: add_kill(out, request.lost[next_kill++]); break;
             case step::wait: add_wait_check(out); break;
             case step::multi: out.add("MULTI"); break;
@@ -230,6 +235,11 @@ result<handshake_result> read_handshake(const options& settings, const handshake
         // Servers before 6.2 do not know CLIENT INFO, and an ACL may forbid it.
         if (steps[i] == step::client_info) {
             if (reply.is_text()) handshake.address = parse_client_address(reply.text);
+            continue;
+        }
+        // An ACL or a proxy may forbid INFO.
+        if (steps[i] == step::memory) {
+            if (reply.is_text()) handshake.eviction_warning = eviction_warning(parse_info(reply.text));
             continue;
         }
         // Servers before 7.2 do not know CLIENT SETINFO, and an ACL may forbid it.

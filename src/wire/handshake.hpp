@@ -28,18 +28,20 @@ struct handshake_request {
     bool resp3 = true;                         ///< false after a server refused HELLO
     bool exclusive = false;                    ///< also checks that MULTI and EXEC are allowed
     bool replicated = false;                   ///< also checks that WAIT is allowed
+    bool checks_eviction = false;              ///< also reads INFO memory
     std::vector<lost_client> lost;             ///< to be killed by this handshake
     std::shared_ptr<const wire::login> login;  ///< instead of the user name and password of the options
 };
 
 struct handshake_result {
-    bool downgrade = false;      ///< HELLO 3 is not supported: repeat the handshake with resp3 = false
-    std::int64_t client_id = 0;  ///< 0: unknown
-    std::string address;         ///< of this connection, as seen by the server; empty if unknown
-    bool kill_refused = false;   ///< the server forbids CLIENT KILL, or does not know it
-    bool name_refused = false;   ///< the same for CLIENT SETNAME
-    std::string mode;            ///< "standalone", "cluster" or "sentinel"; empty if unknown
-    std::string role;            ///< "master" or "replica"; empty if unknown
+    bool downgrade = false;        ///< HELLO 3 is not supported: repeat the handshake with resp3 = false
+    std::int64_t client_id = 0;    ///< 0: unknown
+    std::string address;           ///< of this connection, as seen by the server; empty if unknown
+    bool kill_refused = false;     ///< the server forbids CLIENT KILL, or does not know it
+    bool name_refused = false;     ///< the same for CLIENT SETNAME
+    std::string mode;              ///< "standalone", "cluster" or "sentinel"; empty if unknown
+    std::string role;              ///< "master" or "replica"; empty if unknown
+    std::string eviction_warning;  ///< empty if the server evicts no keys, or if this is unknown
 };
 
 commands make_handshake(const options& settings, const handshake_request& request);

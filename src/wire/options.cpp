@@ -239,6 +239,7 @@ options options::for_sentinel(const server_address& address) const {
     options sentinel = for_server(address);
     sentinel.is_sentinel = true;
     sentinel.db = 0;
+    sentinel.warns_of_eviction = false;
     sentinel.username.clear();
     sentinel.password.clear();
     sentinel.credentials.reset();

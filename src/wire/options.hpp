@@ -61,6 +61,7 @@ struct options {
     std::shared_ptr<wire::credentials> credentials;  ///< instead of user name and password; null if constant
     std::string client_name;
     std::string library_version;          ///< of redislock, shown in CLIENT LIST; empty: do not send it
+    bool warns_of_eviction = false;       ///< only useful if someone reads the loop's log
     nanos timeout = 5 * second;           ///< total, per operation
     nanos connect_timeout = 0;            ///< per connection attempt; 0: same as timeout
     std::uint32_t max_connections = 64;   ///< exclusive connections, for WATCH

@@ -176,19 +176,19 @@ def test_lost_commit_is_unknown_and_releases_the_lock(direction, client, keys, p
     assert raw.get(keys["balance"]) == ("97" if direction == "reply" else "98")
 
 
-def test_lost_cleanup_reply_still_releases_the_lock(client, keys, proxy, connect, raw, user):
+def test_lost_cleanup_reply_still_releases_the_lock(client, keys, proxy, raw, user):
     acquire_size = acquire_reply_size(client, proxy, user)
     warm_up(client, "lock")
     before = proxy.received["reply"]
-    warm_up(connect(proxy.url), "lock")
-    handshake_size = proxy.received["reply"] - before - len("_\r\n:0\r\n")
+    proxy.cut("request", 0)  # only the first handshake of a client contains INFO
     warm_up(client, "lock")
+    handshake_size = proxy.received["reply"] - before - len("_\r\n:0\r\n")
     proxy.hold_after("reply", acquire_size - 6)
     call = in_background(lambda: client.withdraw_lock(user, 1))
     wait_until(lambda: not proxy.cut_pending)
     # Cut two connections: the first loses the commit, the second the reply to the release of the lock.
     proxy.cut("request", 0)
-    proxy.cut_again("reply", handshake_size + len(":1\r\n"))  # about at the reply to CLIENT KILL
+    proxy.cut_again("reply", handshake_size)  # about at the reply to CLIENT KILL
     proxy.release()
     wait_until(lambda: not proxy.cut_pending)
     with pytest.raises(OutcomeUnknownError):

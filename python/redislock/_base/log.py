@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import sys
 from typing import TYPE_CHECKING
 
@@ -17,11 +18,17 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("redislock")
 
-_LEVELS = (logging.DEBUG, logging.INFO, logging.WARNING)
+_LEVELS = (logging.DEBUG, logging.INFO, logging.WARNING, logging.WARNING)
+_WARNING_ONCE = 3
+
+_logged_once: dict[tuple[int, str], object] = {}  # by process id and text
 
 
 def emit(level: int, text: str) -> None:
-    """Log a record of the native core. Levels: 0 debug, 1 info, 2 warning."""
+    """Log a record of the native core. Levels: 0 debug, 1 info, 2 warning, 3 warning once per process."""
+    first = object()
+    if level == _WARNING_ONCE and _logged_once.setdefault((os.getpid(), text), first) is not first:
+        return
     record = _LEVELS[level], printable(text)  # it may contain names from the server
     gevent, greenlet = sys.modules.get("gevent"), sys.modules.get("greenlet")
     if gevent is not None and greenlet is not None and isinstance(greenlet.getcurrent(), gevent.hub.Hub):

@@ -388,6 +388,7 @@ void connection::start_handshake() {
     handshake_.resp3 = endpoint_.resp3;
     handshake_.exclusive = exclusive_;
     handshake_.replicated = owner_->needs_wait();
+    handshake_.checks_eviction = endpoint_.settings.warns_of_eviction && !endpoint_.ever_connected;
     // Lost clients stay in endpoint_.lost until this handshake is answered, because another connection must
     // not repeat a request before they are killed. Killing a client twice is harmless.
     handshake_.lost = endpoint_.lost;
@@ -430,6 +431,14 @@ void connection::finish_handshake() {
     if (handshake->name_refused && !endpoint_.outage->warned_of_name.exchange(true)) {
         loop_.log(log_level::warning, endpoint_.settings.redacted() +
                                           " refuses CLIENT SETNAME: CLIENT LIST does not show client_name");
+    }
+    if (!handshake->eviction_warning.empty()) {
+        // Not the URL, because clients with another user or database share the server's memory.
+        const auto& server = endpoint_.settings;
+        const bool has_path = server.scheme == wire::scheme::unix_socket;
+        const auto address =
+            has_path ? server.path : wire::to_text(wire::server_address{server.host, server.port});
+        loop_.log(log_level::warning_once, address + ": " + handshake->eviction_warning);
     }
     if (!handshake_.lost.empty()) loop_.log(log_level::debug, "killed lost connections");
     std::erase_if(endpoint_.lost, [this](const wire::lost_client& lost_client) {

@@ -16,7 +16,8 @@
 
 namespace redislock::engine {
 
-enum class log_level : std::uint8_t { debug, info, warning };
+/// `warning_once`: the reader of the log shows each such text only once in a process.
+enum class log_level : std::uint8_t { debug, info, warning, warning_once };
 
 struct log_record {
     log_level level;

@@ -114,6 +114,12 @@ TEST(handshake, library_is_named_and_a_refusal_ignored) {
     EXPECT_EQ(read_replies(settings, {}, {hello(42), info(), refusal, refusal})->client_id, 42);
 }
 
+TEST(handshake, eviction_is_checked_in_the_same_batch) {
+    handshake_request request;
+    request.checks_eviction = true;
+    EXPECT_EQ(commands_of({}, request), "HELLO 3 | CLIENT INFO | INFO memory");
+}
+
 TEST(handshake, resp2_handshake_uses_auth_and_client_id) {
     EXPECT_EQ(commands_of({}, resp2_request()), "CLIENT ID | CLIENT INFO");
     EXPECT_EQ(commands_of(with_credentials("", "pw"), resp2_request()), "AUTH pw | CLIENT ID | CLIENT INFO");
