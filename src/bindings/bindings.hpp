@@ -164,6 +164,7 @@ py::object result_as_object(const accounts::receipt& receipt, py::handle budget)
 void emit_log(const std::vector<engine::log_record>& records);
 
 // Conversions of arguments. If one is invalid, the exception names the argument.
+/// Accepts a str, an int or a `uuid.UUID`.
 std::string to_user(const py::object& object, const char* name = "user");
 /// Like `to_user`, but from 1 to 1,024 bytes: the id of an order or reservation, or the name of an item.
 std::string to_name(const py::object& object, const char* name);

@@ -40,7 +40,8 @@ bool is_mapping(const py::object& object) {
 
 account_keys to_keys(const client_state& client, const py::object& user) {
     auto source = to_source(client, user, 0, "user");
-    if (source.keys.is_quota()) throw py::type_error("user must be a str, an int or a stock, not a quota");
+    if (source.keys.is_quota())
+        throw py::type_error("user must be a str, an int, a UUID or a stock, not a quota");
     return std::move(source.keys);
 }
 

@@ -60,7 +60,7 @@ std::string to_bytes(const py::object& object) {
 
 std::string to_any_key(const py::object& object) {
     if (PyUnicode_Check(object.ptr()) == 0 && PyBytes_Check(object.ptr()) == 0) {
-        throw py::type_error("key must be a str or bytes, not " +
+        throw py::type_error("key must be a str, bytes or a UUID, not " +
                              std::string(py::str(py::type::handle_of(object).attr("__name__"))));
     }
     auto key = PyBytes_Check(object.ptr()) != 0 ? to_bytes(object) : to_text(object, "key");

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from typing import Any, assert_type
+from uuid import uuid4
 
 import redislock
 import redislock.asyncio
@@ -330,3 +331,16 @@ async def once_in_a_loop(client: redislock.asyncio.Client) -> None:
     assert_type(await client.once("k", ttl=60).run(charge, 5), redislock.OnceResult[int])
     async with client.once("migrate", ttl=None) as turn:
         turn.result = None
+
+
+def uuids(client: redislock.Client) -> None:
+    name, other = uuid4(), uuid4()
+    assert_type(client.withdraw(name, 1, idempotency_key=other), redislock.Result)
+    assert_type(client.transfer(name, other, 1), redislock.Result)
+    assert_type(client.move({(name, other): -1}), redislock.Result)
+    assert_type(client.confirm(name, other), redislock.Result)
+    assert_type(client.stock(name).order(1, other, user=name), redislock.Result)
+    client.quota(name, 1, per=None)
+    client.lock(name)
+    client.entity(name)
+    client.rate_limit(name, 1, 60)

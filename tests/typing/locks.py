@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from typing import assert_type
+from uuid import UUID
 
 import redislock
 import redislock.asyncio
@@ -36,7 +37,7 @@ def threads(client: Client) -> int:
     assert_type(client.semaphore("a", 3).limit, int)
     assert_type(client.rw_lock("b").write(wait=3), redislock.WriteLock)
     with client.multi_lock(["a", b"b"]) as both:
-        assert_type(both.fences, dict[str | bytes | memoryview, int])
+        assert_type(both.fences, dict[str | bytes | memoryview | UUID, int])
     tried = client.try_lock("a", wait=5)
     assert_type(tried, HeldLock | None)
     if tried:

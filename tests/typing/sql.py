@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 from typing import assert_type
+from uuid import UUID
 
 from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -83,3 +84,8 @@ async def in_transactions(engine: Engine, client: async_sql.Client, session: Asy
 def private() -> str:
     with TemporaryPostgres(durable=True, config={"max_connections": 50}) as server:
         return server.url
+
+
+def uuids(client: sql.Client, balances: dict[UUID, int], name: UUID) -> None:
+    client.reset(balances)
+    client.withdraw(name, 1, idempotency_key=name)

@@ -19,7 +19,7 @@ from typing import (
 from redislock._base.errors import StatusError
 from redislock._base.limits import MAX_AMOUNT, is_integer
 from redislock._base.status import Status
-from redislock._base.text import enum_value
+from redislock._base.text import Id, enum_value
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -237,7 +237,7 @@ def _without_client(budget: Any) -> Any:
     return BudgetName(budget.name, budget.kind) if isinstance(budget, BudgetName) else budget
 
 
-def transfer_changes(source: str | int, target: str | int, amount: int) -> dict[str | int, int]:
+def transfer_changes(source: Id, target: Id, amount: int) -> dict[Id, int]:
     """Return the changes of a transfer. Raise an error if they are invalid."""
     if not is_integer(amount):
         kind = type(amount).__name__

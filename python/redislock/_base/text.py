@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import enum
 import operator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from uuid import UUID
 
 from redislock._base.limits import MAX_NAME_LENGTH, is_integer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
+
+T = TypeVar("T")
+
+Id: TypeAlias = str | int | UUID
+"""An id, or the name of a budget or a buyer. An int or a UUID stands for its text."""
 
 
 def printable(text: str) -> str:
@@ -60,10 +66,16 @@ def enum_value(argument: object) -> Any:
     return argument.value if isinstance(argument, enum.Enum) and isinstance(argument, str | int) else argument
 
 
-def to_name(argument: str, value: str | int) -> str:
-    """Return a name that was given as a str or an int. As for accounts, 7 and "7" are the same."""
+def uuid_as_text(argument: T | UUID) -> T | str:
+    """Return the usual text of a UUID, with hyphens, and any other argument unchanged."""
+    return str(argument) if isinstance(argument, UUID) else argument
+
+
+def to_name(argument: str, value: Id) -> str:
+    """Return a name as text. As for accounts, 7 and "7" are the same."""
+    value = uuid_as_text(value)
     if not isinstance(value, str) and not is_integer(value):
-        raise TypeError(f"{argument} must be a str or an int, not {type(value).__name__}")
+        raise TypeError(f"{argument} must be a str, an int or a UUID, not {type(value).__name__}")
     # A plain str, because a subclass, such as an enum, can have another text in an f-string.
     name = str.__str__(value) if isinstance(value, str) else str(operator.index(value))
     if not 0 < len(name.encode(errors="replace")) <= MAX_NAME_LENGTH:

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
     from redislock._base.strategies import Strategy
+    from redislock._base.text import Id
     from redislock._client.budgets import AccountOrStock, Budget
     from redislock._client.quota_base import Per
 
@@ -57,7 +58,7 @@ if TYPE_CHECKING:
     from redislock._core import Health, HistoryEntry
 
     # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
-    ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], int | None, Seconds | None]
+    ConfirmCall: TypeAlias = tuple[Any, Id, Any, dict[str, Any], int | None, Seconds | None]
 
 _ATTEMPTS = 5  # to find the periods of quotas
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
@@ -179,7 +180,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: int | None = None,
@@ -217,7 +218,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         amount: int,
         *,
         strategy: Strategy = "lua",
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
@@ -275,7 +276,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         memo: str | None = None,
@@ -297,7 +298,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         wait: Seconds | None = None,
@@ -339,7 +340,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
@@ -493,7 +494,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         rule: Rule,
         *,
         strategy: Literal["watch", "lock"] = "watch",
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
@@ -571,7 +572,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def reserve(
         self,
         budget: Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         /,
         *,
         hold: Seconds = DEFAULT_HOLD,
@@ -586,7 +587,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Budget,
         amount: int,
-        request_id: str | int,
+        request_id: Id,
         *,
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
@@ -670,7 +671,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Any,
         amount: int | None,
-        request_id: str | int,
+        request_id: Id,
         overrides: dict[str, Any],
         *,
         hold: Seconds,
@@ -719,7 +720,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         changes: Mapping[Any, int],
         *,
         exchange: bool = False,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -777,11 +778,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     async def transfer(
         self,
-        source: str | int,
-        target: str | int,
+        source: Id,
+        target: Id,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: int | None = None,
@@ -811,7 +812,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     async def confirm(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         amount: int | Mapping[Any, int] | None = None,
         *,
         floor: int | None = None,
@@ -918,7 +919,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     async def cancel(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         *,
         acks: int | None = None,
         timeout: Seconds | None = None,
@@ -942,7 +943,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     async def extend(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         hold: Seconds,
         *,
         acks: int | None = None,
@@ -962,10 +963,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     async def refund(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         amount: int | Mapping[Any, int] | None = None,
         *,
-        idempotency_key: str | int,
+        idempotency_key: Id,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -1035,7 +1036,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     async def outcome(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         *,
         timeout: Seconds | None = None,
     ) -> Result | None:
@@ -1076,13 +1077,13 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     # ---- Stocks and quotas
 
-    def stock(self, sku: str | int) -> Stock:
+    def stock(self, sku: Id) -> Stock:
         """Return the stock of an item, which is independent of an account with its name. Nothing is sent."""
         return Stock(self, sku)
 
     def quota(
         self,
-        name: str | int,
+        name: Id,
         limit: int,
         per: Per = "month",
         *,

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
+    from redislock._base.text import Id
     from redislock._client.budgets import AccountOrStock
 
 Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"  # asyncio only
@@ -42,7 +43,7 @@ class RuleCall:
         rule: Rule,
         *,
         strategy: Literal["watch", "lock"],
-        idempotency_key: str | int | None,
+        idempotency_key: Id | None,
         overrides: dict[str, Any],
         acks: int | None,
         timeout: Seconds | None,

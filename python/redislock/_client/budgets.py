@@ -6,6 +6,7 @@ import operator
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from redislock._base.result import BudgetName, Result
+from redislock._base.text import Id, uuid_as_text
 from redislock._client.quota_base import BaseQuota
 
 if TYPE_CHECKING:
@@ -13,9 +14,9 @@ if TYPE_CHECKING:
 
     from redislock._core import BudgetReply
 
-AccountOrStock: TypeAlias = str | int | BudgetName
+AccountOrStock: TypeAlias = Id | BudgetName
 """What has a balance and a history: an account or a stock."""
-Budget: TypeAlias = str | int | BudgetName | tuple[str | int | BaseQuota, ...]
+Budget: TypeAlias = Id | BudgetName | tuple[Id | BaseQuota, ...]
 """What can pay: an account, a stock, a quota, or a tuple of accounts and quotas, which pay in this order."""
 
 
@@ -48,13 +49,14 @@ def read_result(reply: BudgetReply, passed: Sequence[Any]) -> Result:
     return result
 
 
-def names_of_request(budget: Any, request_id: str | int) -> frozenset[Hashable]:
+def names_of_request(budget: Any, request_id: Id) -> frozenset[Hashable]:
     """Return the id with each account, stock and quota, because other budgets can use the same id."""
     sources = sources_of(list(budget) if isinstance(budget, dict) else [budget])
     return frozenset((_name_of(source), _name_of(request_id)) for source in sources)
 
 
 def _name_of(source: Any) -> Any:
+    source = uuid_as_text(source)
     return source if isinstance(source, BudgetName | str) else str(operator.index(source))
 
 

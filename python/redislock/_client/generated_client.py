@@ -50,13 +50,14 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.options import ClientOptions
     from redislock._base.strategies import Strategy
+    from redislock._base.text import Id
     from redislock._base.waiters import WaiterKind
     from redislock._client.budgets import AccountOrStock, Budget
     from redislock._client.quota_base import Per
     from redislock._core import Health, HistoryEntry
 
     # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
-    ConfirmCall: TypeAlias = tuple[Any, str | int, Any, dict[str, Any], int | None, Seconds | None]
+    ConfirmCall: TypeAlias = tuple[Any, Id, Any, dict[str, Any], int | None, Seconds | None]
 
 _ATTEMPTS = 5  # to find the periods of quotas
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
@@ -177,7 +178,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: int | None = None,
@@ -215,7 +216,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         amount: int,
         *,
         strategy: Strategy = "lua",
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
@@ -273,7 +274,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         memo: str | None = None,
@@ -295,7 +296,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         wait: Seconds | None = None,
@@ -337,7 +338,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         user: AccountOrStock,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
@@ -487,7 +488,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         rule: Rule,
         *,
         strategy: Literal["watch", "lock"] = "watch",
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
         wait: Seconds | None = None,
@@ -564,7 +565,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def reserve(
         self,
         budget: Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         /,
         *,
         hold: Seconds = DEFAULT_HOLD,
@@ -579,7 +580,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Budget,
         amount: int,
-        request_id: str | int,
+        request_id: Id,
         *,
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
@@ -663,7 +664,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Any,
         amount: int | None,
-        request_id: str | int,
+        request_id: Id,
         overrides: dict[str, Any],
         *,
         hold: Seconds,
@@ -710,7 +711,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         changes: Mapping[Any, int],
         *,
         exchange: bool = False,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -768,11 +769,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     def transfer(
         self,
-        source: str | int,
-        target: str | int,
+        source: Id,
+        target: Id,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
         acks: int | None = None,
@@ -802,7 +803,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def confirm(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         amount: int | Mapping[Any, int] | None = None,
         *,
         floor: int | None = None,
@@ -909,7 +910,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def cancel(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         *,
         acks: int | None = None,
         timeout: Seconds | None = None,
@@ -933,7 +934,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def extend(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         hold: Seconds,
         *,
         acks: int | None = None,
@@ -953,10 +954,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def refund(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         amount: int | Mapping[Any, int] | None = None,
         *,
-        idempotency_key: str | int,
+        idempotency_key: Id,
         floor: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -1026,7 +1027,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
     def outcome(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         *,
         timeout: Seconds | None = None,
     ) -> Result | None:
@@ -1067,13 +1068,13 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     # ---- Stocks and quotas
 
-    def stock(self, sku: str | int) -> Stock:
+    def stock(self, sku: Id) -> Stock:
         """Return the stock of an item, which is independent of an account with its name. Nothing is sent."""
         return Stock(self, sku)
 
     def quota(
         self,
-        name: str | int,
+        name: Id,
         limit: int,
         per: Per = "month",
         *,

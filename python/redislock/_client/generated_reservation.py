@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from redislock._base.guard import GuardedCall
     from redislock._base.result import Result
     from redislock._base.status import Status
+    from redislock._base.text import Id
     from redislock._client.generated_client import Client
 
 
@@ -73,7 +74,7 @@ class Reservation(OnlyCopyable):
         self,
         client: Client,
         budget: Any,
-        request_id: str | int,
+        request_id: Id,
         result: Result,
         *,
         undo: Undo,

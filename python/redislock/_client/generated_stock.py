@@ -12,7 +12,7 @@ from redislock._base.durations import DEFAULT_HOLD
 from redislock._base.errors import Error, OutcomeUnknownError
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
-from redislock._base.text import to_name
+from redislock._base.text import Id, to_name
 from redislock._client.account_types import check_supports_acks
 from redislock._client.generated_quota import Quota
 
@@ -45,7 +45,7 @@ class Stock(OnlyCopyable, BudgetName):
         ...     reservation.confirm()  # tickets and money: all or none
     """
 
-    def __init__(self, client: Client, sku: str | int) -> None:
+    def __init__(self, client: Client, sku: Id) -> None:
         super().__init__(to_name("sku", sku), "stock")
         self._client = client
         client._accounts.keys(self)  # checks the name
@@ -89,7 +89,7 @@ class Stock(OnlyCopyable, BudgetName):
     def add(
         self,
         qty: int,
-        request_id: str | int,
+        request_id: Id,
         *,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -119,7 +119,7 @@ class Stock(OnlyCopyable, BudgetName):
 
     def limit(
         self,
-        user: str | int,
+        user: Id,
         limit: int,
         per: Per = None,
         *,
@@ -136,10 +136,10 @@ class Stock(OnlyCopyable, BudgetName):
     def order(
         self,
         qty: int,
-        request_id: str | int,
+        request_id: Id,
         *,
         strategy: Strategy = "lua",
-        user: str | int | None = None,
+        user: Id | None = None,
         limit: int | None = None,
         wait: Seconds | None = None,
         lease: Seconds | None = None,
@@ -201,10 +201,10 @@ class Stock(OnlyCopyable, BudgetName):
     def reserve(
         self,
         qty: int,
-        request_id: str | int,
+        request_id: Id,
         *,
         hold: Seconds = DEFAULT_HOLD,
-        user: str | int | None = None,
+        user: Id | None = None,
         limit: int | None = None,
         idempotency_ttl: Seconds | None = None,
         memo: str | None = None,
@@ -260,9 +260,7 @@ class Stock(OnlyCopyable, BudgetName):
     def __repr__(self) -> str:
         return f"<{type(self).__qualname__} {self.name!r}>"
 
-    def _budgets_of(
-        self, qty: int, request_id: str | int, user: str | int | None, limit: int | None
-    ) -> list[BudgetName]:
+    def _budgets_of(self, qty: int, request_id: Id, user: Id | None, limit: int | None) -> list[BudgetName]:
         self._client._accounts.check_order(qty, request_id, user)
         if limit is None:
             return [self]
@@ -271,6 +269,6 @@ class Stock(OnlyCopyable, BudgetName):
         return [self, self.limit(user, limit)]
 
 
-def _to_buyer(user: str | int | None) -> str | int:
+def _to_buyer(user: Id | None) -> Id:
     """Return the core's setting `buyer`. "" means no buyer; with None, the core would not compare buyers."""
     return "" if user is None else user

@@ -15,7 +15,7 @@ from redislock._base.limits import MAX_AMOUNT
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName, Source
 from redislock._base.status import Status  # noqa: TC001 - a field of a NamedTuple
-from redislock._base.text import to_name
+from redislock._base.text import Id, to_name
 
 if TYPE_CHECKING:
     from datetime import tzinfo
@@ -150,7 +150,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
     def __init__(
         self,
         client: ClientParts,
-        name: str | int,
+        name: Id,
         limit: int,
         per: Per,
         *,

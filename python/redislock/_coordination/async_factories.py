@@ -11,6 +11,8 @@ from redislock._coordination.async_rate_limit import RateLimit
 from redislock._locks.target import LEASE
 
 if TYPE_CHECKING:
+    from uuid import UUID
+
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
 
@@ -20,13 +22,15 @@ class CoordinationFactory(ClientParts):
 
     @overload
     def entity(
-        self, key: str | bytes, *, codec: Literal["json"] = "json", ttl: Seconds | None = None
+        self, key: str | bytes | UUID, *, codec: Literal["json"] = "json", ttl: Seconds | None = None
     ) -> Entity[Any]: ...
     @overload
     def entity(
-        self, key: str | bytes, *, codec: Literal["bytes"], ttl: Seconds | None = None
+        self, key: str | bytes | UUID, *, codec: Literal["bytes"], ttl: Seconds | None = None
     ) -> Entity[bytes]: ...
-    def entity(self, key: str | bytes, *, codec: Codec = "json", ttl: Seconds | None = None) -> Entity[Any]:
+    def entity(
+        self, key: str | bytes | UUID, *, codec: Codec = "json", ttl: Seconds | None = None
+    ) -> Entity[Any]:
         """Return an entity: a value with an etag, for optimistic concurrency control. Nothing is sent.
 
         Args:
@@ -39,7 +43,7 @@ class CoordinationFactory(ClientParts):
     @overload
     def once(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Literal["json"] = "json",
@@ -51,7 +55,7 @@ class CoordinationFactory(ClientParts):
     @overload
     def once(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Literal["bytes"],
@@ -62,7 +66,7 @@ class CoordinationFactory(ClientParts):
     ) -> Once[bytes]: ...
     def once(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Codec = "json",
@@ -92,7 +96,7 @@ class CoordinationFactory(ClientParts):
 
     def rate_limit(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         rate: int,
         per: Seconds,
         *,

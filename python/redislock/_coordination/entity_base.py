@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Literal, NamedTuple, Type
 from redislock._base.durations import to_seconds
 from redislock._base.errors import ConcurrencyError, WrongTypeError
 from redislock._base.pickling import OnlyCopyable
-from redislock._base.text import printable
+from redislock._base.text import printable, uuid_as_text
 from redislock._locks.naming import check_retries
 
 if TYPE_CHECKING:
+    from uuid import UUID
+
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
     from redislock._core import Operation
@@ -61,13 +63,15 @@ class Versioned(NamedTuple, Generic[T]):
 class BaseEntity(OnlyCopyable, Generic[T]):
     """The methods of an entity that send nothing."""
 
-    def __init__(self, client: ClientParts, key: str | bytes, *, codec: Codec, ttl: Seconds | None) -> None:
+    def __init__(
+        self, client: ClientParts, key: str | bytes | UUID, *, codec: Codec, ttl: Seconds | None
+    ) -> None:
+        self._key: str | bytes = uuid_as_text(key)
         check_codec(codec)
         self._core = client._coordination
-        self._core.check(key, ttl=ttl)
+        self._core.check(self._key, ttl=ttl)
         self._run = client._run
         self._default_timeout = client._options.timeout
-        self._key = key
         self._codec = codec
         self._ttl = to_seconds("ttl", ttl)
 

@@ -12,6 +12,8 @@ from redislock._coordination.generated_rate_limit import RateLimit
 from redislock._locks.target import LEASE
 
 if TYPE_CHECKING:
+    from uuid import UUID
+
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
 
@@ -21,13 +23,15 @@ class CoordinationFactory(ClientParts):
 
     @overload
     def entity(
-        self, key: str | bytes, *, codec: Literal["json"] = "json", ttl: Seconds | None = None
+        self, key: str | bytes | UUID, *, codec: Literal["json"] = "json", ttl: Seconds | None = None
     ) -> Entity[Any]: ...
     @overload
     def entity(
-        self, key: str | bytes, *, codec: Literal["bytes"], ttl: Seconds | None = None
+        self, key: str | bytes | UUID, *, codec: Literal["bytes"], ttl: Seconds | None = None
     ) -> Entity[bytes]: ...
-    def entity(self, key: str | bytes, *, codec: Codec = "json", ttl: Seconds | None = None) -> Entity[Any]:
+    def entity(
+        self, key: str | bytes | UUID, *, codec: Codec = "json", ttl: Seconds | None = None
+    ) -> Entity[Any]:
         """Return an entity: a value with an etag, for optimistic concurrency control. Nothing is sent.
 
         Args:
@@ -40,7 +44,7 @@ class CoordinationFactory(ClientParts):
     @overload
     def once(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Literal["json"] = "json",
@@ -52,7 +56,7 @@ class CoordinationFactory(ClientParts):
     @overload
     def once(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Literal["bytes"],
@@ -63,7 +67,7 @@ class CoordinationFactory(ClientParts):
     ) -> Once[bytes]: ...
     def once(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Codec = "json",
@@ -93,7 +97,7 @@ class CoordinationFactory(ClientParts):
 
     def rate_limit(
         self,
-        key: str | bytes,
+        key: str | bytes | UUID,
         rate: int,
         per: Seconds,
         *,

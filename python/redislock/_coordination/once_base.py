@@ -21,6 +21,7 @@ from redislock._base.fork import notice_fork
 from redislock._base.import_lock import import_lock
 from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
+from redislock._base.text import uuid_as_text
 from redislock._coordination.entity_base import check_codec, encode
 from redislock._locks.naming import check_function, has_run, make_selector
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import ModuleType
     from typing import Self
+    from uuid import UUID
 
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
@@ -129,7 +131,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def __init__(
         self,
         client: ClientParts,
-        key: str | bytes,
+        key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
         codec: Codec,
@@ -138,24 +140,24 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         max_hold: Seconds | None,
         stale: Seconds,
     ) -> None:
+        self._key: str | bytes = uuid_as_text(key)
         check_codec(codec)
         _result_codec()  # now, and not when a result must be stored
         self._client = client
         self._core = client._coordination
         self._locks = client._locks
         self._run = client._run
-        self._key = key
         self._codec = codec
         self._lease = lease
-        self._core.check(key, ttl=ttl, stale=stale)
+        self._core.check(self._key, ttl=ttl, stale=stale)
         if ttl is None and stale:
             raise ValueError("stale needs a ttl, after which the result is stale")
         self._stale = to_seconds("stale", stale)
         self._expiry = None if ttl is None else to_seconds("ttl", ttl) + self._stale
-        self._core.check(key, ttl=self._expiry)
+        self._core.check(self._key, ttl=self._expiry)
         self._wait = to_seconds("wait", wait)
         self._max_hold = to_seconds("max_hold", max_hold)
-        self._lock_key = self._core.once_lock_name(key)
+        self._lock_key = self._core.once_lock_name(self._key)
         self._open: list[OnceTurn[T]] = []  # the turns of `with` blocks that have not ended
         _core.check_lock_durations(lease, self._wait, self._max_hold)
 

@@ -10,9 +10,11 @@ from redislock import _core
 from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import TimeoutError  # noqa: A004  # ours, not the built-in one
 from redislock._base.pickling import OnlyCopyable
+from redislock._base.text import uuid_as_text
 
 if TYPE_CHECKING:
     from typing import Self
+    from uuid import UUID
 
     from redislock._base.client_parts import ClientParts
 
@@ -62,18 +64,18 @@ class BaseRateLimit(OnlyCopyable):
     def __init__(
         self,
         client: ClientParts,
-        key: str | bytes,
+        key: str | bytes | UUID,
         rate: int,
         per: Seconds,
         *,
         burst: int | None,
         wait: Seconds | None,
     ) -> None:
+        self._key: str | bytes = uuid_as_text(key)
         self._limit = _core.Rate(rate, per, burst)
         self._core = client._coordination
-        self._core.check(key, wait=wait)
+        self._core.check(self._key, wait=wait)
         self._run = client._run
-        self._key = key
         self._rate = rate
         self._per = to_seconds("per", per)
         self._max_wait = to_seconds("wait", wait)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from uuid import UUID
 
 from redislock import _core
 from redislock._base.client_parts import ClientParts
@@ -191,7 +192,7 @@ class LockFactory(ClientParts):
             options: as for `lock`.
         """
         checked = _check_options(LockFactory.multi_lock, options)
-        if isinstance(names, (str, bytes, memoryview)):
+        if isinstance(names, (str, bytes, memoryview, UUID)):
             raise TypeError("names must be several names, not one")
         names = tuple(names)
         if not names:

@@ -6,6 +6,7 @@ import math
 import os
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict
+from uuid import UUID
 
 from redislock import _core
 from redislock._base.durations import to_seconds
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._core import Operation
 
-Name = str | bytes | memoryview
+Name = str | bytes | memoryview | UUID
 
 LEASE = 30.0  # default lease in seconds; it is renewed after a third of this time
 
@@ -242,4 +243,6 @@ def to_key(name: Any, encoding: tuple[str, str]) -> bytes:
         return name.encode(*encoding)
     if isinstance(name, (bytes, memoryview)):
         return bytes(name)
-    raise TypeError(f"a lock's name must be str or bytes, not {type(name).__name__}")
+    if isinstance(name, UUID):
+        return str(name).encode(*encoding)
+    raise TypeError(f"a lock's name must be a str, bytes or a UUID, not {type(name).__name__}")

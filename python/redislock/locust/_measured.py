@@ -18,9 +18,10 @@ if TYPE_CHECKING:
 
     from redislock._base.durations import Seconds
     from redislock._base.strategies import Strategy
+    from redislock._base.text import Id
     from redislock.locust._meter import Changes, Meter
 
-    AccountOrStock: TypeAlias = str | int | BudgetName
+    AccountOrStock: TypeAlias = Id | BudgetName
     Budget: TypeAlias = AccountOrStock | tuple[Any, ...]
 
 P = ParamSpec("P")
@@ -38,7 +39,7 @@ def _deposit(user: AccountOrStock, amount: int, **_: Any) -> Changes:
     return {user: amount}
 
 
-def _transfer(source: str | int, target: str | int, amount: int, **_: Any) -> Changes:
+def _transfer(source: Id, target: Id, amount: int, **_: Any) -> Changes:
     return {source: -amount, target: amount}
 
 
@@ -147,7 +148,7 @@ class MeasuredClient:
     def confirm(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         amount: int | Mapping[Any, int] | None = None,
         **options: Any,
     ) -> Result | None:
@@ -158,10 +159,10 @@ class MeasuredClient:
     def refund(
         self,
         budget: Budget | Mapping[Any, int],
-        request_id: str | int,
+        request_id: Id,
         amount: int | Mapping[Any, int] | None = None,
         *,
-        idempotency_key: str | int,
+        idempotency_key: Id,
         **options: Any,
     ) -> Result | None:
         """Give back what a request has charged, as `redislock.Client.refund` does."""
@@ -175,7 +176,7 @@ class MeasuredClient:
         request = partial(self._target.refund, budget, request_id, amount, **options)
         return self._meter.call("refund", request, changes, request_id=request_id, **options)
 
-    def stock(self, sku: str | int) -> MeasuredStock:
+    def stock(self, sku: Id) -> MeasuredStock:
         """Return the stock of an item, as `redislock.Client.stock` does."""
         return MeasuredStock(self._target.stock(sku), self._meter)
 
@@ -202,13 +203,13 @@ class MeasuredStock(BudgetName):
     delete = _measured(redislock.Stock.delete, _no_change, prefix="stock_")
     level = _measured(redislock.Stock.level, prefix="stock_")
 
-    def order(self, qty: int, request_id: str | int, **options: Any) -> Result | None:
+    def order(self, qty: int, request_id: Id, **options: Any) -> Result | None:
         """Take units permanently, as `redislock.Stock.order` does."""
         self._meter.add_reservation({self: qty}, request_id)  # so a later `refund` changes no account
         request = partial(self._target.order, qty, request_id, **options)
         return self._meter.call("stock_order", request, _no_change)
 
-    def reserve(self, qty: int, request_id: str | int, **options: Any) -> MeasuredReservation:
+    def reserve(self, qty: int, request_id: Id, **options: Any) -> MeasuredReservation:
         """Reserve units, as `redislock.Stock.reserve` does."""
         request = partial(self._target.reserve, qty, request_id, **options)
         return MeasuredReservation(self._meter, "stock_reserve", request, {self: qty}, request_id)

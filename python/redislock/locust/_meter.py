@@ -16,6 +16,7 @@ from redislock.locust._outcomes import ANY_ACCOUNT, ERROR, EXPECTED, STOPPED, SU
 if TYPE_CHECKING:
     from locust import User
 
+    from redislock._base.text import Id
     from redislock.locust._outcomes import Recorder
 
 R = TypeVar("R")
@@ -127,7 +128,7 @@ class Meter:
         self,
         request: Callable[[], Result],
         budget: Any,
-        request_id: str | int,
+        request_id: Id,
         amount: Any,
         floor: int | None,
     ) -> Result | None:
@@ -135,7 +136,7 @@ class Meter:
         changes = partial(self.largest_changes, budget, request_id, amount, -1)
         return self.call("confirm", request, changes, request_id=request_id, floor=floor)
 
-    def add_reservation(self, budgets: Mapping[Any, int], request_id: str | int) -> None:
+    def add_reservation(self, budgets: Mapping[Any, int], request_id: Id) -> None:
         """Record which budgets a later `confirm` or `refund` of this request can change."""
         amounts = _by_source(budgets)
         self._recorder.add_payments(self._owner, request_id, amounts)
@@ -143,7 +144,7 @@ class Meter:
             if isinstance(user, str):
                 self._recorder.money(self._owner, user).reservations += 1
 
-    def largest_changes(self, budget: Any, request_id: str | int, amount: Any, sign: int) -> Changes:
+    def largest_changes(self, budget: Any, request_id: Id, amount: Any, sign: int) -> Changes:
         """Return by how much `confirm` or `refund` may have changed the budgets of a request."""
         source, *_ = _by_source(budget if isinstance(budget, Mapping) else {budget: 0})
         amounts = self._recorder.payments(self._owner, source, request_id)

@@ -18,6 +18,8 @@ from redislock.locust._turns import Turns
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+    from redislock._base.text import Id
+
 
 UNKNOWN: Final = "unknown"
 STOPPED: Final = "stopped"
@@ -131,14 +133,14 @@ class Recorder:
             del self._keys[next(iter(self._keys))]
         return True
 
-    def add_payments(self, owner: str, request_id: str | int, amounts: Mapping[Any, int]) -> None:
+    def add_payments(self, owner: str, request_id: Id, amounts: Mapping[Any, int]) -> None:
         """Record how much each account, stock and quota reserves or pays for a request, at most."""
         for source in amounts:
             self._payments[owner, source, str(request_id)] = amounts
             if len(self._payments) > _MAX_KEYS:
                 del self._payments[next(iter(self._payments))]
 
-    def payments(self, owner: str, source: object, request_id: str | int) -> Mapping[Any, int] | None:
+    def payments(self, owner: str, source: object, request_id: Id) -> Mapping[Any, int] | None:
         """Return the amounts of a request of this process. `source` is one of their keys."""
         return self._payments.get((owner, source, str(request_id)))
 

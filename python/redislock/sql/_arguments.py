@@ -6,7 +6,7 @@ from collections.abc import Hashable
 
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
-from redislock._base.text import to_name
+from redislock._base.text import Id, to_name
 
 
 def check_amount(amount: int) -> int:
@@ -24,7 +24,7 @@ def check_floor(floor: int) -> int:
     return check_integer("floor", floor, -MAX_AMOUNT, 0)
 
 
-def check_name(name: str, value: str | int) -> str:
+def check_name(name: str, value: Id) -> str:
     """Return the name of an account, or an idempotency key, as text that a database can store."""
     text = to_name(name, value)
     if not isinstance(value, Hashable):  # it becomes a key in the dicts of the result

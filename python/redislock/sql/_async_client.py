@@ -25,15 +25,23 @@ from redislock.sql._strategies import STRATEGIES, atomic, for_update, read_then_
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from typing import Self, TypeAlias, Unpack
+    from uuid import UUID
 
     from redislock._base.durations import Seconds
     from redislock._base.strategies import SqlStrategy
+    from redislock._base.text import Id
     from redislock._core import Health, HistoryEntry
     from redislock.sql._async_runner import Connection
     from redislock.sql._call import Call
     from redislock.sql._options import Atomic, ForUpdate, Naive, Optimistic
 
-    Balances: TypeAlias = Mapping[str, int] | Mapping[int, int] | Mapping[str | int, int]
+    Balances: TypeAlias = (
+        Mapping[str, int]
+        | Mapping[int, int]
+        | Mapping[UUID, int]
+        | Mapping[str | int, int]
+        | Mapping[Id, int]
+    )
 
 _MAX_CONNECTIONS: Final = 10_000
 _MAX_HISTORY: Final = 2**31 - 1
@@ -129,7 +137,7 @@ class Client(BaseClient):
 
     async def create(
         self,
-        user: str | int,
+        user: Id,
         balance: int = 0,
         *,
         timeout: Seconds | None = None,
@@ -155,7 +163,7 @@ class Client(BaseClient):
 
     async def init(
         self,
-        user: str | int,
+        user: Id,
         balance: int,
         *,
         timeout: Seconds | None = None,
@@ -189,7 +197,7 @@ class Client(BaseClient):
         )
 
     async def balance(
-        self, user: str | int, *, timeout: Seconds | None = None, connection: Connection | None = None
+        self, user: Id, *, timeout: Seconds | None = None, connection: Connection | None = None
     ) -> int | None:
         """Return the balance, or None if there is no such account."""
         work = partial(_accounts.balance, user=check_name("user", user))
@@ -197,10 +205,10 @@ class Client(BaseClient):
 
     async def deposit(
         self,
-        user: str | int,
+        user: Id,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
@@ -220,7 +228,7 @@ class Client(BaseClient):
         call = self._make_change(atomic, request, timeout)
         return await self._get_result(call, connection, [user], request.changes)
 
-    async def deposit_naive(self, user: str | int, amount: int, *, timeout: Seconds | None = None) -> Result:
+    async def deposit_naive(self, user: Id, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Read the balance, add in Python, and write it. Loses updates; for comparison only.
 
         Raises:
@@ -233,11 +241,11 @@ class Client(BaseClient):
 
     async def withdraw(
         self,
-        user: str | int,
+        user: Id,
         amount: int,
         *,
         strategy: SqlStrategy = "atomic",
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
@@ -287,7 +295,7 @@ class Client(BaseClient):
         return await self._get_result(call, connection, [user], request.changes)
 
     async def withdraw_for_update(
-        self, user: str | int, amount: int, **options: Unpack[ForUpdate[Connection]]
+        self, user: Id, amount: int, **options: Unpack[ForUpdate[Connection]]
     ) -> Result:
         """Lock the row with SELECT ... FOR UPDATE, then subtract. See `withdraw` for the arguments.
 
@@ -297,7 +305,7 @@ class Client(BaseClient):
         """
         return await self.withdraw(user, amount, strategy="for_update", **options)
 
-    async def withdraw_version(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
+    async def withdraw_version(self, user: Id, amount: int, **options: Unpack[Optimistic]) -> Result:
         """Subtract if the row still has the version that was read. See `withdraw` for the arguments.
 
         Raises:
@@ -306,9 +314,7 @@ class Client(BaseClient):
         """
         return await self.withdraw(user, amount, strategy="version", **options)
 
-    async def withdraw_atomic(
-        self, user: str | int, amount: int, **options: Unpack[Atomic[Connection]]
-    ) -> Result:
+    async def withdraw_atomic(self, user: Id, amount: int, **options: Unpack[Atomic[Connection]]) -> Result:
         """Subtract with an UPDATE that also checks the balance. See `withdraw` for the arguments.
 
         Raises:
@@ -317,9 +323,7 @@ class Client(BaseClient):
         """
         return await self.withdraw(user, amount, strategy="atomic", **options)
 
-    async def withdraw_serializable(
-        self, user: str | int, amount: int, **options: Unpack[Optimistic]
-    ) -> Result:
+    async def withdraw_serializable(self, user: Id, amount: int, **options: Unpack[Optimistic]) -> Result:
         """Subtract in a SERIALIZABLE transaction, with retries. See `withdraw` for the arguments.
 
         Raises:
@@ -328,7 +332,7 @@ class Client(BaseClient):
         """
         return await self.withdraw(user, amount, strategy="serializable", **options)
 
-    async def withdraw_naive(self, user: str | int, amount: int, **options: Unpack[Naive]) -> Result:
+    async def withdraw_naive(self, user: Id, amount: int, **options: Unpack[Naive]) -> Result:
         """Read the balance, subtract in Python, and write it. Loses updates; for comparison only.
 
         Raises:
@@ -339,11 +343,11 @@ class Client(BaseClient):
 
     async def transfer(
         self,
-        source: str | int,
-        target: str | int,
+        source: Id,
+        target: Id,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
@@ -375,7 +379,7 @@ class Client(BaseClient):
 
     async def history(
         self,
-        user: str | int,
+        user: Id,
         limit: int | None = None,
         *,
         timeout: Seconds | None = None,
@@ -388,8 +392,8 @@ class Client(BaseClient):
 
     async def outcome(
         self,
-        user: str | int,
-        idempotency_key: str | int,
+        user: Id,
+        idempotency_key: Id,
         *,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
@@ -404,7 +408,7 @@ class Client(BaseClient):
         return to_stored_result(call, outcome, user, changes)
 
     async def delete(
-        self, user: str | int, *, timeout: Seconds | None = None, connection: Connection | None = None
+        self, user: Id, *, timeout: Seconds | None = None, connection: Connection | None = None
     ) -> Result:
         """Delete the account and its history; the status is ``ok``, ``missing`` or ``lock_busy``.
 
@@ -443,7 +447,7 @@ class Client(BaseClient):
         self,
         call: Call[Outcome],
         connection: Connection | None,
-        users: Sequence[str | int],
+        users: Sequence[Id],
         changes: Mapping[str, int],
     ) -> Result:
         try:

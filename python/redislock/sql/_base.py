@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from redislock._base.durations import Seconds
     from redislock._base.strategies import SqlStrategy
+    from redislock._base.text import Id
     from redislock.sql._database import Database
     from redislock.sql._idempotency import Strategy
     from redislock.sql._transactions import Transaction
@@ -77,7 +78,7 @@ class BaseClient(OnlyCopyable):
         self,
         changes: Mapping[Any, int],
         action: str,
-        key: str | int | None,
+        key: Id | None,
         ttl: Seconds | None,
         floor: int | None = None,
     ) -> Request:

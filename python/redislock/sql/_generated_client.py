@@ -26,15 +26,23 @@ from redislock.sql._strategies import STRATEGIES, atomic, for_update, read_then_
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from typing import Self, TypeAlias, Unpack
+    from uuid import UUID
 
     from redislock._base.durations import Seconds
     from redislock._base.strategies import SqlStrategy
+    from redislock._base.text import Id
     from redislock._core import Health, HistoryEntry
     from redislock.sql._call import Call
     from redislock.sql._options import Atomic, ForUpdate, Naive, Optimistic
     from redislock.sql._runner import Connection
 
-    Balances: TypeAlias = Mapping[str, int] | Mapping[int, int] | Mapping[str | int, int]
+    Balances: TypeAlias = (
+        Mapping[str, int]
+        | Mapping[int, int]
+        | Mapping[UUID, int]
+        | Mapping[str | int, int]
+        | Mapping[Id, int]
+    )
 
 _MAX_CONNECTIONS: Final = 10_000
 _MAX_HISTORY: Final = 2**31 - 1
@@ -130,7 +138,7 @@ class Client(BaseClient):
 
     def create(
         self,
-        user: str | int,
+        user: Id,
         balance: int = 0,
         *,
         timeout: Seconds | None = None,
@@ -156,7 +164,7 @@ class Client(BaseClient):
 
     def init(
         self,
-        user: str | int,
+        user: Id,
         balance: int,
         *,
         timeout: Seconds | None = None,
@@ -188,7 +196,7 @@ class Client(BaseClient):
         self._runner.run(self._make_call(partial(_accounts.reset, balances=checked), timeout), connection)
 
     def balance(
-        self, user: str | int, *, timeout: Seconds | None = None, connection: Connection | None = None
+        self, user: Id, *, timeout: Seconds | None = None, connection: Connection | None = None
     ) -> int | None:
         """Return the balance, or None if there is no such account."""
         work = partial(_accounts.balance, user=check_name("user", user))
@@ -196,10 +204,10 @@ class Client(BaseClient):
 
     def deposit(
         self,
-        user: str | int,
+        user: Id,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
@@ -219,7 +227,7 @@ class Client(BaseClient):
         call = self._make_change(atomic, request, timeout)
         return self._get_result(call, connection, [user], request.changes)
 
-    def deposit_naive(self, user: str | int, amount: int, *, timeout: Seconds | None = None) -> Result:
+    def deposit_naive(self, user: Id, amount: int, *, timeout: Seconds | None = None) -> Result:
         """Read the balance, add in Python, and write it. Loses updates; for comparison only.
 
         Raises:
@@ -232,11 +240,11 @@ class Client(BaseClient):
 
     def withdraw(
         self,
-        user: str | int,
+        user: Id,
         amount: int,
         *,
         strategy: SqlStrategy = "atomic",
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         floor: int | None = None,
         max_retries: int | None = None,
@@ -285,9 +293,7 @@ class Client(BaseClient):
             call.isolation = "SERIALIZABLE"
         return self._get_result(call, connection, [user], request.changes)
 
-    def withdraw_for_update(
-        self, user: str | int, amount: int, **options: Unpack[ForUpdate[Connection]]
-    ) -> Result:
+    def withdraw_for_update(self, user: Id, amount: int, **options: Unpack[ForUpdate[Connection]]) -> Result:
         """Lock the row with SELECT ... FOR UPDATE, then subtract. See `withdraw` for the arguments.
 
         Raises:
@@ -296,7 +302,7 @@ class Client(BaseClient):
         """
         return self.withdraw(user, amount, strategy="for_update", **options)
 
-    def withdraw_version(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
+    def withdraw_version(self, user: Id, amount: int, **options: Unpack[Optimistic]) -> Result:
         """Subtract if the row still has the version that was read. See `withdraw` for the arguments.
 
         Raises:
@@ -305,7 +311,7 @@ class Client(BaseClient):
         """
         return self.withdraw(user, amount, strategy="version", **options)
 
-    def withdraw_atomic(self, user: str | int, amount: int, **options: Unpack[Atomic[Connection]]) -> Result:
+    def withdraw_atomic(self, user: Id, amount: int, **options: Unpack[Atomic[Connection]]) -> Result:
         """Subtract with an UPDATE that also checks the balance. See `withdraw` for the arguments.
 
         Raises:
@@ -314,7 +320,7 @@ class Client(BaseClient):
         """
         return self.withdraw(user, amount, strategy="atomic", **options)
 
-    def withdraw_serializable(self, user: str | int, amount: int, **options: Unpack[Optimistic]) -> Result:
+    def withdraw_serializable(self, user: Id, amount: int, **options: Unpack[Optimistic]) -> Result:
         """Subtract in a SERIALIZABLE transaction, with retries. See `withdraw` for the arguments.
 
         Raises:
@@ -323,7 +329,7 @@ class Client(BaseClient):
         """
         return self.withdraw(user, amount, strategy="serializable", **options)
 
-    def withdraw_naive(self, user: str | int, amount: int, **options: Unpack[Naive]) -> Result:
+    def withdraw_naive(self, user: Id, amount: int, **options: Unpack[Naive]) -> Result:
         """Read the balance, subtract in Python, and write it. Loses updates; for comparison only.
 
         Raises:
@@ -334,11 +340,11 @@ class Client(BaseClient):
 
     def transfer(
         self,
-        source: str | int,
-        target: str | int,
+        source: Id,
+        target: Id,
         amount: int,
         *,
-        idempotency_key: str | int | None = None,
+        idempotency_key: Id | None = None,
         idempotency_ttl: Seconds | None = None,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
@@ -370,7 +376,7 @@ class Client(BaseClient):
 
     def history(
         self,
-        user: str | int,
+        user: Id,
         limit: int | None = None,
         *,
         timeout: Seconds | None = None,
@@ -383,8 +389,8 @@ class Client(BaseClient):
 
     def outcome(
         self,
-        user: str | int,
-        idempotency_key: str | int,
+        user: Id,
+        idempotency_key: Id,
         *,
         timeout: Seconds | None = None,
         connection: Connection | None = None,
@@ -399,7 +405,7 @@ class Client(BaseClient):
         return to_stored_result(call, outcome, user, changes)
 
     def delete(
-        self, user: str | int, *, timeout: Seconds | None = None, connection: Connection | None = None
+        self, user: Id, *, timeout: Seconds | None = None, connection: Connection | None = None
     ) -> Result:
         """Delete the account and its history; the status is ``ok``, ``missing`` or ``lock_busy``.
 
@@ -438,7 +444,7 @@ class Client(BaseClient):
         self,
         call: Call[Outcome],
         connection: Connection | None,
-        users: Sequence[str | int],
+        users: Sequence[Id],
         changes: Mapping[str, int],
     ) -> Result:
         try:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar
 
 if TYPE_CHECKING:
     from redislock._base.durations import Seconds
+    from redislock._base.text import Id
 
 ConnectionT = TypeVar("ConnectionT")
 
@@ -18,7 +19,7 @@ class Naive(TypedDict, total=False):
 
 
 class _Idempotent(Naive, total=False):
-    idempotency_key: str | int | None
+    idempotency_key: Id | None
     idempotency_ttl: Seconds | None
 
 

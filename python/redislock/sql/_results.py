@@ -6,7 +6,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.result import Result
-from redislock._base.text import to_name
+from redislock._base.text import Id, to_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -15,9 +15,7 @@ if TYPE_CHECKING:
     from redislock.sql._request import Outcome
 
 
-def to_result(
-    call: Call[Any], outcome: Outcome, users: Sequence[str | int], changes: Mapping[str, int]
-) -> Result:
+def to_result(call: Call[Any], outcome: Outcome, users: Sequence[Id], changes: Mapping[str, int]) -> Result:
     """Return the result of a call.
 
     Args:
@@ -49,9 +47,7 @@ def to_result(
     )
 
 
-def to_stored_result(
-    call: Call[Any], outcome: Outcome, user: str | int, changes: Mapping[str, int]
-) -> Result:
+def to_stored_result(call: Call[Any], outcome: Outcome, user: Id, changes: Mapping[str, int]) -> Result:
     """Return the result of `Client.outcome`."""
     result = to_result(call, outcome, [user], changes)
     paid = {account: max(0, -change) for account, change in result.amounts.items()}

@@ -241,7 +241,7 @@ def invalid_calls(client):
         yield "tz=.*pip install tzdata", ValueError, lambda tz=tz: create("k", 1, tz=tz)
     yield "tz", TypeError, lambda: create("k", 1, tz=BERLIN)
     yield "name", ValueError, lambda: create("", 1)
-    yield "name .* str or an int", TypeError, lambda: create(1.5, 1)
+    yield "name .* str, an int or a UUID", TypeError, lambda: create(1.5, 1)
     quota = client.make("quota", "k", 5)
     for cost, error in ((0, ValueError), (-1, ValueError), (10**15, OverflowError), (1.0, TypeError)):
         yield "cost", error, lambda cost=cost: quota.acquire(cost)

@@ -273,9 +273,9 @@ def invalid_calls():
         yield call(method, True, "o"), TypeError, "qty must be an int"
         yield call(method, 1, ""), ValueError, "request_id must not be empty"
         yield call(method, 1, "x" * 1025), ValueError, "request_id .* 1024 bytes"
-        yield call(method, 1, None), TypeError, "request_id .* str or an int"
+        yield call(method, 1, None), TypeError, "request_id .* str, an int or a UUID"
         yield call(method, 1, "o", user=""), ValueError, "user must not be empty"
-        yield call(method, 1, "o", user=1.5), TypeError, "user .* str or an int"
+        yield call(method, 1, "o", user=1.5), TypeError, "user .* str, an int or a UUID"
         yield call(method, 1, "o", user="x" * 257), ValueError, "user .* 256 bytes"
         yield call(method, 1, "o", limit=1), ValueError, "limit needs a user"
         yield call(method, 1, "o", user="u", limit=-1), ValueError, "limit must be"
@@ -290,7 +290,7 @@ def invalid_calls():
     yield call("add", -LARGEST - 1, "d"), ValueError, "qty must be at least"
     yield call("add", 1.5, "d"), TypeError, "qty must be an int"
     yield call("add", 1, ""), ValueError, "request_id must not be empty"
-    yield call("add", 1, None), TypeError, "request_id must be a str or an int"
+    yield call("add", 1, None), TypeError, "request_id must be a str, an int or a UUID"
     yield call("limit", "u", 1, per="ever"), ValueError, "per must be"
 
 
@@ -300,7 +300,7 @@ def test_invalid_arguments(shop, mugs):
             getattr(mugs, name)(*args, **kwargs)
     with pytest.raises(ValueError, match="sku must not be empty"):
         shop.stock("")
-    with pytest.raises(TypeError, match=r"sku .* str or an int"):
+    with pytest.raises(TypeError, match=r"sku .* str, an int or a UUID"):
         shop.stock(b"x")
     with pytest.raises(ValueError, match="tuple cannot contain a stock"):
         shop.reserve(("ann", mugs), 1, "o")

@@ -1,6 +1,7 @@
 """Transfers change both balances or none, and the total of all balances never changes."""
 
 import itertools
+import uuid
 
 import psycopg
 import pytest
@@ -198,3 +199,12 @@ def test_unhashable_name_is_refused_before_anything_is_changed(client, accounts)
     with pytest.raises(TypeError, match=r"source .* str or int"):
         client.transfer(unhashable(a), b, 30)
     assert client.balance(a) == 100
+
+
+def test_uuids_stand_for_their_text(client):
+    a, b, key = (uuid.uuid4() for _ in range(3))
+    client.reset({a: 100, b: 0})
+    assert client.transfer(a, b, 30, idempotency_key=key).balances == {a: 70, b: 30}
+    assert client.transfer(str(a), str(b), 30, idempotency_key=str(key)).replayed
+    assert client.outcome(a, key)
+    assert client.withdraw(a, 1).balances == {a: 69}
