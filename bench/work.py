@@ -25,7 +25,7 @@ PREFIX: Final = "redislock"
 AMOUNT: Final = 3
 BALANCE: Final = 4_000_000_000_000
 FLOOR: Final = 0
-HISTORY: Final = 1000
+HISTORY: Final = 100
 TTL_MS: Final = 86_400_000
 _numbers: Final = itertools.count()
 
@@ -79,7 +79,7 @@ def sha1() -> str:
 
 
 def withdraw_command(user: str, idempotency_key: str = "") -> list[str]:
-    """Return the command of a withdrawal by script, as `add_call` in the core builds it."""
+    """Return the command of a withdrawal by script, as `add_short_path` in the core builds it."""
     keys = keys_of(user)
     names = [keys.balance, keys.history, keys.reservations]
     arguments = ["lua", user, str(-AMOUNT), str(FLOOR), str(HISTORY)]

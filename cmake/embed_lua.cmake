@@ -1,7 +1,7 @@
 # Runs at build time (cmake -P) and writes HEADER. It contains each script in FOLDER/scripts and FOLDER/strategies
 # as a constant of type redislock::engine::script, with the name of the file and the SHA-1 that EVALSHA needs. A line
-# "-- include PATH" is replaced with the file FOLDER/PATH.lua. Always quote variables that contain a script:
-# otherwise CMake interprets semicolons, brackets and backslashes.
+# "-- include PATH" is replaced with the file FOLDER/PATH.lua, unless the script has it already. Always quote
+# variables that contain a script: otherwise CMake interprets semicolons, brackets and backslashes.
 
 cmake_minimum_required(VERSION 3.22) # a script does not inherit the policies of the project
 include("${CMAKE_CURRENT_LIST_DIR}/glob.cmake")
@@ -31,9 +31,19 @@ foreach(path IN LISTS paths)
   if(NOT sha1 STREQUAL read_sha1)
     message(FATAL_ERROR "${path}: contains bytes that cannot be embedded, e.g. a NUL")
   endif()
+  set(included "")
   while(body MATCHES "-- include ([a-z_/]+)\n")
-    file(READ "${FOLDER}/${CMAKE_MATCH_1}.lua" part)
-    string(REPLACE "-- include ${CMAKE_MATCH_1}\n" "${part}" body "${body}")
+    set(part "")
+    if(NOT CMAKE_MATCH_1 IN_LIST included)
+      list(APPEND included "${CMAKE_MATCH_1}")
+      file(READ "${FOLDER}/${CMAKE_MATCH_1}.lua" part)
+    endif()
+    string(FIND "${body}" "${CMAKE_MATCH_0}" start)
+    string(LENGTH "${CMAKE_MATCH_0}" length)
+    math(EXPR end "${start} + ${length}")
+    string(SUBSTRING "${body}" 0 ${start} before)
+    string(SUBSTRING "${body}" ${end} -1 after)
+    set(body "${before}${part}${after}")
   endwhile()
   string(FIND "${body}" ")lua\"" end)
   if(NOT end EQUAL -1)

@@ -13,6 +13,7 @@ import signal
 import pytest
 import redis
 from shared.processes import programs
+from shared.servers.server_version import find_redis_6
 from shared.suite import (
     bytecode,  # noqa: F401
     hypothesis_profile,  # noqa: F401
@@ -220,12 +221,13 @@ def module_server():
 
 
 @pytest.fixture
-def start_server():
+def start_server(request):
     """Start servers that only this test uses. The arguments are those of TemporaryServer."""
     started = []
+    defaults = {"program": find_redis_6()} if request.node.get_closest_marker("redis_6") else {}
 
     def start(**wanted):
-        fresh = TemporaryServer(**wanted)
+        fresh = TemporaryServer(**defaults | wanted)
         started.append(fresh)
         return fresh.start()
 

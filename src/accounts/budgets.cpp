@@ -64,6 +64,7 @@ engine::task<result<wire::reply>> reserve_once(engine::context& ctx, const setti
     if (!request.token.empty()) guard.arm(sent);  // otherwise, this call reserves nothing
     auto reply = co_await ctx.execute(sent);
     if (reply || reply.error().code == errc::partly_applied || sent->delivery.sent_on == 0) guard.disarm();
+    if (!reply) co_return with_accounts(std::move(reply.error()), request);
     co_return reply;
 }
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <array>
-#include <span>
 #include <utility>
 #include <vector>
 
@@ -12,12 +11,6 @@
 
 namespace redislock::accounts {
 namespace {
-
-// The ids of `add` are separate from those of all other requests.
-std::string record_key_of(const source& source, const request& request, const call& call) {
-    const account_keys& keys = source.period ? source.records : source.keys;
-    return call.action == "add" ? keys.delivery(request.id) : keys.record(request.id);
-}
 
 // Quotas have no entries, so they need not be in the slot of the stream.
 bool uses_stream(const client_state& client, const request& request) {
@@ -35,15 +28,13 @@ std::vector<std::string> keys_of_call(const settings& settings, const request& r
             keys.push_back(account.keys.balance);
             keys.push_back(account.keys.history());
             keys.push_back(account.keys.reservations());
-            if (!request.id.empty()) keys.push_back(record_key_of(account, request, call));
+            const account_keys& records = account.period ? account.records : account.keys;
+            if (!request.id.empty()) keys.push_back(record_key_of(records, call.action, request.id));
         }
     }
     const account_keys& first = request.budgets.front().sources.front().keys;
-    // At least one key must be missing: see "Slot migration" in protocols.md. This does not depend on
-    // `has_slots`, because a client may learn only from the reply that its server belongs to a cluster.
-    keys.push_back(first.stem + ":absent");
+    keys.push_back(absent_key_of(first));
     const client_state& client = *settings.client;
-    if (call.has_trials) keys.push_back(first.stem + ":unused");
     if (uses_stream(client, request)) keys.push_back(client.stream);
     if (!call.lock_token.empty()) keys.push_back(first.lock());
     return keys;
@@ -51,18 +42,11 @@ std::vector<std::string> keys_of_call(const settings& settings, const request& r
 
 std::string options_of(const settings& settings, const request& request, const call& call) {
     std::string options = call.options;
-    if (call.has_trials) add_field(options, "trials");
     if (settings.buyer) add_field(options, "buyer", encode_memo(*settings.buyer));
     if (!uses_stream(*settings.client, request)) return options;
     add_field(options, "stream");
     if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
     return options;
-}
-
-bool is_refusal(const wire::reply& reply) {
-    const auto found = parse_status(field(reply.text, "status"));
-    return found == status::insufficient || found == status::missing || found == status::overflow ||
-           found == status::retry_later || found == status::conflict || found == status::lock_lost;
 }
 
 }  // namespace
@@ -97,18 +81,28 @@ void add_call(engine::batch& batch, const settings& settings, const request& req
                                                memo,
                                                call.lock_token,
                                                options};
-    std::span<const std::string_view> arguments = all;
-    while (arguments.back().empty()) arguments = arguments.first(arguments.size() - 1);
     batch.policy = call.policy;
     batch.shows_no_change = is_refusal;
-    batch.evalsha(*call.script, keys_of_call(settings, request, call), arguments);
+    batch.evalsha(*call.script, keys_of_call(settings, request, call), without_empty_end(all));
 }
 
-engine::execute_wait run_call(engine::context& ctx, const settings& settings, const request& request,
-                              const call& call) {
+engine::task<result<wire::reply>> run_call(engine::context& ctx, const settings& settings,
+                                           const request& request, const call& call) {
     auto sent = ctx.make_request();
     add_call(sent->batch, settings, request, call);
-    return ctx.execute(std::move(sent));
+    auto reply = co_await ctx.execute(std::move(sent));
+    if (!reply) co_return with_accounts(std::move(reply.error()), request);
+    co_return reply;
+}
+
+std::string record_key_of(const account_keys& keys, std::string_view action, std::string_view id) {
+    return action == "add" ? keys.delivery(id) : keys.record(id);
+}
+
+bool is_refusal(const wire::reply& reply) {
+    const auto found = parse_status(field(reply.text, "status"));
+    return found == status::insufficient || found == status::missing || found == status::overflow ||
+           found == status::retry_later || found == status::conflict || found == status::lock_lost;
 }
 
 call change_call(const settings& settings, std::string_view action, std::string_view idempotency_key) {

@@ -104,6 +104,18 @@ error mismatch_error(std::string_view id) {
                                             "idempotency key or request id"};
 }
 
+error with_accounts(error failure, const request& request) {
+    if (failure.code != errc::partly_applied) return failure;
+    std::string names;
+    for (const auto& named_budget : request.budgets) {
+        for (const auto& account : named_budget.sources)
+            names.append(names.empty() ? "'" : ", '").append(account.keys.name).append("'");
+    }
+    failure.message +=
+        "; do not repeat the call, but check the balance, the reservations and the history of " + names;
+    return failure;
+}
+
 error script_error(const wire::reply& reply, std::string_view id) {
     if (reply.is_failure()) return wire::to_error(reply);
     const auto status = field(reply.text, "status");
@@ -158,7 +170,7 @@ std::string encode_record(const account_keys& keys, amount change, amount balanc
     std::string text;
     add_field(text, "status", "ok");
     add_field(text, "operation", "change");
-    add_field(text, "budgets", names_of(request_of(keys).budgets));
+    add_field(text, "budgets", identity_of(keys));
     add_field(text, "requested", digits(change).view());
     add_field(text, "balances", digits(balance).view());
     add_field(text, "amounts", digits(change).view());

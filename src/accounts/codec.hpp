@@ -25,6 +25,8 @@ result<receipt> decode_outcome(const wire::reply& reply, std::string_view id = {
 error script_error(const wire::reply& reply, std::string_view id = {});
 error wrong_type_error(std::string_view key);
 error mismatch_error(std::string_view id);
+/// Adds the accounts of the request to the error partly_applied, because a person must check them.
+error with_accounts(error failure, const request& request);
 
 /// The record of a successful withdrawal, as change.lua stores it.
 std::string encode_record(const account_keys& keys, amount change, amount balance, const settings& settings);

@@ -6,6 +6,7 @@
 #include "accounts/codec.hpp"
 #include "accounts/fields.hpp"
 #include "accounts/scripts.hpp"
+#include "accounts/short_path.hpp"
 #include "types/random.hpp"
 #include "wire/numbers.hpp"
 #include "wire/server_error.hpp"
@@ -20,8 +21,7 @@ outcome create(engine::context& ctx, const settings& settings, request account, 
     call creating{.script = &scripts::init,
                   .action = "init",
                   .policy = if_missing ? engine::resend::recorded : engine::resend::never,
-                  .ttl = std::max(min_creation_ttl, 2 * ctx.timeout()),
-                  .has_trials = true};
+                  .ttl = std::max(min_creation_ttl, 2 * ctx.timeout())};
     add_field(creating.options, "replaces");
     if (if_missing) add_field(creating.options, "if_missing");
     if (expires_at_ms != 0) add_field(creating.options, "expires_at", digits(expires_at_ms).view());
@@ -47,27 +47,35 @@ outcome load_quota(engine::context& ctx, const settings& settings, const request
     return create(ctx, settings, quota, if_missing, period ? period->end * 1000 : 0);
 }
 
-outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+outcome change_in_ledger(engine::context& ctx, const settings& settings, const change& change, amount added,
                          call changing) {
     request account = request_of(change.keys, added, change.idempotency_key, settings.floor);
     return run_script(ctx, settings, std::move(account), std::move(changing));
 }
 
+outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+                         std::string_view action) {
+    auto sent = ctx.make_request();
+    add_short_path(sent->batch, settings, change, added, action);
+    const auto reply = co_await send_short_path(ctx, std::move(sent), change.keys);
+    if (!reply) co_return reply.error();
+    if (!asks_ledger(*reply)) co_return decode_outcome(*reply, change.idempotency_key);
+    call changing = change_call(settings, action, change.idempotency_key);
+    co_return co_await change_in_ledger(ctx, settings, change, added, std::move(changing));
+}
+
 outcome deposit(engine::context& ctx, const settings& settings, const change& change) {
-    return change_by_script(ctx, settings, change, change.amount,
-                            change_call(settings, "deposit", change.idempotency_key));
+    return change_by_script(ctx, settings, change, change.amount, "deposit");
 }
 
 outcome add(engine::context& ctx, const settings& settings, const change& change) {
-    return change_by_script(ctx, settings, change, change.amount,
-                            change_call(settings, "add", change.idempotency_key));
+    return change_by_script(ctx, settings, change, change.amount, "add");
 }
 
 outcome expire(engine::context& ctx, const settings& settings, const account_keys& keys,
                std::int64_t expires_at_ms) {
     // Never sent again: it could overwrite the time that another caller has set since.
-    call expiring{
-        .script = &scripts::expire, .action = "expire", .policy = engine::resend::never, .has_trials = true};
+    call expiring{.script = &scripts::expire, .action = "expire", .policy = engine::resend::never};
     if (expires_at_ms != 0) add_field(expiring.options, "expires_at", digits(expires_at_ms).view());
     return run_script(ctx, settings, request_of(keys), std::move(expiring));
 }
@@ -83,8 +91,7 @@ engine::task<result<std::optional<std::int64_t>>> expiry(engine::context& ctx, c
 }
 
 outcome remove(engine::context& ctx, const settings& settings, const request& request) {
-    call removing{
-        .script = &scripts::remove, .action = "delete", .policy = engine::resend::never, .has_trials = true};
+    call removing{.script = &scripts::remove, .action = "delete", .policy = engine::resend::never};
     add_field(removing.options, "replaces");
     return run_script(ctx, settings, request, std::move(removing));
 }

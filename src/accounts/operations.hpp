@@ -19,9 +19,14 @@ using outcome = engine::task<result<receipt>>;
 /// Calls a script of the ledger whose result has one balance.
 outcome run_script(engine::context& ctx, const settings& settings, request request, call call);
 
-/// Adds `added` to an account or a stock, with a call from `change_call`.
-outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+/// Adds `added` to an account or a stock with change.lua. `changing` comes from `change_call`.
+outcome change_in_ledger(engine::context& ctx, const settings& settings, const change& change, amount added,
                          call changing);
+
+/// Adds `added` with withdraw_lua.lua. If the case is unusual, asks the ledger in a second request. `action`
+/// appears in the history and the change stream.
+outcome change_by_script(engine::context& ctx, const settings& settings, const change& change, amount added,
+                         std::string_view action);
 
 /// Sets the balance, clears the history and ends all reservations. With `if_missing`, keeps an existing
 /// account. `expires_at_ms`: when the account expires; 0: never. Status: ok, or missing if it would have

@@ -26,12 +26,6 @@ std::optional<source> parse_source(const key_scheme& scheme, std::string_view te
     return made ? std::optional(std::move(*made)) : std::nullopt;
 }
 
-std::string identity_of(const source& source) {
-    std::string name = encode_name(source.keys.name, separators);
-    if (!source.keys.kind.empty()) name.append("~").append(encode_name(source.keys.kind, separators));
-    return name;
-}
-
 // Describes the first account, stock or quota that is named twice. Empty if there is none.
 std::string find_repetition(const std::vector<budget>& budgets) {
     std::set<std::pair<std::string_view, std::string_view>> names;
@@ -68,14 +62,20 @@ request request_of(const account_keys& keys, amount amount, std::string id, redi
     return made;
 }
 
-std::string identity_of(const budget& budget) { return identity_of(budget.sources.back()); }
+std::string identity_of(const account_keys& keys) {
+    std::string name = encode_name(keys.name, separators);
+    if (!keys.kind.empty()) name.append("~").append(encode_name(keys.kind, separators));
+    return name;
+}
+
+std::string identity_of(const budget& budget) { return identity_of(budget.sources.back().keys); }
 
 std::string names_of(const std::vector<budget>& budgets) {
     std::string names;
     for (const auto& budget : budgets) {
         if (budget.sources.size() == 1 && budget.is_tuple) names.append(",");
         for (const auto& account : budget.sources) {
-            names.append(identity_of(account));
+            names.append(identity_of(account.keys));
             if (account.period) {
                 for (const auto time : {account.period->begin, account.period->end})
                     names.append("~").append(digits(time).view()).append("000");

@@ -73,6 +73,8 @@ request request_of(const account_keys& keys, amount amount = 0, std::string id =
 /// or if there are none or too many.
 result<std::vector<std::size_t>> sort_budgets(std::vector<budget>& budgets);
 
+/// The name of an account, stock or quota in scripts: "ann", "cap~stock" or "calls~quota:day".
+std::string identity_of(const account_keys& keys);
 /// Identifies a budget for stored results: a tuple by its last account, a quota without its period.
 std::string identity_of(const budget& budget);
 

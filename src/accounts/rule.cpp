@@ -25,7 +25,7 @@ outcome commit_rule(engine::context& ctx, const settings& settings, const change
     add_field(committing.options, "expected", commit.expected ? digits(*commit.expected).view() : "-");
     committing.lock_token = commit.token;
     committing.obeys_backlog = change.amount != 0;
-    return change_by_script(ctx, settings, change, change.amount, std::move(committing));
+    return change_in_ledger(ctx, settings, change, change.amount, std::move(committing));
 }
 
 }  // namespace redislock::accounts

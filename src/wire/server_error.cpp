@@ -6,11 +6,8 @@ namespace redislock::wire {
 
 error to_error(const reply& failure) {
     if (failure.failed_with(partly_applied_code)) {
-        return {
-            errc::partly_applied,
-            "the server has applied a part of the request, and could not undo it; do not repeat the call, "
-            "but check the balance, the reservations and the history of" +
-                failure.text.substr(partly_applied_code.size())};
+        return {errc::partly_applied, "the server has applied a part of the request, and refused the rest:" +
+                                          failure.text.substr(partly_applied_code.size())};
     }
     if (failure.failed_with("MOVED") || failure.failed_with("ASK")) {
         return {errc::redirected, "the server is part of a cluster and another node holds this key (" +

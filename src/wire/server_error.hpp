@@ -9,7 +9,7 @@
 
 namespace redislock::wire {
 
-/// Begins the error reply of a script that could not undo its writes. The accounts and the cause follow.
+/// Begins the error reply of a script if the server has refused a write after its first. The cause follows.
 inline constexpr std::string_view partly_applied_code = "PARTLYAPPLIED";
 
 /// Converts an error reply into an error value. Its message contains the server's text.

@@ -213,6 +213,17 @@ def test_error_of_lock_means_applied_although_its_commit_has_changed_nothing(ser
         assert direct.balance(name) == 91
 
 
+@pytest.mark.parametrize("strategy", ["lua", "watch"])
+def test_error_means_applied_although_the_first_script_has_changed_nothing(servers, name, strategy):
+    prepare(servers, [name])
+    with redislock.Client(servers[0].url, acks_timeout=0.05, timeout=30) as client, stopped_replica(servers):
+        assert client.reserve(name, 5, "expires", hold=0.001)
+        wait_until(lambda: client.outcome(name, "expires").state == "expired")  # this returns no money
+        with pytest.raises(redislock.NotReplicatedError):
+            client.withdraw(name, 10, strategy=strategy, acks=1)
+        assert client.balance(name) == 90
+
+
 @contextlib.contextmanager
 def full_memory(server):
     send_command(server.socket, "CONFIG SET maxmemory 1")

@@ -1,62 +1,27 @@
-"""An ACL forbids one of the commands that a change of a balance needs.
+"""The server refuses a write of a change, because of an ACL, a wrong type or a lack of memory.
 
-Redis does not roll scripts back. So whichever command is forbidden, a call that does not return ok must
-leave the balance unchanged.
+Redis does not roll scripts back. So a script must find out before its first write that a later one would
+fail. Redis 6.2 cannot check permissions in a script. There, the call raises PartlyAppliedError.
 """
 
+import functools
+import itertools
+import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
 from shared.clients.balance_changes import CHANGES, change
+from shared.network.proxy import Proxy
 from shared.servers.all_keys import read_all
-from shared.servers.server_version import is_older_than, require_redis
+from shared.servers.server_version import require_permission_check
+from shared.suite.matrix import LONG
 
 import redislock
 
-FORBIDDEN = [
-    "decrby",
-    "incrby",
-    "lpush",
-    "ltrim",
-    "llen",
-    "set",
-    "get",
-    "time",
-    "del",
-    "evalsha",
-    "multi",
-    "watch",
-]
-HISTORY_LIMIT = 2  # so that the third change trims the history
-
-
-@pytest.mark.parametrize("command", FORBIDDEN)
-def test_refused_change_leaves_the_balance_unchanged(command, start_server, connect):
-    server = start_server(port=0, config={"user": f"u on >pw ~* +@all -{command}"})
-    owner = connect(server.url, history_limit=HISTORY_LIMIT)
-    client = connect(server.url, username="u", password="pw", history_limit=HISTORY_LIMIT, lock_wait=0)
-    for operation in CHANGES:
-        for key in (None, f"key-{operation}"):
-            user = f"{operation}-{key}"
-            owner.init(user, 100)
-            for _ in range(HISTORY_LIMIT):
-                owner.withdraw_lua(user, 1)
-            before = owner.balance(user)
-            ok = try_change(client, operation, user, key)
-            moved = abs(before - owner.balance(user))
-            assert moved == (1 if ok else 0), (operation, key)
-            assert len(owner.history(user)) <= HISTORY_LIMIT
-            record = key is not None and owner.outcome(user, key)
-            assert bool(record) == (ok and key is not None), (operation, key)
-
-
-def try_change(client, operation, user, key):
-    """Return whether the change succeeded. The only permitted error is PermissionDeniedError."""
-    try:
-        return bool(change(client, operation, user, key))
-    except redislock.PermissionDeniedError:
-        return False
+LIMITED = {"username": "u", "password": "pw"}
+# Times, the ids of the stream's entries, and the random tokens of reservations, quotas and `create`.
+VARIABLE = re.compile(r"\b\d{13}(-\d+)?\b|\b[0-9a-f]{32}\b")
 
 
 def contents(raw):
@@ -91,79 +56,145 @@ def prepare_orders(owner):
     }
 
 
-def test_refused_write_of_an_order_a_refund_or_an_expiry_undoes_the_others(start_server, connect):
+def prepare_changes(owner, raw):
+    """Return a call of each kind of change. Each history is full, so that it must be trimmed."""
+    calls = prepare_orders(owner)
+    for name in ("bob", "cat", "dan"):
+        owner.init(name, 100)
+        owner.deposit(name, 1)
+    assert owner.reserve("cat", 5, "expired", hold=7200)
+    raw.zadd(owner.keys("cat")["reservations"], {"5 expired": 1})
+    assert owner.quota("used", 9, "year").acquire()
+    for operation, user, key in itertools.product(CHANGES, ("bob", "cat"), (None, "key")):
+        calls[f"{operation} {user} {key}"] = functools.partial(
+            change, operation=operation, user=user, key=key
+        )
+    later = datetime.now(UTC) + timedelta(hours=9)
+    return calls | {
+        "plain order": lambda client: client.stock("mug").order(1, "plain", user="bob"),
+        "stored refusal": lambda client: client.withdraw("cat", 999, idempotency_key="key"),
+        "transfer": lambda client: client.transfer("bob", "dan", 1, idempotency_key="key"),
+        "rule": lambda client: client.change("bob", lambda _: -1, idempotency_key="key"),
+        "reserve": lambda client: client.reserve(
+            {"ann": 1, client.quota("new", 9, "year"): 1}, "id", hold=7200
+        ),
+        "cancel": lambda client: client.cancel("ann", "open"),
+        "quota": lambda client: client.quota("used", 9, "year").acquire(),
+        "first use of a quota": lambda client: client.quota("new", 9, "year").acquire(),
+        "init": lambda client: client.init("ann", 5, expires_at=later),
+        "create": lambda client: client.create("eve", 5),
+        "delete": lambda client: client.delete("ann"),
+    }
+
+
+class Experiment:
+    """Runs calls from the same data, as a user who may not run some commands."""
+
+    def __init__(self, raw, client):
+        self.raw, self.client = raw, client
+        self.dumps = [(key, max(0, raw.pttl(key)), raw.dump(key)) for key in raw.keys()]  # noqa: SIM118
+        self.before = self.data()
+
+    def data(self):
+        """Without the account's lock, which ends with its lease if it cannot be released."""
+        keys = [each for each in contents(self.raw).items() if not each[0].endswith(b":lock")]
+        return sorted(VARIABLE.sub("?", repr(each)) for each in keys)
+
+    def run(self, call, forbidden=()):
+        """Return whether the call was refused, the data after it, and the commands that it has tried."""
+        with self.raw.pipeline(transaction=False) as setup:
+            setup.flushall()
+            for dump in self.dumps:
+                setup.restore(*dump)
+            setup.execute_command("ACL", "SETUSER", "u", "+@all", *(f"-{each}" for each in forbidden))
+            setup.config_resetstat().execute()
+        try:
+            call(self.client)
+            is_refused = False
+        except redislock.PermissionDeniedError:
+            is_refused = True
+        tried = {name.removeprefix("cmdstat_") for name in self.raw.info("commandstats")}
+        # The handshake checks MULTI and EXEC; see test_permissions.py.
+        tried = {each for each in tried - {"multi", "exec", "hello"} if "|" not in each}
+        return is_refused, self.data(), tried
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("count", "change_stream"),
+    [(1, False), pytest.param(2, True, marks=pytest.mark.ci), *([(2, False)] if LONG else [])],
+)
+def test_change_with_forbidden_commands_is_applied_completely_or_not_at_all(
+    start_server, connect, count, change_stream
+):
+    require_permission_check()
     server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
-    owner = connect(server.url, change_stream=True)
-    client = connect(server.url, username="u", password="pw", change_stream=True)
-    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
-        for command in ("set", "incrby", "lpush", "xadd", "zrem", "pexpireat", "persist"):
-            raw.flushall()
-            raw.execute_command("ACL", "SETUSER", "u", "+@all", f"-{command}")
-            refused = []
-            for name, call in prepare_orders(owner).items():
-                before = contents(raw)
-                try:
-                    call(client)
-                except redislock.PermissionDeniedError:
-                    refused.append(name)
-                    assert contents(raw) == before, (command, name)
-            assert refused, command
+    options = {"history_limit": 1, "change_stream": change_stream, "timeout": 60, "lock_lease": 60}
+    with redis.Redis.from_url(server.url) as raw:
+        calls = prepare_changes(connect(server.url, **options), raw)
+        experiment = Experiment(raw, connect(server.url, **LIMITED, **options))
+        for name, call in calls.items():
+            is_refused, complete, usual_commands = experiment.run(call)
+            assert not is_refused, name
+            assert complete != experiment.before, name
+            # Only a command that the call tries can make a difference. It may try others after a refusal.
+            rules = {frozenset([each]) for each in usual_commands}
+            done = set()
+            while rules:
+                forbidden = rules.pop()
+                done.add(forbidden)
+                is_refused, data, tried = experiment.run(call, forbidden)
+                assert data == (experiment.before if is_refused else complete), (name, forbidden)
+                if len(forbidden) < count:
+                    rules |= {forbidden | {each} for each in usual_commands | tried} - done
 
 
-def test_refused_write_of_the_short_path_undoes_the_others(start_server, connect):
-    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
-    owner, stock = connect(server.url), connect(server.url, username="u", password="pw").stock("mug")
-    owner.stock("mug").set(10)
-    assert stock.order(1, "first")
-    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
-        before = contents(raw)
-        for rules in ("-set", "-set -ltrim", "-lpush", "-incrby"):
-            raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split())
-            with pytest.raises(redislock.PermissionDeniedError):
-                stock.order(1, "second")
-            assert contents(raw) == before, rules
-
-
-def test_refused_entry_of_the_stream_leaves_no_stored_result_without_its_payment(start_server, connect):
-    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
-    client = connect(server.url, username="u", password="pw", change_stream=True)
-    client.init("ann", 100)
-    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
-        before = contents(raw)
-        for rule in ("-xadd", "-del"):
-            raw.execute_command("ACL", "SETUSER", "u", rule)
-            with pytest.raises(redislock.PermissionDeniedError):
-                client.withdraw("ann", 1, idempotency_key="key")
-            assert contents(raw) == before, rule
-        raw.execute_command("ACL", "SETUSER", "u", "-pexpireat")
-        with pytest.raises(redislock.PartlyAppliedError, match="ann"):
-            client.withdraw("ann", 1, idempotency_key="key")
-    assert client.outcome("ann", "key").balance == client.balance("ann") == 99
-
-
-@pytest.mark.parametrize("strategy", ["lua", "lock"])
-def test_refused_write_of_a_withdrawal_undoes_the_others(start_server, connect, strategy):
-    server = start_server(port=0, config={"user": "u on >pw ~* +@all"})
-    owner = connect(server.url, history_limit=1)
-    client, unlimited = (
-        connect(server.url, username="u", password="pw", history_limit=each) for each in (1, 9)
+@pytest.mark.parametrize("kind", ["history", "reservations", "changes"])
+def test_key_of_a_wrong_type_is_found_before_the_first_write(own_server, own_raw, connect, kind):
+    options = {"history_limit": 1, "change_stream": True, "timeout": 60}
+    client = connect(own_server.url, **options)
+    calls = prepare_changes(client, own_raw)
+    stems = [key.removesuffix(b":history") for key in own_raw.keys("*:history")]
+    for key in (
+        [b"redislock:changes"] if kind == "changes" else [b"%s:%s" % (each, kind.encode()) for each in stems]
+    ):
+        own_raw.set(key, "of another program")
+    experiment = Experiment(own_raw, client)
+    refused = []
+    for name, call in calls.items():
+        try:
+            experiment.run(call)
+        except redislock.WrongTypeError:
+            refused.append(name)
+            assert experiment.data() == experiment.before, name
+    assert {"lua bob key", "lock bob None", "watch bob None", "plain order", "transfer", "confirm"} <= set(
+        refused
     )
-    owner.init("ann", 100, expires_at=datetime.now(UTC) + timedelta(hours=5))
-    assert client.withdraw("ann", 1, strategy=strategy)
-    keys = owner.keys("ann")
-    with redis.Redis.from_url(server.url, decode_responses=True) as raw:
-        before = contents(raw)
-        # The history is full, so it must be trimmed. The selector allows only the SET of the lock.
-        for rules in ("-lpush", "-ltrim", "-ltrim -del -pexpireat", f"-set (+set ~{keys['lock']})"):
-            if "(" in rules and is_older_than(7):
-                continue
-            raw.execute_command("ACL", "SETUSER", "u", "+@all", *rules.split(" ", 1 if "(" in rules else -1))
-            chosen = unlimited if rules.startswith("-set") else client  # trimming cannot be undone
-            with pytest.raises(redislock.PermissionDeniedError):
-                chosen.withdraw("ann", 1, strategy=strategy, idempotency_key="key")
-            raw.delete(keys["lock"])
-            assert contents(raw) == before, rules
-    assert before[keys["balance"]] == ("99", 5)  # with its expiry
+
+
+def test_history_that_gets_a_wrong_type_before_the_commit_under_a_lock(own_server, own_raw, connect):
+    class SpoilingProxy(Proxy):
+        def rewrite(self, request):
+            if b"DECRBY" in request:
+                own_raw.set("redislock:{ann}:history", "of another program")
+            return request
+
+    connect(own_server.url).init("ann", 100)
+    with SpoilingProxy(own_server.port) as proxy, pytest.raises(redislock.WrongTypeError):
+        connect(proxy.url, lock_lease=60).withdraw_lock("ann", 1)
+    assert own_raw.get("redislock:{ann}:balance") == b"100"
+
+
+def test_permissions_are_checked_for_each_key(own_server, own_raw, connect):
+    require_permission_check()
+    client = connect(own_server.url)
+    client.init("ann", 1000)
+    assert client.withdraw("ann", 1)
+    before = contents(own_raw)
+    own_raw.execute_command("ACL", "SETUSER", "default", "-del", "(+del ~*:balance)")
+    with pytest.raises(redislock.PermissionDeniedError, match="DEL"):
+        client.delete("ann")
+    assert contents(own_raw) == before
 
 
 def test_refusal_under_a_lock_that_cannot_be_released_is_still_a_result(start_server, connect):
@@ -176,7 +207,11 @@ def test_full_server_applies_a_call_completely_or_not_at_all(own_server, connect
     client = connect(own_server.url, change_stream=True)
     with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
         calls = prepare_orders(client)
+        assert client.reserve({"ann": 1, client.stock("mug"): 1}, "unwanted", hold=7200)
+        calls["init"] = lambda client: client.init("ann", 5)
+        calls["withdraw"] = lambda client: client.withdraw("ann", 1, idempotency_key="key")
         raw.config_set("maxmemory", 1)
+        assert client.cancel("ann", "unwanted")
         assert calls.pop("confirm")(client)
         assert calls.pop("cancel for good")(client).status == "insufficient"
         before = contents(raw)
@@ -186,57 +221,104 @@ def test_full_server_applies_a_call_completely_or_not_at_all(own_server, connect
             assert contents(raw) == before, name
 
 
-@pytest.mark.parametrize(
-    "call",
-    [
-        lambda client: client.cancel("ann", "open"),
-        lambda client: client.confirm("ann", "open", 40),
-        lambda client: client.confirm("ann", "open", 40, acks=1),
-        lambda client: client.balance("ann"),
-        lambda client: client.withdraw_lua("ann", 1, idempotency_key="key"),
-        lambda client: client.withdraw_lock("ann", 1, idempotency_key="key"),
-        lambda client: client.withdraw_watch("ann", 1, idempotency_key="key"),
-    ],
-    ids=["cancel", "confirm", "acks", "balance", "lua", "lock", "watch"],
+# ---- A write after the first one is forbidden
+
+on_both_versions = pytest.mark.parametrize(
+    "error",
+    [redislock.PermissionDeniedError, pytest.param(redislock.PartlyAppliedError, marks=pytest.mark.redis_6)],
 )
-def test_change_that_cannot_be_undone_has_an_unknown_outcome(own_server, own_raw, connect, call):
-    """The script removes a reservation. Then it may neither return the money nor put the reservation back."""
-    client = connect(own_server.url)
+
+
+@on_both_versions
+@pytest.mark.parametrize(
+    ("call", "forbidden"),
+    [
+        (lambda client: client.cancel("ann", "open"), "incrby"),
+        (lambda client: client.confirm("ann", "open", 40), "incrby"),
+        (lambda client: client.confirm("ann", "open", 40, acks=1), "incrby"),
+        (lambda client: client.reserve("ann", 1, "new"), "incrby"),
+        (lambda client: client.withdraw_lua("ann", 1, idempotency_key="key"), "incrby"),
+        (lambda client: client.withdraw_lock("ann", 1, idempotency_key="key"), "incrby"),
+        (lambda client: client.withdraw_watch("ann", 1, idempotency_key="key"), "incrby"),
+        (lambda client: client.withdraw_lua("anna", 1), "xadd"),
+        (lambda client: client.withdraw_watch("anna", 1), "xadd"),
+        (lambda client: client.delete("anna"), "xadd"),
+    ],
+    ids=["cancel", "confirm", "acks", "reserve", "lua", "lock", "watch", "short", "short watch", "delete"],
+)
+def test_forbidden_later_write(own_server, own_raw, connect, call, forbidden, error):
+    """For `ann`, the first write removes an expired reservation."""
+    if error is redislock.PermissionDeniedError:
+        require_permission_check()
+    client = connect(own_server.url, change_stream=True)
     client.init("ann", 1000)
+    client.init("anna", 1000)
+    assert client.withdraw("anna", 1)  # loads the script, for the transaction of `watch`
     for each in ("open", "expired"):
         assert client.reserve("ann", 45, each, hold=3600)
     own_raw.zadd(client.keys("ann")["reservations"], {"45 expired": 1})
-    own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
-    with pytest.raises(redislock.PartlyAppliedError, match=r"do not repeat.* check .*'ann'") as caught:
+    before = contents(own_raw)
+    own_raw.execute_command("ACL", "SETUSER", "default", f"-{forbidden}")
+    with pytest.raises(error) as caught:
         call(client)
-    assert caught.value.outcome_unknown
+    is_partly_applied = error is redislock.PartlyAppliedError
+    assert (contents(own_raw) != before) == caught.value.outcome_unknown == is_partly_applied
     assert not isinstance(caught.value, redislock.OutcomeUnknownError)  # whose handlers repeat the call
-    assert "applied nothing" not in str(caught.value)
+    if is_partly_applied:
+        assert caught.match(r"do not repeat.* check .*'ann")
+        assert "applied nothing" not in str(caught.value)
 
 
-def test_end_of_a_block_reports_a_change_that_cannot_be_undone(own_server, own_raw, connect):
+@pytest.mark.redis_6
+@pytest.mark.parametrize(
+    ("call", "forbidden"),
+    [
+        (lambda client: client.withdraw_lock("ann", 1), "lpush"),
+        (lambda client: client.quota("ann", 9, "year").acquire(), "set"),
+        (lambda client: client.balance("expired ann"), "incrby"),
+    ],
+    ids=["commit under the lock", "short path of a quota", "balance"],
+)
+def test_other_scripts_report_a_partly_applied_change(own_server, own_raw, connect, call, forbidden):
     client = connect(own_server.url)
-    client.init("ann-READONLY", 1000)  # the name must not look like a reason to repeat the request
-    with pytest.raises(redislock.PartlyAppliedError), client.reserve("ann-READONLY", 45, "open"):
-        own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+    client.init("ann", 1000)
+    client.init("expired ann", 1000)
+    own_raw.zadd(client.keys("expired ann")["reservations"], {"45 expired": 1})
+    assert client.quota("ann", 9, "year").acquire()
+    own_raw.execute_command("ACL", "SETUSER", "default", f"-{forbidden}")
+    with pytest.raises(redislock.PartlyAppliedError, match="ann'"):
+        call(client)
 
 
+@on_both_versions
+def test_name_of_the_account_is_no_reason_to_reconnect(own_server, own_raw, connect, error):
+    if error is redislock.PermissionDeniedError:
+        require_permission_check()
+    client = connect(own_server.url)
+    client.init("ann-READONLY", 1000)
+    connections = own_raw.info("stats")["total_connections_received"]
+    own_raw.execute_command("ACL", "SETUSER", "default", "-lpush")
+    with pytest.raises(error):
+        client.withdraw("ann-READONLY", 1)
+    assert own_raw.info("stats")["total_connections_received"] == connections
+
+
+@pytest.mark.redis_6
+def test_end_of_a_block_reports_a_partly_applied_cancel(own_server, own_raw, connect):
+    client = connect(own_server.url)
+    client.init("ann", 1000)
+    with pytest.raises(redislock.PartlyAppliedError), client.reserve("ann", 45, "open"):
+        own_raw.execute_command("ACL", "SETUSER", "default", "-incrby")
+
+
+@pytest.mark.redis_6
 def test_end_of_a_block_does_not_repeat_a_partly_applied_cancel(own_server, own_raw):
     with redislock.Client(own_server.url) as client:
         client.init("ann", 1000)
         with client.reserve("ann", 45, "open") as reservation:
-            own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
+            own_raw.execute_command("ACL", "SETUSER", "default", "-incrby")
             with pytest.raises(redislock.PartlyAppliedError):
                 reservation.cancel()
             own_raw.execute_command("ACL", "SETUSER", "default", "+@all")
             own_raw.config_resetstat()
     assert not {"cmdstat_eval", "cmdstat_evalsha"} & own_raw.info("commandstats").keys()
-
-
-def test_deletion_that_stops_halfway_has_an_unknown_outcome(own_server, own_raw, connect):
-    require_redis(7, reason="selectors in the ACL")
-    client = connect(own_server.url)
-    client.init("ann", 1000)
-    own_raw.execute_command("ACL", "SETUSER", "default", "-del", "(+del ~*:unused ~*:balance)")
-    with pytest.raises(redislock.PartlyAppliedError, match="'ann'"):
-        client.delete("ann")

@@ -7,6 +7,7 @@ import pytest
 from shared.clients.balance_changes import CHANGES, WITHDRAWALS, change
 from shared.network.proxy import Proxy
 from shared.servers.passwords import SECRET, all_messages, assert_no_password, url_of
+from shared.servers.server_version import require_permission_check
 from shared.timing.waiting import at_most
 
 from redislock import OutcomeUnknownError, PartlyAppliedError, PermissionDeniedError
@@ -41,7 +42,7 @@ def forbid(acl_server):
 FORBIDDEN = {
     "noscript": (["lua", "deposit"], "evalsha"),
     "nowatch": (["watch"], "watch"),
-    "reader": (CHANGES, "(set|decrby|incrby|evalsha|script)"),
+    "reader": (CHANGES, "(set|decrby|incrby|lpush|evalsha|script)"),
     "noset": (["lock"], "set"),
     "foreign": (CHANGES, "key"),
 }
@@ -113,6 +114,7 @@ def test_permission_error_after_losing_multi_means_no_withdrawal(acl_server, con
 
 @pytest.mark.parametrize("denied", ["zadd", "zrem", "incrby", "set", "del", "lpush", "exists"])
 def test_money_is_neither_lost_nor_created_if_a_command_is_forbidden(denied, admin, log_in, forbid):
+    require_permission_check()
     client = log_in("bob")
     admin.init("alice", 100)
     admin.init("bob", 0)
@@ -145,6 +147,7 @@ def test_money_is_neither_lost_nor_created_if_a_command_is_forbidden(denied, adm
 
 @pytest.mark.parametrize(("denied", "name"), [("zadd", "cancelled"), ("zadd", "expired"), ("pttl", "open")])
 def test_refused_reserve_leaves_an_earlier_reservation_as_it_was(denied, name, admin, log_in, forbid):
+    require_permission_check()
     admin.reserve("alice", 10, "expired", hold=0.001)
     admin.reserve("alice", 10, "cancelled")
     admin.cancel("alice", "cancelled")
@@ -161,11 +164,12 @@ def test_refused_reserve_leaves_an_earlier_reservation_as_it_was(denied, name, a
 
 
 def test_refused_change_leaves_no_entry_in_the_history(admin, log_in, forbid):
+    require_permission_check()
     admin.init("bob", 100)
     admin.deposit("alice", 1)
     admin.reserve("alice", 10, "open")
     before = admin.history("alice")
-    forbid("xadd", "lpop")  # the accounts' rule allows neither
+    forbid("xadd")
     client = log_in("bob", change_stream=True)
     for refused in (
         lambda: client.withdraw_lua("alice", 5),
@@ -191,8 +195,9 @@ def test_user_who_cannot_write_sees_the_money_and_units_of_expired_reservations(
     assert (found.balance, found.reserved) == (90, 10)
 
 
-@pytest.mark.parametrize("denied", ["get", "set", "del"])
+@pytest.mark.parametrize("denied", ["set", "del"])
 def test_refused_init_creates_no_account(denied, acl_server, admin, log_in, forbid):
+    require_permission_check()
     _, raw = acl_server
     forbid(denied)
     for options in ({}, {"change_stream": True}):
@@ -211,6 +216,7 @@ def test_refused_init_creates_no_account(denied, acl_server, admin, log_in, forb
 
 @pytest.mark.parametrize("denied", ["incrby", "zrem"])
 def test_change_reports_that_money_of_reservations_cannot_return(denied, admin, log_in, forbid):
+    require_permission_check()
     admin.reserve("alice", 30, "expired", hold=0.001)
     time.sleep(EXPIRED_AFTER)
     client = log_in("bob")

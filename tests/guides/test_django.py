@@ -72,6 +72,7 @@ assert place_order("alice", 4500).status == "refused"
     assert bank.balance("alice") == 5010
 
 
+@pytest.mark.redis_6
 def test_partly_applied_charge_is_not_repeated(project, manage, bank, own_raw):
     own_raw.zadd(bank.keys("alice")["reservations"], {"45 expired": 1})
     own_raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")

@@ -67,6 +67,7 @@ def test_refusals(serve, bank):
     assert bank.balance("alice") == 1000
 
 
+@pytest.mark.redis_6
 def test_browser_is_not_told_to_repeat_a_partly_applied_payment(serve, bank, own_raw, project):
     _, url = serve()
     own_raw.zadd(bank.keys("alice")["reservations"], {"45 expired": 1})

@@ -229,6 +229,7 @@ def run_payout(program, schedule, *, fails_later):
     return status
 
 
+@pytest.mark.redis_6
 def test_partly_applied_payout_is_left_to_a_person(payouts, own_server):
     def pay():
         payouts.execute("INSERT OR IGNORE INTO payouts VALUES ('id', 'ann', ?, 0, 'pending')", (PRICE,))
@@ -357,6 +358,7 @@ def test_credit_limit_is_not_paid_out(accepting, own_server):
         assert (accepting.pay_out("id", "ann", 101), client.balance("ann")) == ("refused", 100)
 
 
+@pytest.mark.redis_6
 def test_partly_applied_refund_of_a_failed_payout_is_not_repeated(accepting, own_raw):
     accepting.pay_out("id", "ann", PRICE)
     own_raw.zadd(accepting.client.keys("ann")["reservations"], {"45 expired": 1})
@@ -385,6 +387,7 @@ def payments(load, own_cluster):
     return load(example("across_masters.py"), own_cluster.url, own_cluster.nodes)
 
 
+@pytest.mark.redis_6
 def test_partly_applied_transfer_is_left_to_a_person(load, own_server):
     program = load(example("across_masters.py"), own_server.url, [own_server])
 

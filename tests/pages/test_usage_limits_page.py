@@ -102,6 +102,7 @@ def test_failed_work_counts_nothing_and_can_be_repeated(app):
     assert (ask(app, "a"), usage(app)) == ("ok", (COST, COST))
 
 
+@pytest.mark.redis_6
 def test_partly_applied_confirm_is_not_repeated(recipes, app, caplog):
     def set_acl(*rules):
         recipes.raw.execute_command("ACL", "SETUSER", "default", *rules)

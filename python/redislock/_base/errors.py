@@ -68,8 +68,9 @@ class NotReplicatedError(OutcomeUnknownError):
 
 
 class PartlyAppliedError(Error):
-    """The server has applied a part of a change, and has refused to undo it, for example because of an ACL.
+    """The server has applied a part of a change and refused the rest.
 
+    On Redis 6.2, Dragonfly and Kvrocks, scripts cannot check their permissions before they write.
     Do not repeat the call, even with an ``idempotency_key``. Check the accounts that the message names.
     """
 

@@ -281,7 +281,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> Result:
-        """Subtract from the balance in one script, one round trip. Arguments and result: see `withdraw`.
+        """Subtract from the balance in one script, usually one round trip. See `withdraw`.
 
         Raises:
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an

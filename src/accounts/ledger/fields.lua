@@ -1,5 +1,6 @@
 -- Records, options and replies are text with named fields: `status=ok state=reserved budgets=ann;team reserved=4,4`.
 -- docs/explanation/protocols.md explains the fields. fields.hpp reads and writes the same format.
+-- include ledger/digits
 
 local FIELDS = {'state', 'operation', 'budgets', 'floors', 'requested', 'reserved', 'reserve_balances', 'token', 'charges',
                 'balances', 'amounts', 'shortfalls', 'refused_by', 'memo', 'buyer', 'paid', 'refunded', 'refunds', 'unstored',
@@ -27,11 +28,6 @@ end
 
 local function percent_decode(text)
   return (string.gsub(text, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end))
-end
-
--- An integer as text. Lua itself would round it to 14 digits. '%d' is faster, but has only 32 bits on some servers.
-local function digits(number)
-  return string.format(number > -2e9 and number < 2e9 and '%d' or '%.0f', number)
 end
 
 -- '4,-,7' becomes {4, false, 7}.

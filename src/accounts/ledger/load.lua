@@ -2,20 +2,19 @@
 --
 -- ARGV  see `read_request`. Empty arguments at the end are omitted.
 -- KEYS  for each account: balance, history, reservations, and its record if the request has an id. Then a key that never
---       exists (see "Slot migration" in protocols.md). Then, if they are needed: the unused key for trials, the change stream,
---       the lock. call.cpp writes both lists.
+--       exists (see "Slot migration" in protocols.md). Then, if they are needed: the change stream, the lock. call.cpp
+--       writes both lists.
 --
 -- Each script describes its own options. These apply to all:
 --   stream     append an entry to the change stream
 --   backlog    the request is refused if the change stream has this many entries
---   trials     KEYS contain the unused key; `init`, `delete` and `expire` need it for `write_last`
 --   replaces   for `init` and `delete`: the old balance is not read, only whether the account `existed`
 --   buyer      the `user` of a method of `Stock`, percent-encoded, or empty; a repetition must have the same one
 
 local MAX_BALANCE = 2^53 - 1  -- Lua's numbers are exact up to here
 local MAX_EXPIRED = 1000  -- reservations that one call returns; more would block the server for too long
 
--- Ends the script with this reply. `run` undoes all writes.
+-- Ends the script with this reply.
 local function stop(reply)
   error({reply = reply})
 end
@@ -24,7 +23,7 @@ local function stop_at_key(status, key)
   stop(encode({status = status, key = percent_encode(key)}))
 end
 
--- Runs a command, and stops if Redis refuses it.
+-- Runs a command that reads, and stops if Redis refuses it.
 local function call(command, key, ...)
   local reply = redis.pcall(command, key, ...)
   if type(reply) ~= 'table' or not reply.err then return reply end
@@ -43,7 +42,7 @@ local function read_account(request, name, floor)
     name = name, floor = floor,
     balance_key = KEYS[first], history_key = KEYS[first + 1], reservations_key = KEYS[first + 2],
     record_key = request.id and KEYS[first + 3],
-    record_text = nil,     -- what `record_key` contains
+    has_record = nil,      -- whether `record_key` exists
     stored_balance = nil,  -- what `balance_key` contains
     balance = nil,         -- after the request; nil if there is no such account
     added = 0,             -- what the request adds to the total; negative for a payment
@@ -51,7 +50,7 @@ local function read_account(request, name, floor)
     member = nil,          -- this reservation in the sorted set
     reserved_until = nil,  -- its score there
     new_until = nil,       -- its score after the request, if that is another one
-    removed = nil,         -- members that the request removes, each with its `score`
+    removed = {},          -- the members that the request removes
   }
   if string.find(name, '~', 1, true) then
     account.kind, account.begins_at, account.ends_at = string.match(name, '~([^~]+)'), string.match(name, '~(%d+)~(%d+)$')
@@ -95,14 +94,14 @@ local function read_request()
     options = options and decode(options) or {},
     record = nil, new_record = nil,   -- before and after the request, with named fields
     is_replayed = nil,                -- the result is that of an earlier request
-    used_keys = 0, has_stock = nil, may_return = MAX_EXPIRED, undo = {},
+    ends_reservation = nil,           -- a full server must accept the request
+    used_keys = 0, has_stock = nil, may_return = MAX_EXPIRED, writes = {},
   }
   request.buyer = request.options.buyer ~= '' and request.options.buyer
   read_budgets(request)
   local last = #KEYS
   if request.lock_token then request.lock_key, last = KEYS[last], last - 1 end
-  if request.options.stream then request.stream_key, last = KEYS[last], last - 1 end
-  if request.options.trials then request.unused_key = KEYS[last] end
+  if request.options.stream then request.stream_key = KEYS[last] end
   return request
 end
 
@@ -130,7 +129,7 @@ local function load_record(request)
       if not is_known(request.record) then stop_at_key('wrong_type', budget.last.record_key) end
       text = found
     end
-    budget.last.record_text = found or nil
+    budget.last.has_record = found ~= false
   end
 end
 
@@ -162,10 +161,8 @@ end
 -- which it expires. Adds the expired ones to the balance, and lists them in `account.removed`.
 local function load_expired(request, account)
   local key = account.reservations_key
-  local found = call('ZRANGEBYSCORE', key, '-inf', request.now_text, 'WITHSCORES', 'LIMIT', '0', digits(request.may_return + 1))
-  account.removed = {}
-  for i = 1, #found, 2 do
-    local member, score = found[i], found[i + 1]
+  local found = call('ZRANGEBYSCORE', key, '-inf', request.now_text, 'LIMIT', '0', digits(request.may_return + 1))
+  for _, member in ipairs(found) do
     local amount = tonumber(string.match(member, '^%d+') or stop_at_key('wrong_type', key))
     if account.balance + amount > MAX_BALANCE then return end  -- the rest counts as reserved until there is room
     if request.may_return == 0 then
@@ -174,7 +171,7 @@ local function load_expired(request, account)
     end
     request.may_return = request.may_return - 1
     return_reserved(account, amount)
-    account.removed[#account.removed + 1] = {member = member, score = score}
+    account.removed[#account.removed + 1] = member
     -- If this request's own reservation has expired, its money is in the balance again, and nothing is reserved.
     if member == account.member then account.reserved, account.reserved_until = 0, nil end
   end

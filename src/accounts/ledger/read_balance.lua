@@ -8,7 +8,8 @@ end
 local function read_balance(load)
   local reply, first_request = run({load = load, from_balances = report_balance})
   if not reply.err or string.find(reply.err, '^PARTLYAPPLIED') then return reply, first_request end
-  -- The server refuses writes, for example because it is a replica. Add the money without returning it.
+  -- The server refuses writes, for example because it is a replica, or the user may only read. Add the money without
+  -- returning it.
   local function allow_all_expired(request)
     request.may_return = 1e9
     if load then load(request) end

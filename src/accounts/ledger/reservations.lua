@@ -94,22 +94,20 @@ end
 local function forbid_reuse(request)
   if not request.record.token then return end
   request.record.token, request.new_record = nil, request.record
-  request.accounts[1].removed = {{member = ''}}  -- a ZREM without an effect, for a server at `maxmemory`; see below
+  request.ends_reservation = true
 end
 
 -- Ends the reservation in all accounts: they get these floors, and their money back, which does not count as `added`.
 -- `account.reserved` still says how much it was. Returns whether anything was reserved.
--- The member is listed in `removed` even if it is gone or listed already, so that the first write is a ZREM. A server at
--- `maxmemory` checks only the first write of a script, and allows ZREM.
 local function end_reservation(request, floors)
   local was_reserved = false
+  request.ends_reservation = true
   for index, account in ipairs(request.accounts) do
     account.floor = floors[index]
     -- If the account is gone, `load_expired` has not run, so an expired part still seems reserved.
     if not account.balance and (account.reserved_until or 0) <= request.now then account.reserved = 0 end
     if account.balance then return_reserved(account, account.reserved) end
-    account.removed = account.removed or {}
-    account.removed[#account.removed + 1] = {member = account.member, score = account.reserved_until}
+    if account.reserved_until then account.removed[#account.removed + 1] = account.member end
     was_reserved = was_reserved or account.reserved > 0
   end
   return was_reserved

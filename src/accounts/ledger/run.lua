@@ -5,6 +5,7 @@
 --   from_balances  decides otherwise; returns the result
 --   only_reads     true: do not save
 -- The functions that decide never call Redis. They change the accounts, and set `request.new_record`.
+-- include ledger/apply_writes
 -- include ledger/fields
 -- include ledger/load
 -- include ledger/budgets
@@ -39,20 +40,12 @@ local function load_decide_save(request, operation)
   return operation.only_reads and encode(result) or save(request, result)
 end
 
--- The error reply if writes could not be undone. wire/server_error.cpp makes a message from it.
-local function partly_applied(request, failure)
-  local names = {}
-  for index, account in ipairs(request.accounts) do names[index] = "'" .. account.name .. "'" end
-  return {err = 'PARTLYAPPLIED ' .. table.concat(names, ', ') .. ' (' .. (failure.err or failure) .. ')'}
-end
-
--- Returns the reply, and the request. If a phase stops, its writes are undone.
+-- Returns the reply, and the request.
 local function run(operation)
   local request = read_request()
   local ok, outcome = pcall(load_decide_save, request, operation)
   if ok then return outcome, request end
   local was_stopped = type(outcome) == 'table' and outcome.reply
-  if not undo_writes(request) then return partly_applied(request, was_stopped and outcome.reply or outcome), request end
   if not was_stopped then error(outcome, 0) end
   return outcome.reply, request
 end

@@ -10,10 +10,10 @@ local function buyer_of(request, stock)
   end
 end
 
--- Empty while the account has reservations: their money can return without an entry, and the balance would then be wrong.
+-- Empty if the account keeps reservations: their money can return without an entry, and the balance would then be wrong.
 local function known_balance(account)
   if account.is_replaced then return digits(account.balance or 0) end  -- this ends its reservations
-  local is_total = account.balance and call('EXISTS', account.reservations_key) == 0
+  local is_total = account.balance and call('ZCOUNT', account.reservations_key, '-inf', '+inf') == #account.removed
   return is_total and digits(account.balance) or ''
 end
 
@@ -30,11 +30,11 @@ local function describe_change(request, account, entry)
   end
 end
 
--- Appends one entry for the whole request, so that a relay never copies half of it.
-local function append_entry(request)
+-- Returns the fields of one entry for the whole request, so that a relay never copies half of it. Nil if no total changes.
+local function make_stream_entry(request)
   local entry = {}
   for _, account in ipairs(request.accounts) do describe_change(request, account, entry) end
-  if #entry == 0 then return end
+  if #entry == 0 then return nil end
   if request.memo then entry = {'memo', percent_decode(request.memo), unpack(entry)} end
-  call('XADD', request.stream_key, '*', 'strategy', request.action, 'id', request.id or '', 'at', request.now_text, unpack(entry))
+  return {'strategy', request.action, 'id', request.id or '', 'at', request.now_text, unpack(entry)}
 end

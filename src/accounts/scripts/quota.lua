@@ -1,8 +1,9 @@
 -- Uses one quota. The amount is negative. With the option `peek`, it changes nothing. Each reply contains the usage and the
 -- server's time. The id is random: the record only recognizes a request that the client sends again.
--- include ledger/undo
+-- include ledger/apply_writes
+-- include ledger/digits
 
--- The short path, as in change.lua, for the usual use: the quota was used before in this period, and has no reservations.
+-- The short path, for the usual use: the quota was used before in this period, and has no reservations.
 local function use_briefly()
   local _, name, amount, floor, _, _, ttl, _, _, options = unpack(ARGV)
   local balance_key, _, _, record_key = unpack(KEYS)
@@ -14,13 +15,10 @@ local function use_briefly()
   local seconds, microseconds = unpack(redis.call('TIME'))
   local now = seconds .. string.sub('00000' .. microseconds, -6, -4)
   if tonumber(now) < tonumber(begins_at) or tonumber(now) >= tonumber(ends_at) then return nil end
-  if stored + amount < tonumber(floor) then return string.format('status=insufficient used=%.0f now=%s', -stored, now) end
+  if stored + amount < tonumber(floor) then return 'status=insufficient used=' .. digits(-stored) .. ' now=' .. now end
 
-  if type(redis.pcall('INCRBY', balance_key, amount)) == 'table' then return nil end
-  if redis.pcall('SET', record_key, 'status=ok operation=quota', 'PX', ttl).err then
-    return undo_write('INCRBY', balance_key, amount)  -- usually nil: the general code reports the error
-  end
-  return string.format('status=ok used=%.0f now=%s', -(stored + amount), now)
+  local writes = {{'INCRBY', balance_key, amount}, {'SET', record_key, 'status=ok operation=quota', 'PX', ttl}}
+  return apply_writes(writes) or 'status=ok used=' .. digits(-(stored + amount)) .. ' now=' .. now
 end
 
 local short_reply = use_briefly()

@@ -1,17 +1,10 @@
 #include "accounts/strategies/strategies.hpp"
 
-#include "accounts/call.hpp"
-#include "accounts/scripts.hpp"
-
 namespace redislock::accounts {
 
-// All steps of this strategy are in withdraw_lua.lua. change.lua has the same steps, and also records the
-// buyer of an order and the entry of a change stream.
+// All steps of this strategy are in withdraw_lua.lua.
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change) {
-    call withdrawing = change_call(settings, "lua", change.idempotency_key);
-    if (!change.keys.is_stock() && settings.client->stream.empty())
-        withdrawing.script = &scripts::withdraw_lua;
-    return change_by_script(ctx, settings, change, -change.amount, std::move(withdrawing));
+    return change_by_script(ctx, settings, change, -change.amount, "lua");
 }
 
 withdraw_function function_of(strategy value) noexcept {

@@ -8,7 +8,7 @@
 
 namespace redislock::accounts {
 
-/// One script does everything. One round trip.
+/// One script reads, decides and writes. One round trip; two if it leaves the case to the ledger.
 outcome withdraw_lua(engine::context& ctx, const settings& settings, const change& change);
 
 /// Acquires the account's lock, reads, decides, and writes if the lock is still held. Two round

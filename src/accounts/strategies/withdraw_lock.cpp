@@ -49,7 +49,7 @@ outcome withdraw_under_lock(engine::context& ctx, const settings& settings, cons
 
 // The caller holds the lock. `release`, `ask_ledger` and a successful `commit` each release it.
 outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engine::batch_replies& read) {
-    // If the client also appends each change to a Redis stream, only the ledger can write.
+    // If the client also appends each change to a Redis stream, the ledger writes.
     if (plan.has_change_stream()) co_return co_await lock.ask_ledger(plan);
 
     // Step 2: decide whether the balance is sufficient.
@@ -68,8 +68,8 @@ outcome decide_and_write(account_lock& lock, const withdrawal& plan, const engin
     if (!commit) co_return commit.error();
     if (const bool is_applied = *commit; is_applied) co_return decision->result;
 
-    // A check has failed, or Redis has refused a write. If the lock was lost, the ledger returns `lock_lost`.
-    // Otherwise it decides with the present balance, or returns the error of Redis.
+    // A check has failed. If the lock was lost, the ledger returns `lock_lost`. Otherwise it decides with the
+    // present balance.
     co_return co_await lock.ask_ledger(plan);
 }
 

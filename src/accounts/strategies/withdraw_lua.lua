@@ -1,64 +1,104 @@
 -- The strategy `lua`: this script withdraws. Redis runs no other command while a script runs, so nobody can change the
--- balance between the check and the subtraction. The client sends one EVALSHA, and needs no lock and no retries.
+-- balance between the check and the subtraction. The client needs no lock and no retries. Deposits and orders use it, too.
 --
--- This file handles the usual case, and then returns. All other cases continue to its last line, which passes the same request
--- to the ledger, our general code for balances. The build replaces each line "-- include" with that file.
--- include ledger/short_path
+-- This script handles the usual case. In any other case, it changes nothing and replies 'ask_ledger'. The client then sends the
+-- request to the ledger, our general code for balances (../scripts/change.lua).
+--
+-- The build replaces each of the next two lines with the function in that file.
+-- include ledger/apply_writes
+-- include ledger/digits
 
--- Returns nil unless the key holds an integer with at most 15 digits. Lua's numbers are exact for sums of such integers.
-local function read_balance(balance_key)
-  return to_balance(redis.pcall('GET', balance_key))
+local balance_key = KEYS[1]
+local history_key = KEYS[2]       -- a list of the latest changes
+local reservations_key = KEYS[3]  -- a sorted set, which exists only while money is reserved
+local result_key = KEYS[4]        -- the stored result of this request; without an idempotency key, it never exists
+local stream_key = KEYS[5]        -- the change stream, if the client has one
+-- The client always names one key that never exists, so that a cluster refuses the script while it moves the account.
+
+local action = ARGV[1]                     -- 'lua' or 'deposit'; 'add' is a correction or delivery of a stock
+local account = ARGV[2]                    -- 'ann', or 'mug~stock' for the stock 'mug'
+local amount = ARGV[3]                     -- '-3' withdraws 3, and '3' deposits 3; the client allows up to 15 digits
+local floor = tonumber(ARGV[4])            -- the lowest balance that a withdrawal may leave, usually 0
+local history_limit = tonumber(ARGV[5])    -- 0: no history
+-- The other arguments are optional. The client omits them, or sends '' if another one follows.
+local id = ARGV[6] ~= '' and ARGV[6]       -- the idempotency key
+local result_ttl = ARGV[7]                 -- for how many milliseconds its result is stored
+local backlog = ARGV[8] ~= '' and ARGV[8]  -- how many entries the change stream may have
+local memo = ARGV[9] ~= '' and ARGV[9]     -- the caller's note
+local buyer = ARGV[10]                     -- who has ordered from the stock
+-- `account`, `memo` and `buyer` are percent-encoded as in URLs, so they contain no spaces.
+local has_stream = backlog
+
+-- Step 1: read. `redis.pcall` returns an error as a table, for example if a key has a wrong type. The ledger reports it.
+local stored_balance = redis.pcall('GET', balance_key)
+local existing_keys = redis.pcall('EXISTS', reservations_key, result_key)  -- counts how many of the two exist; usually 0
+local stream_length = has_stream and redis.pcall('XLEN', stream_key)
+
+-- Step 2: leave unusual cases to the ledger. Lua's numbers are exact for sums of integers with up to 15 digits.
+if type(stored_balance) ~= 'string' or #stored_balance > 15 then return 'ask_ledger' end
+if stored_balance ~= '0' and not string.find(stored_balance, '^%-?[1-9]%d*$') then return 'ask_ledger' end
+if has_stream and (type(stream_length) ~= 'number' or stream_length >= tonumber(backlog)) then return 'ask_ledger' end
+local has_reservations = false
+if existing_keys ~= 0 then
+  local _, first_expiry = unpack(redis.pcall('ZRANGE', reservations_key, '0', '0', 'WITHSCORES'))  -- in milliseconds
+  has_reservations = first_expiry ~= nil
+  local has_only_reservations = has_reservations and existing_keys == 1
+  if not has_only_reservations then return 'ask_ledger' end  -- a repeated request, which gets the stored result
+  local seconds, microseconds = unpack(redis.call('TIME'))
+  local has_expired = tonumber(first_expiry) <= seconds * 1000 + microseconds / 1000
+  if has_expired then return 'ask_ledger' end  -- the money of this reservation must return first
 end
 
-local function is_sufficient(balance, negative_amount, lowest_balance)
-  return balance + negative_amount >= tonumber(lowest_balance)
+-- Step 3: check the balance. With an idempotency key, the ledger stores a refusal, so that a repetition gets it, too.
+local new_balance = stored_balance + amount
+if new_balance < floor and tonumber(amount) < 0 then
+  local refusal = 'status=insufficient balances=' .. stored_balance
+  local is_order = action ~= 'add' and string.find(account, '~stock$')
+  if is_order then return refusal .. ' unstored=yes' end  -- not stored: a sold-out item can get very many requests
+  return id and 'ask_ledger' or refusal
+end
+new_balance = digits(new_balance)
+
+-- Step 4: list the writes. The first one changes the balance; the others record the change.
+local writes = {{'INCRBY', balance_key, amount}}
+local seconds, microseconds = unpack(redis.call('TIME'))
+local now = seconds .. string.sub('00000' .. microseconds, -6, -4)  -- in milliseconds: appends 3 of the 6 decimal places
+
+if history_limit > 0 then  -- an entry is '-3 97 1732222222222 lua:MEMO ID'
+  local length = redis.pcall('LLEN', history_key)
+  if type(length) ~= 'number' then return 'ask_ledger' end
+  local entry = amount .. ' ' .. new_balance .. ' ' .. now .. ' ' .. action
+  if memo then entry = entry .. ':' .. memo end
+  if id then entry = entry .. ' ' .. id end
+  writes[#writes + 1] = {'LPUSH', history_key, entry}
+  local is_too_long = length + 1 > 1.1 * history_limit  -- a tenth more is allowed, which saves most calls of LTRIM
+  if is_too_long then writes[#writes + 1] = {'LTRIM', history_key, '0', digits(history_limit - 1)} end
 end
 
--- Returns false if Redis refuses the command, for example because of an ACL. So do the writes of step 4, which are in
--- ../ledger/short_path.lua.
-local function subtract(balance_key, negative_amount)
-  return type(redis.pcall('INCRBY', balance_key, negative_amount)) == 'number'
+if id then  -- the stored result, which a repetition gets
+  local result = 'status=ok operation=change budgets=' .. account .. ' requested=' .. amount .. ' balances=' .. new_balance ..
+      ' amounts=' .. amount
+  if memo then result = result .. ' memo=' .. memo end
+  if buyer then result = result .. ' buyer=' .. buyer end
+  writes[#writes + 1] = {'SET', result_key, result, 'PX', result_ttl}
 end
 
--- The request. KEYS are the balance, the history, and then keys that usually do not exist:
--- - the account's reservations,
--- - the stored result, if the request has an idempotency key,
--- - a key that never exists, so that a cluster refuses the script while it moves the account to another server.
--- In ARGV, `negative_amount` is '-3' to withdraw 3, and `label` is the word 'lua', which appears in the history.
-local balance_key, history_key, result_key = KEYS[1], KEYS[2], KEYS[4]  -- `result_key` is unused without an idempotency key
-local label, account_name, negative_amount, lowest_balance, max_entries, idempotency_key, result_ttl, memo_text = unpack(ARGV)
-local has_history, has_id = max_entries ~= '0', (idempotency_key or '') ~= ''
-local is_subtracted, history_length  -- how far the writes have come
-
--- Step 1: read. In the usual case, none of the keys from the third on exists, except for reservations that are still open.
-local is_usual = is_usual_account(redis.pcall('EXISTS', unpack(KEYS, 3)), KEYS[3])
-local old_balance = is_usual and read_balance(balance_key)
-
--- Step 2: check.
-if old_balance and not is_sufficient(old_balance, negative_amount, lowest_balance) then
-  -- With an idempotency key, continue to the ledger, which refuses too, and stores the refusal.
-  if not has_id then return 'status=insufficient balances=' .. string.format('%.0f', old_balance) end
-elseif old_balance then
-  local new_balance = string.format('%.0f', old_balance + negative_amount)
-  local entry = has_history and make_entry(negative_amount, new_balance, label, memo_text, idempotency_key)
-  local result = has_id and make_result(account_name, negative_amount, new_balance, memo_text)
-
-  -- Step 3: subtract. Step 4: record. Each write runs only if the one before it has succeeded.
-  is_subtracted = subtract(balance_key, negative_amount)
-  history_length = is_subtracted and record_in_history(history_key, entry)
-  local is_trimmed = history_length and trim_history(history_key, history_length, max_entries)
-  if is_trimmed and record_result(result_key, result, result_ttl) then  -- last, so that it never has to be undone
-    return 'status=ok balances=' .. new_balance .. ' amounts=' .. negative_amount
+if has_stream then  -- its entry, which a relay copies to a database
+  local function decode(text)
+    if not string.find(text, '%', 1, true) then return text end
+    return (string.gsub(text, '%%(%x%x)', function(code) return string.char(tonumber(code, 16)) end))
   end
+  local sku = string.match(account, '^(.*)~stock$')
+  -- The end of a reservation can change the balance without an entry. The stream's last balance would then be wrong.
+  local known_balance = has_reservations and '' or new_balance
+  local fields = {'user', decode(sku or account), 'amount', amount, 'balance', known_balance}
+  if sku then fields[#fields + 1], fields[#fields + 2] = 'kind', 'stock' end
+  if buyer then fields[#fields + 1], fields[#fields + 2] = 'buyer', decode(buyer) end
+  if memo then fields = {'memo', decode(memo), unpack(fields)} end
+  writes[#writes + 1] = {'XADD', stream_key, '*', 'strategy', action, 'id', id or '', 'at', now, unpack(fields)}
 end
 
--- The script gets here in an unusual case, if `insufficient` must be stored, or if Redis has refused a write.
--- These files come last, so that the usual case spends no time on defining their functions.
--- include ledger/undo
--- include ledger/change
-
--- If a write was refused, undo the earlier ones, because Redis does not roll a script back. This file has no code for error
--- replies: the ledger fails at the same write, changes nothing, and reports the error.
-if history_length and has_history then undo_write('LPUSH', history_key) end
-local undo_error = is_subtracted and undo_write('INCRBY', balance_key, negative_amount)
-return undo_error or change_in_ledger()
+-- Step 5: write.
+local failure = apply_writes(writes)
+if failure then return failure end
+return 'status=ok balances=' .. new_balance .. ' amounts=' .. amount

@@ -4,8 +4,8 @@
 // https://redis.io/docs/latest/develop/using-commands/transactions/#optimistic-locking-using-check-and-set
 //
 // The class `withdrawal` reads, decides and lists the writes, as for `lock`. It leaves unusual cases to the
-// ledger, our general Lua code for balances: for example reserved money, and refusals that must be stored
-// for an idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
+// scripts of the strategy `lua`: for example reserved money, and refusals that must be stored for an
+// idempotency key. A call that can fail returns a result: `!result` is an error, `*result` its value.
 #include "accounts/strategies/strategies.hpp"
 #include "accounts/strategies/support/watch_connection.hpp"
 #include "accounts/strategies/support/withdrawal.hpp"
@@ -13,7 +13,7 @@
 namespace redislock::accounts {
 namespace {
 
-// Steps 1 to 3. Returns a receipt, which has the status and the balance, or none if the ledger must decide.
+// Steps 1 to 3. Returns a receipt, which has the status and the balance, or none if a script must decide.
 attempt_outcome try_once(engine::context& ctx, watch_connection& connection, const withdrawal& plan) {
     // Step 1: watch each key that we read, so that none changes before we write. `unusual_keys` usually do
     // not exist: the account's reservations, and the stored result of the idempotency key.
@@ -33,8 +33,8 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     // Step 3: write (DECRBY balance, LPUSH and LTRIM history, SET of the result for an idempotency key).
     // `resend_policy` says what a lost reply leads to: a new attempt, or an error. See `run` below.
     auto transaction = ctx.make_request(plan.resend_policy(), "MULTI");
-    if (plan.has_change_stream()) {  // only the ledger can also append the change to a Redis stream
-        plan.add_ledger_call(transaction->batch);
+    if (plan.has_change_stream()) {  // only a script can also append the change to a Redis stream
+        plan.add_script_call(transaction->batch);
     } else {
         plan.add_writes(transaction->batch.commands, *decision);
     }
@@ -44,7 +44,7 @@ attempt_outcome try_once(engine::context& ctx, watch_connection& connection, con
     const auto exec = co_await connection.commit(std::move(transaction));
     if (!exec) co_return exec.error();
     if (exec->is_conflict) co_return std::optional(receipt{status::conflict, {}});  // EXEC has replied nil
-    // The result is that of the decision. With a change stream, it is the ledger's reply inside EXEC.
+    // The result is that of the decision. With a change stream, it is the script's reply inside EXEC.
     co_return plan.result_of(*decision, exec->first_reply);
 }
 
@@ -59,9 +59,9 @@ outcome withdraw_watch(engine::context& ctx, const settings& settings, const cha
         const auto tried = co_await connection.run([&] { return try_once(ctx, connection, plan); });
         if (!tried) co_return tried.error();
         const std::optional<receipt>& decided = *tried;
-        if (!decided.has_value()) {  // the ledger decides and writes in one atomic step, so it needs no WATCH
+        if (!decided.has_value()) {  // a script decides and writes in one atomic step, so it needs no WATCH
             connection.release();
-            co_return with_attempts(co_await plan.ask_ledger(ctx), attempts);
+            co_return with_attempts(co_await plan.run_by_script(ctx), attempts);
         }
         const bool tries_again = decided->status == status::conflict && attempts <= settings.max_retries;
         if (!tries_again) co_return with_attempts(*decided, attempts);

@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "accounts/scripts.hpp"
 #include "strategy_fixture.hpp"
 
 namespace redislock::accounts {
@@ -54,18 +55,18 @@ struct ledger_test : strategy_test {};
 
 TEST_F(ledger_test, init_is_sent_again_only_with_if_missing) {
     auto call = run(&init_always);
-    EXPECT_TRUE(reactor.shared().oldest().ends_with(
-        " 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent p:{a}:unused "
-        "init a 3 0 100  60000   replaces=yes trials=yes"))
+    EXPECT_TRUE(
+        reactor.shared().oldest().ends_with(" 4 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:absent "
+                                            "init a 3 0 100  60000   replaces=yes"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::never);
     answer({bulk("status=ok balances=3")});
     EXPECT_EQ(call->text(), "ok 3");
     auto if_missing = run(&init_if_missing);
     const auto words = reactor.shared().oldest();
-    EXPECT_NE(words.find(" 6 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
+    EXPECT_NE(words.find(" 5 p:{a}:balance p:{a}:history p:{a}:reservations p:{a}:once:"), std::string::npos)
         << words;
-    EXPECT_TRUE(words.ends_with(" 60000   replaces=yes if_missing=yes trials=yes")) << words;
+    EXPECT_TRUE(words.ends_with(" 60000   replaces=yes if_missing=yes")) << words;
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=ok balances=50")});
     EXPECT_EQ(if_missing->text(), "ok 50");
@@ -85,6 +86,18 @@ TEST_F(ledger_test, deposit_is_sent_again_only_with_a_key) {
     EXPECT_EQ(policy(), engine::resend::recorded);
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(keyed->text(), "=ok 97");
+}
+
+TEST_F(ledger_test, unusual_deposit_is_sent_to_the_ledger_within_the_same_timeout) {
+    auto call = run(&deposit);
+    EXPECT_TRUE(reactor.shared().oldest().starts_with("EVALSHA " + std::string(scripts::withdraw_lua.sha1)));
+    reactor.pass(4 * second);
+    answer({bulk("ask_ledger")});
+    EXPECT_TRUE(reactor.shared().oldest().starts_with("EVALSHA " + std::string(scripts::change.sha1)));
+    EXPECT_EQ(policy(), engine::resend::never);
+    EXPECT_FALSE(call->finished());
+    reactor.pass(2 * second);
+    EXPECT_TRUE(call->finished());
 }
 
 TEST_F(ledger_test, remove_returns_whether_there_was_an_account) {

@@ -156,15 +156,13 @@ TEST_F(lock_strategy, leaves_reservations_and_refusals_with_a_key_to_the_ledger)
 }
 
 TEST_F(lock_strategy, ledger_decides_if_the_commit_changes_nothing) {
-    for (const char* reason : {"changed", "refused", "lock_lost"}) {
-        auto call = start();
-        grant();
-        answer({bulk(reason)});
-        ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
-        EXPECT_EQ(policy(), engine::resend::never);
-        answer({bulk("status=ok balances=47")});
-        EXPECT_EQ(call->text(), "ok 47");
-    }
+    auto call = start();
+    grant();
+    answer({bulk("ask_ledger")});
+    ASSERT_TRUE(asks_ledger()) << reactor.shared().oldest();
+    EXPECT_EQ(policy(), engine::resend::never);
+    answer({bulk("status=ok balances=47")});
+    EXPECT_EQ(call->text(), "ok 47");
 }
 
 TEST_F(lock_strategy, uses_a_new_token_for_every_call) {
@@ -217,7 +215,7 @@ TEST_F(lock_strategy, acquires_the_lock_when_it_becomes_free) {
 TEST_F(lock_strategy, commit_after_the_lease_returns_lock_lost) {
     auto call = start();
     grant();
-    answer({bulk("lock_lost")});
+    answer({bulk("ask_ledger")});
     answer({bulk("status=lock_lost")});
     EXPECT_EQ(call->text(), "lock_lost");
     EXPECT_TRUE(reactor.shared().sent.empty()) << "the lock belongs to another caller";
@@ -294,7 +292,7 @@ TEST_F(lock_strategy, lock_lost_after_a_lost_reply_starts_again) {
     EXPECT_EQ(policy(), engine::resend::recorded);
     reactor.shared().sent.front()->delivery.in_doubt =
         true;  // the connection was lost, and the request sent again
-    answer({bulk("lock_lost")});
+    answer({bulk("ask_ledger")});
     answer({bulk("status=lock_lost")});
     reply("another token", bulk("100"), 0, 0);
     EXPECT_EQ(call->code(), "outcome_unknown")

@@ -140,6 +140,7 @@ TEST_F(watch_strategy, with_a_key_records_insufficient_before_returning_it) {
         reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 100 id 86400000"))
         << reactor.shared().oldest();
     EXPECT_EQ(policy(), engine::resend::recorded);
+    answer({bulk("ask_ledger")});
     answer({bulk("status=insufficient balances=2")});
     EXPECT_EQ(call->text(), "insufficient 2");
     auto missing = start("id");
@@ -155,6 +156,7 @@ TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
     answer_exclusive(read_replies_with_other_keys(bulk("50")));
     ASSERT_TRUE(
         reactor.shared().oldest().ends_with(" p:{a}:once:id p:{a}:absent watch a -3 0 100 id 86400000"));
+    answer({bulk("ask_ledger")});
     answer({bulk("status=ok balances=97 replayed=yes")});
     EXPECT_EQ(call->text(), "=ok 97");
     auto other = start("id");
@@ -168,7 +170,7 @@ TEST_F(watch_strategy, repeated_request_is_answered_by_the_script) {
 // EXEC also succeeds if the script has applied nothing.
 TEST_F(watch_strategy, with_a_change_stream_commits_with_the_script) {
     config.client = make_client_state(*key_scheme::make("p", ""), true);
-    const std::string arguments = " p:changes watch a -3 0 100  86400000   stream=yes backlog=1000000";
+    const std::string arguments = " p:changes watch a -3 0 100   1000000";
     auto call = start();
     answer_exclusive(read_replies(bulk("100")));
     EXPECT_TRUE(exclusive_connection().oldest().starts_with("MULTI | EVALSHA "));

@@ -234,8 +234,8 @@ TEST_F(memory_server, replies_to_info_config_and_client) {
 TEST_F(memory_server, evalsha_runs_loaded_scripts) {
     const auto& init = accounts::scripts::init;
     const auto run_init = [&](const char* command, std::string_view script, int balance) {
-        return c(command, script, 4, "b", "h", "r", "unused", "init", "ann", balance, 0, 10, "", 0, "", "",
-                 "replaces=yes trials=yes");
+        return c(command, script, 4, "b", "h", "r", "absent", "init", "ann", balance, 0, 10, "", 0, "", "",
+                 "replaces=yes");
     };
     EXPECT_EQ(run_init("EVAL", init.body, 9), "'status=ok balances=9 created=yes'");
     EXPECT_EQ(run_init("EVALSHA", init.sha1, 10), "'status=ok balances=10'");

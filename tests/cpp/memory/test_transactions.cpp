@@ -70,10 +70,10 @@ TEST_F(memory_transactions, every_change_of_a_watched_key_is_a_conflict) {
          "10"},
         {"EVAL", std::string(accounts::scripts::change.body), "3", "k", "h", "r", "deposit", "ann", "1", "0",
          "10"},
-        {"EVAL", std::string(accounts::scripts::init.body), "4", "k", "h", "r", "unused", "init", "ann", "1",
-         "0", "10", "", "0", "", "", "replaces=yes trials=yes"},
-        {"EVAL", std::string(accounts::scripts::remove.body), "4", "k", "h", "r", "unused", "delete", "ann",
-         "0", "0", "10", "", "0", "", "", "replaces=yes trials=yes"},
+        {"EVAL", std::string(accounts::scripts::init.body), "4", "k", "h", "r", "absent", "init", "ann", "1",
+         "0", "10", "", "0", "", "", "replaces=yes"},
+        {"EVAL", std::string(accounts::scripts::remove.body), "4", "k", "h", "r", "absent", "delete", "ann",
+         "0", "0", "10", "", "0", "", "", "replaces=yes"},
     };
     for (const auto& change : changes) {
         other("SET", "k", 100);

@@ -44,6 +44,17 @@ def test_flushed_scripts_are_sent_again(own_server, own_raw):
             run_all_scripts(client, str(i))
 
 
+def test_watch_with_a_change_stream_loads_its_script_again(own_server, own_raw):
+    """Otherwise the call inside MULTI would fail each time, and each withdrawal would need two calls."""
+    with redislock.Client(own_server.url, change_stream=True) as client:
+        client.init("alice", 100)
+        own_raw.script_flush()
+        assert client.withdraw_watch("alice", 1).balance == 99
+        own_raw.config_resetstat()
+        assert client.withdraw_watch("alice", 1).balance == 98
+        assert (count_calls(own_raw, "evalsha"), count_calls(own_raw, "eval")) == (1, 0)
+
+
 async def test_calls_in_flight_send_an_unknown_script_once(own_server, own_raw):
 
     async with redislock.asyncio.Client(own_server.url) as client:

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 from shared.models.account_model import MAX_AMOUNT, MAX_BALANCE
+from shared.servers.server_version import require_permission_check
 from shared.suite.matrix import LONG
 
 import redislock
@@ -124,6 +125,7 @@ def test_short_path_agrees_with_the_general_code(own_server, is_stock):
 @pytest.mark.parametrize("is_stock", [False, True], ids=["account", "stock"])
 def test_short_path_appends_the_same_entries_as_the_general_code(start_server, is_stock):
     """Also while XADD is forbidden, while a reservation is open, and with a full stream."""
+    require_permission_check()
     seed = random.randrange(2**32)
     rng = random.Random(seed)
     server = start_server(port=0, config={"user": "u on >pw ~* +@all"})

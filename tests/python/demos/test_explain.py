@@ -164,15 +164,16 @@ def test_invalid_arguments(user, options, error, expected):
         ("repeat", 5, "script again: 3 - 1 = 2", "LOST: .* A is charged twice", 2, "lost 1"),
         ("repeat", 1, "script again: insufficient", "LOST: .* refused, although it was charged", 0, "lost 1"),
         ("repeat", 0, "script: insufficient", "", 0, "passed"),
-        ("idempotency_key", 5, "script again: stored result", "SAVED: .* A is charged once", 3, "passed"),
-        ("idempotency_key", 1, "script again: stored result", "SAVED: .* A is charged once", 0, "passed"),
+        ("idempotency_key", 5, "ledger: stored result", "SAVED: .* A is charged once", 3, "passed"),
+        ("idempotency_key", 1, "ledger: stored result", "SAVED: .* A is charged once", 0, "passed"),
     ],
 )
 def test_lost_reply(url, raw, user, lost_reply, balance, action, note, end, summary):
     race = redis_race.run(url, strategy="lua", lost_reply=lost_reply, balance=balance, prefix=user)
-    first, _, last = race.steps
-    assert (first.buyer, first.status, first.text.reply) == ("A", "", "reply lost")
-    assert (last.buyer, last.text.action) == ("A", action)
+    first, *repetitions, last = (each for each in race.steps if each.buyer == "A")
+    assert [each.text.reply for each in repetitions] == ["ask_ledger"] * (lost_reply == "idempotency_key")
+    assert (first.status, first.text.reply) == ("", "reply lost")
+    assert last.text.action == action
     assert re.fullmatch(note, "".join(last.text.notes))
     assert (race.end, race.consistency.summary) == (end, summary)
     assert raw.keys(f"{user}*") == []

@@ -1,4 +1,4 @@
-"""The Lua scripts pass luacheck, give numbers to commands as text, and report partly applied changes."""
+"""The Lua scripts pass luacheck, and give numbers to commands as text."""
 
 import os
 import re
@@ -6,16 +6,10 @@ import shutil
 import subprocess
 
 import pytest
-import redis
 from shared.servers.checked_scripts import SCRIPTS, SOURCES
 
 SHARED = sorted(set(SOURCES.rglob("*.lua")) - set(SCRIPTS))
 INCLUDE = re.compile(r"-- include ([a-z_/]+)")
-WITH_SHORT_PATH = (
-    "accounts/scripts/change.lua",
-    "accounts/scripts/quota.lua",
-    "accounts/strategies/withdraw_lua.lua",
-)
 
 
 def lines_of(path):
@@ -26,13 +20,15 @@ def name_of(path):
     return path.relative_to(SOURCES).as_posix()
 
 
-def assemble(path, folder):
+def assemble(path, folder, included):
     """Yield the lines of a script as cmake/embed_lua.cmake embeds it, each with its file and number."""
     for number, line in enumerate(lines_of(path), start=1):
-        if included := INCLUDE.fullmatch(line):
-            yield from assemble(folder / f"{included[1]}.lua", folder)
-        else:
+        include = INCLUDE.fullmatch(line)
+        if not include:
             yield f"{name_of(path)}:{number}", line
+        elif include[1] not in included:
+            included.add(include[1])
+            yield from assemble(folder / f"{include[1]}.lua", folder, included)
 
 
 @pytest.fixture
@@ -49,7 +45,8 @@ def test_luacheck_finds_nothing(luacheck, tmp_path):
     places = {}
     for path in SCRIPTS:
         name = name_of(path).replace("/", "_")
-        places[name], lines = zip(*assemble(path, SOURCES / path.relative_to(SOURCES).parts[0]), strict=True)
+        folder = SOURCES / path.relative_to(SOURCES).parts[0]
+        places[name], lines = zip(*assemble(path, folder, set()), strict=True)
         (tmp_path / name).write_text("\n".join(lines) + "\n", encoding="utf-8")
     options = ["--no-config", "--std=lua51", "--max-line-length=132", "--formatter=plain", "--codes"]
     command = [luacheck, *places, *options, "--read-globals", "redis", "cjson", "KEYS", "ARGV"]
@@ -93,28 +90,3 @@ def test_no_command_gets_an_argument_that_is_visibly_a_number():
         if number.search(arguments)
     ]
     assert found == []
-
-
-REFUSE_ALL_AFTER_THE_BALANCE = """
-local server, is_changed = redis, false
-local redis = {call = server.call, pcall = function(command, ...)
-  if is_changed then return {err = 'ERR refused'} end
-  is_changed = command == 'INCRBY' or command == 'DECRBY'
-  return server.pcall(command, ...)
-end}
-"""
-
-
-@pytest.mark.parametrize("script", [*WITH_SHORT_PATH, "accounts/scripts/commit_under_lock.lua"])
-def test_short_path_reports_a_change_that_it_cannot_undo(script, raw, user):
-    """No ACL allows a command only once. So the script gets a `redis.pcall` that begins to refuse."""
-    balance, history, lock, _ = keys = [f"{user}:{each}" for each in range(4)]
-    raw.set(balance, -5)
-    arguments = ["lua", f"{user}~quota:day~0~{10**14}", -1, -9, 10, "id", 1000]
-    if script not in WITH_SHORT_PATH:
-        raw.set(lock, "token")
-        arguments = ["token", -5, 3, "DECRBY", balance, 1, 3, "LPUSH", history, "entry"]
-    source = "\n".join(line for _, line in assemble(SOURCES / script, SOURCES / "accounts"))
-    with pytest.raises(redis.ResponseError, match=f"^PARTLYAPPLIED '{balance}'"):
-        raw.eval(REFUSE_ALL_AFTER_THE_BALANCE + source, len(keys), *keys, *arguments)
-    assert raw.get(balance) == "-6"

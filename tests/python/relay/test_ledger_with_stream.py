@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 import pytest
 from shared.relay.relay_steps import STREAM, changes, finish
 from shared.servers.all_keys import read_all
+from shared.servers.server_version import require_permission_check
 
 import redislock
 
@@ -58,6 +59,7 @@ def calls_of(client, ann, bob):
 @pytest.mark.parametrize("command", ["xadd", "set", "incrby", "zadd", "zrem", "lpush", "del", "pexpireat"])
 def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay, raw, database, command):
     """A call either succeeds, or changes nothing."""
+    require_permission_check()
     raw.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", f"-{command}")
     calls = calls_of(connect(change_stream=True, username="app", password="secret"), "ann", "bob")
     refused = []
@@ -80,11 +82,3 @@ def test_refused_write_leaves_data_and_stream_in_agreement(bank, connect, relay,
     finish(relay)
     amounts = [amount for account, amount in changes(database, "account, amount") if account == "bob"]
     assert sum(amounts) == bank.balance("bob")
-
-
-def test_change_that_cannot_be_undone_is_not_reported_as_safe_to_repeat(bank, raw):
-    bank.init("ann", 100)
-    bank.reserve("ann", 45, "open", hold=3600)
-    raw.execute_command("ACL", "SETUSER", "default", "-incrby", "-zadd")
-    with pytest.raises(redislock.PartlyAppliedError, match="do not repeat"):
-        bank.cancel("ann", "open")

@@ -89,7 +89,6 @@ def compare_with_model(connect, set_clock, seed):
     cases = collections.Counter(dict.fromkeys(RESULTS, 0))
     for run in range(4 * RUNS):
         set_clock(START)
-        # With a change stream, the scripts never use their short paths.
         options = {"floor": -2 * (run % 2), "change_stream": run % 3 == 0 and f"{{{run}}}"}
         with contextlib.closing(connect(**OPTIONS, **options)) as client:
             machine = Steps(

@@ -29,7 +29,8 @@ local function checked(call)
     return call(...)
   end
 end
-local redis = {call = checked(redis.call), pcall = checked(redis.pcall), sha1hex = redis.sha1hex}
+local redis = {call = checked(redis.call), pcall = checked(redis.pcall), sha1hex = redis.sha1hex,
+               acl_check_cmd = redis.acl_check_cmd}
 local reply = (function() %s end)()
 return mistake and {err = 'UNFORMATTED a number in ' .. mistake} or reply
 """

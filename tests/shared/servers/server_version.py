@@ -1,10 +1,12 @@
 """Lets tests run on older servers."""
 
+import os
 import re
+import shutil
 
 import pytest
 
-from redislock._servers.redis import find_server
+from redislock._servers.redis import ServerProgram, find_server
 
 
 def is_older_than(*version):
@@ -16,6 +18,22 @@ def require_redis(*version, reason):
     """Skip the test if the server is older."""
     if is_older_than(*version):
         pytest.skip(f"needs Redis {'.'.join(map(str, version))}: {reason}")
+
+
+def require_permission_check():
+    """Skip the test unless scripts can check their writes before the first one."""
+    require_redis(7, reason="redis.acl_check_cmd")
+
+
+def find_redis_6():
+    """Return Redis 6.2, or skip the test. With REDISLOCK_TEST_ALL=1, it fails instead."""
+    if is_older_than(7):
+        return find_server()
+    path = shutil.which("redis-server-6.2")
+    if path is None:
+        end = pytest.fail if os.environ.get("REDISLOCK_TEST_ALL") == "1" else pytest.skip
+        end("needs Redis 6.2 as redis-server-6.2 on the PATH (conda-forge: redis-server=6.2.6)")
+    return ServerProgram(path)
 
 
 def require_atomic_migration():

@@ -10,6 +10,9 @@ from redislock.demos._explain.model import NO_REPLY, StepText, describe_lost_upd
 __all__ = ["RoundTrip", "StepDescriber"]
 
 _SCRIPT_CALLS: Final = frozenset({"EVALSHA", "EVAL"})
+_ASK_LEDGER: Final = (
+    "ask_ledger"  # the reply of a script that has changed nothing, because the case is unusual
+)
 
 
 class RoundTrip(NamedTuple):
@@ -47,12 +50,18 @@ class StepDescriber:
         self._writer = ""  # the buyer that changed the balance last
         self._lock_holder = ""
         self._paid_without_reply = ""  # the buyer whose script was applied, but whose reply was lost
+        self._last_reply: dict[str, Any] = {}  # to the first command of each buyer's last round trip
+        self._calls_ledger = False  # in the round trip that was described last
 
     def describe(self, buyer: str, trip: RoundTrip, before: int | None, after: int | None) -> StepText:
         """Describe a round trip. `before` and `after` are the balances on the server."""
         commands, replies = trip.commands, trip.replies
         names = [command[0] for command in commands]
-        if buyer == self._paid_without_reply:
+        self._calls_ledger = self._last_reply.get(buyer) == _ASK_LEDGER
+        self._last_reply[buyer] = replies[0]
+        if self._strategy == "lua" and replies[0] == _ASK_LEDGER:
+            text = StepText("script: asks for the ledger", "EVALSHA withdraw", _ASK_LEDGER)
+        elif buyer == self._paid_without_reply:
             text = self._describe_repetition(buyer, _shorten(str(replies[0])), before, after)
         elif names[0] in _SCRIPT_CALLS and self._strategy == "lock":
             text = self._describe_release(self._name_script(commands[0]), _shorten(str(replies[0])), after)
@@ -122,7 +131,7 @@ class StepDescriber:
             return "unlock"
         if keys[2:3] == ["lock"]:
             return "commit"
-        return "withdraw" if self._strategy == "lua" else "ledger"
+        return "withdraw" if self._strategy == "lua" and not self._calls_ledger else "ledger"
 
     def _describe_release(self, script: str, reply: str, after: int | None) -> StepText:
         """Describe a script of the strategy lock."""
@@ -152,7 +161,8 @@ class StepDescriber:
                 f"that {self._writer} left, and no other command can run in between"
             )
         action = f"script: {before} - {self._amount} = {left}" if status == "ok" else f"script: {status}"
-        return StepText(action, "EVALSHA withdraw", reply, prevented=prevented)
+        request = "EVALSHA ledger" if self._calls_ledger else "EVALSHA withdraw"
+        return StepText(action, request, reply, prevented=prevented)
 
     def _describe_repetition(self, buyer: str, reply: str, before: int | None, after: int | None) -> StepText:
         status, _, _ = reply.partition(" ")
@@ -164,8 +174,8 @@ class StepDescriber:
         if status != "ok":
             lost = f"{unknown}: {buyer} is refused, although it was charged"
             return StepText(f"script again: {status}", request, reply, lost=lost)
-        prevented = f"the script finds the idempotency key, and returns its result: {buyer} is charged once"
-        return StepText("script again: stored result", request, reply, prevented=prevented)
+        prevented = f"the ledger finds the idempotency key, and returns its result: {buyer} is charged once"
+        return StepText("ledger: stored result", "EVALSHA ledger", reply, prevented=prevented)
 
     def _describe_lock(self, buyer: str, token: str, stored: str | None, read: str | None) -> StepText:
         request = "SET lock NX, GET balance"  # between them, GET lock shows whether SET succeeded

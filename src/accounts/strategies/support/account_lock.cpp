@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "accounts/scripts.hpp"
+#include "accounts/short_path.hpp"
 #include "types/random.hpp"
 #include "wire/server_error.hpp"
 
@@ -25,11 +26,6 @@ struct script_writes {
     static constexpr std::size_t usual_size = 14;  // DECRBY, LPUSH and SET
     std::vector<std::string> words;
 };
-
-// Whether commit_under_lock.lua has changed nothing.
-bool is_rejected(const wire::reply& commit) {
-    return commit.text == "lock_lost" || commit.text == "changed" || commit.text == "refused";
-}
 
 }  // namespace
 
@@ -79,18 +75,14 @@ engine::task<result<bool>> account_lock::commit(const withdrawal& withdrawal, co
     keys.insert(keys.end(), withdrawal.unusual_keys().begin(), withdrawal.unusual_keys().end());
     script_writes writes;
     withdrawal.add_writes(writes, decision);
-    const auto request = ctx_.make_request();
+    auto request = ctx_.make_request();
     request->batch.policy = withdrawal.resend_policy();
-    request->batch.shows_no_change = is_rejected;
+    request->batch.shows_no_change = asks_ledger;
     request->batch.evalsha(scripts::commit_under_lock, keys, token, decision.balance_read, writes.words);
-    const auto replies = co_await ctx_.send(request);
-    // `not_replicated` says that the money has moved. After a rejected commit, it has not.
-    const bool is_answered = replies || replies.error().code == errc::not_replicated;
-    if (is_answered && !request->replies.empty() && is_rejected(request->replies.front())) co_return false;
-    if (!replies) co_return replies.error();
-    const wire::reply& reply = (*replies)[0];
-    if (reply.is_failure()) co_return wire::to_error(reply);
-    if (reply.text != "ok") co_return wire::unexpected_reply(reply);
+    const auto reply = co_await send_short_path(ctx_, std::move(request), withdrawal.keys());
+    if (!reply) co_return reply.error();
+    if (asks_ledger(*reply)) co_return false;
+    if (reply->text != "ok") co_return wire::unexpected_reply(*reply);
     guard_.disarm();
     co_return true;
 }

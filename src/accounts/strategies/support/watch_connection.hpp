@@ -11,7 +11,7 @@
 
 namespace redislock::accounts {
 
-/// The result of one attempt; empty if the ledger must decide. Its status is `conflict` if EXEC has applied
+/// The result of one attempt; empty if a script must decide. Its status is `conflict` if EXEC has applied
 /// nothing.
 using attempt_outcome = engine::task<result<std::optional<receipt>>>;
 

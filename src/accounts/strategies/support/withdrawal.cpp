@@ -4,6 +4,7 @@
 
 #include "accounts/call.hpp"
 #include "accounts/codec.hpp"
+#include "accounts/short_path.hpp"
 #include "wire/numbers.hpp"
 #include "wire/server_error.hpp"
 
@@ -99,13 +100,15 @@ decision withdrawal::accept(amount balance, std::int64_t time_ms, std::uint64_t 
 outcome withdrawal::ask_ledger(engine::context& ctx, std::string_view lock_token) const {
     call changing = change_call(settings_, strategy_, change_.idempotency_key);
     changing.lock_token = lock_token;
-    return change_by_script(ctx, settings_, change_, -change_.amount, std::move(changing));
+    return change_in_ledger(ctx, settings_, change_, -change_.amount, std::move(changing));
 }
 
-void withdrawal::add_ledger_call(engine::batch& transaction) const {
-    const std::string& id = change_.idempotency_key;
-    const call changing = change_call(settings_, strategy_, id);
-    add_call(transaction, settings_, request_of(keys(), -change_.amount, id, settings_.floor), changing);
+outcome withdrawal::run_by_script(engine::context& ctx) const {
+    return change_by_script(ctx, settings_, change_, -change_.amount, strategy_);
+}
+
+void withdrawal::add_script_call(engine::batch& transaction) const {
+    add_short_path(transaction, settings_, change_, -change_.amount, strategy_);
 }
 
 result<std::optional<receipt>> withdrawal::result_of(const decision& decision,
@@ -114,8 +117,9 @@ result<std::optional<receipt>> withdrawal::result_of(const decision& decision,
         if (reply.is_failure()) return wire::to_error(reply);
         return std::optional(decision.result);
     }
-    if (reply.failed_with(wire::partly_applied_code)) return wire::to_error(reply);
-    if (reply.is_failure() || reply.type == wire::reply::kind::status) return std::optional<receipt>{};
+    if (reply.failed_with(wire::partly_applied_code))
+        return with_accounts(wire::to_error(reply), request_of(keys()));
+    if (reply.is_failure() || asks_ledger(reply)) return std::optional<receipt>{};
     auto decided = decode_outcome(reply, change_.idempotency_key);
     if (!decided) return std::move(decided.error());
     return std::optional(*decided);

@@ -38,7 +38,7 @@ public:
     const account_keys& keys() const noexcept { return change_.keys; }
     const std::string& history_key() const noexcept { return history_key_; }
     bool has_idempotency_key() const noexcept { return !change_.idempotency_key.empty(); }
-    /// Only the ledger writes the entries of the change stream.
+    /// Only scripts write the entries of the change stream.
     bool has_change_stream() const noexcept { return !settings_.client->stream.empty(); }
     /// Keys that do not exist in the usual case: the reservations, and the idempotency key's stored result.
     const std::vector<std::string>& unusual_keys() const noexcept { return unusual_keys_; }
@@ -49,7 +49,7 @@ public:
     void add_reads(wire::commands& out) const;
     /// Decides with the replies to this request.
     result<decision> decide(const engine::batch_replies& replies) const;
-    /// Appends the writes of a decision, with `out.add`. The record comes last, see ledger/undo.lua.
+    /// Appends the writes of a decision, with `out.add`.
     void add_writes(auto& out, const decision& decision) const {
         out.add("DECRBY", keys().balance, change_.amount);
         if (!decision.history_entry.empty()) out.add("LPUSH", history_key_, decision.history_entry);
@@ -62,10 +62,12 @@ public:
 
     /// Lets the ledger decide and withdraw, in one atomic step. With a `lock_token`, it does so only if this
     /// token holds the account's lock, and then releases the lock.
-    outcome ask_ledger(engine::context& ctx, std::string_view lock_token = {}) const;
-    /// Appends the same call to a transaction.
-    void add_ledger_call(engine::batch& transaction) const;
-    /// The result of a transaction, from the reply to its first write or to this call. Empty if the ledger
+    outcome ask_ledger(engine::context& ctx, std::string_view lock_token) const;
+    /// Withdraws as the strategy `lua` does. This also loads its script if the server does not know it.
+    outcome run_by_script(engine::context& ctx) const;
+    /// Appends the call of withdraw_lua.lua to a transaction.
+    void add_script_call(engine::batch& transaction) const;
+    /// The result of a transaction, from the reply to its first write or to this call. Empty if the script
     /// has not decided, for example after NOSCRIPT.
     result<std::optional<receipt>> result_of(const decision& decision, const wire::reply& reply) const;
 
