@@ -28,7 +28,8 @@ def run_timed(job: Job) -> Sample:
     The options, both optional: `client`, the options of the client; and `keyed`, whether the calls have
     idempotency keys.
     """
-    results: list[tuple[Any, float]] = []
+    latencies: list[float] = []  # of the successful calls; keeping their results would slow the client down
+    attempts = 0
     users = [user_name(index) for index in range(job.accounts)]
     draw = random.Random(1).choice
     keys = itertools.count() if job.options.get("keyed") else itertools.repeat(None)
@@ -38,9 +39,12 @@ def run_timed(job: Job) -> Sample:
         client = Client(job.url, timeout=TIMEOUT, **job.options.get("client", {}))
 
         async def withdraw() -> Any:
+            nonlocal attempts
             start = time.perf_counter()
             result = await client.withdraw(draw(users), AMOUNT, idempotency_key=next(keys))
-            results.append((result, time.perf_counter() - start))
+            if result:
+                latencies.append(time.perf_counter() - start)
+            attempts += result.attempts
             return result
 
         async with client:
@@ -48,11 +52,10 @@ def run_timed(job: Job) -> Sample:
                 await client.init(user, BALANCE)
             yield lambda _: withdraw
             left = sum([await client.balance(user) or 0 for user in users])
-            if left != BALANCE * len(users) - AMOUNT * sum(bool(result) for result, _ in results):
+            if left != BALANCE * len(users) - AMOUNT * len(latencies):
                 raise RuntimeError("the balances do not match the successful withdrawals")
 
     sample = run_asyncio(connect, bool, job)
-    latencies = [seconds for result, seconds in results if result]
     mean, percentiles = statistics.fmean(latencies), statistics.quantiles(latencies, n=100)
-    attempts = sum(result.attempts for result, _ in results) / sample["ok"]
-    return {**sample, "mean": mean, "p50": percentiles[49], "p99": percentiles[98], "attempts": attempts}
+    figures = {"mean": mean, "p50": percentiles[49], "p99": percentiles[98]}
+    return {**sample, **figures, "attempts": attempts / sample["ok"]}
