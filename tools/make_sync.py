@@ -3,13 +3,12 @@
     python tools/make_sync.py          write the generated modules
     python tools/make_sync.py --check  fail if one of them is not current
 
-`async_x.py` becomes `generated_x.py`. Edit only the asyncio modules. This script removes `async`, `await` and
+`async_x.py` becomes `x.py`. Edit only the asyncio modules. This script removes `async`, `await` and
 `@for_caller`, replaces `Awaitable[T]` and `Coroutine[Any, Any, T]` by `T`, and renames the identifiers in
 `NAMES`. Ruff then removes unused imports and formats the code.
 
-- A statement whose first line ends with the comment `# asyncio only` is omitted. So is a parameter that has
-  this comment and a line of its own.
-- A comment line `# blocking only: code` becomes code.
+- Of `if ASYNC:`, `if ASYNC and ...:` and `a if ASYNC else b`, only the `else` branch remains. Elsewhere,
+  `ASYNC` becomes `False`.
 - In comments and strings, the texts in `WORDS` are replaced. Add other differences to the `words` of the
   module.
 - If the code differs in any other way, write it by hand: create two modules with a function of the same name,
@@ -21,7 +20,6 @@ from __future__ import annotations
 import argparse
 import dataclasses
 import pathlib
-import re
 import subprocess
 import sys
 from typing import Any
@@ -29,8 +27,6 @@ from typing import Any
 import libcst as cst
 
 PACKAGE = pathlib.Path(__file__).resolve().parent.parent / "python" / "redislock"
-ASYNC_ONLY = "# asyncio only"
-BLOCKING_ONLY = "# blocking only: "
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,13 +42,12 @@ class Module:
     @property
     def target(self) -> str:
         """The path of the blocking module."""
-        return self.source.replace("async_", "generated_")
+        return self.source.replace("async_", "")
 
 
 MODULES = (
     Module(
         "_client/async_client.py",
-        names={"loop_waiter": "waiters", "AsyncWaiter": "BlockingWaiter"},
         words={
             "The asyncio client.": "The blocking client, for threads and gevent.",
             "from asyncio or uvloop.": "from any number of threads or greenlets.",
@@ -72,7 +67,7 @@ MODULES = (
     ),
     Module("_client/async_quota.py"),
     Module("_client/async_reservation.py"),
-    Module("_client/async_rule.py"),
+    Module("_client/async_rule.py", words={"int | Awaitable[int]": "int"}),
     Module("_client/async_stock.py"),
     Module(
         "_coordination/async_entity.py",
@@ -98,6 +93,7 @@ NAMES = {
     # The modules import each other.
     **{pathlib.Path(module.source).stem: pathlib.Path(module.target).stem for module in MODULES},
     "async_caller": "caller",
+    "ASYNC": "False",
     "async_guarded": "guarded",
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
@@ -148,19 +144,25 @@ class ToBlocking(cst.CSTTransformer):
                 new = cst.ensure_type(types[AWAITABLES[kind]].slice, cst.Index).value
             case cst.Decorator(decorator=cst.Name(value="for_caller")):
                 new = cst.RemoveFromParent()
+            case cst.ImportFrom(module=cst.Attribute(attr=cst.Name(value="generation"))):
+                new = cst.RemoveFromParent()
+            case cst.If(test=test, orelse=otherwise) if _is_false(test):
+                new = cst.FlattenSentinel(otherwise.body.body) if otherwise else cst.RemoveFromParent()
+            case cst.IfExp(test=test, orelse=value) if _is_false(test):
+                new = value
             case cst.Name(value=name):
                 new = updated_node.with_changes(value=self._names.get(name, name))
             case cst.SimpleString(value=text) | cst.FormattedStringText(value=text) | cst.Comment(value=text):
                 new = updated_node.with_changes(value=self._reword(text))
-            case (
-                cst.SimpleStatementLine(trailing_whitespace=end) | cst.If(body=cst.IndentedBlock(header=end))
-            ) if _is_marked(end):
-                new = cst.RemoveFromParent()
         return new
 
 
-def _is_marked(end_of_line: cst.TrailingWhitespace) -> bool:
-    return end_of_line.comment is not None and end_of_line.comment.value.startswith(ASYNC_ONLY)
+def _is_false(test: cst.BaseExpression) -> bool:
+    """Return whether a condition was `ASYNC`, or began with `ASYNC and`."""
+    match test:
+        case cst.BooleanOperation(left=left, operator=cst.And()):
+            return _is_false(left)
+    return isinstance(test, cst.Name) and test.value == "False"
 
 
 def _ruff(command: list[str], text: str, path: pathlib.Path) -> str:
@@ -180,9 +182,7 @@ def _ruff(command: list[str], text: str, path: pathlib.Path) -> str:
 def generate(module: Module) -> str:
     """Return the text of the blocking module."""
     transformer = ToBlocking(module)
-    source = (PACKAGE / module.source).read_text().replace(BLOCKING_ONLY, "")
-    source = re.sub(rf"(?m)^.*,  {ASYNC_ONLY}\n", "", source)  # parameters
-    tree = cst.parse_module(source).visit(transformer)
+    tree = cst.parse_module((PACKAGE / module.source).read_text()).visit(transformer)
     if transformer.unused:
         raise SystemExit(f"{module.source} does not contain: {', '.join(sorted(transformer.unused))}")
     name = pathlib.Path(module.source).name

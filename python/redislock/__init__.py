@@ -51,6 +51,7 @@ from redislock._client.account_types import (
     OpenReservation,
     OpenReservations,
 )
+from redislock._client.client import Client
 from redislock._client.default import (
     balance,
     create,
@@ -65,23 +66,22 @@ from redislock._client.default import (
     withdraw_naive,
     withdraw_watch,
 )
-from redislock._client.generated_client import Client
-from redislock._client.generated_quota import Quota
-from redislock._client.generated_reservation import Reservation
-from redislock._client.generated_stock import Stock
+from redislock._client.quota import Quota
 from redislock._client.quota_base import QuotaResult
+from redislock._client.reservation import Reservation
+from redislock._client.stock import Stock
+from redislock._coordination.entity import Entity
 from redislock._coordination.entity_base import ANYTHING, Versioned
-from redislock._coordination.generated_entity import Entity
-from redislock._coordination.generated_once import Once
-from redislock._coordination.generated_rate_limit import RateLimit
+from redislock._coordination.once import Once
 from redislock._coordination.once_base import OnceResult, OnceTurn
+from redislock._coordination.rate_limit import RateLimit
 from redislock._coordination.rate_limit_base import RateLimitResult
 from redislock._core import Health, HistoryEntry, build_info
 from redislock._core import find_result_classes as _find_result_classes
-from redislock._locks.generated_held import HeldLock
-from redislock._locks.generated_lock import Lock, MultiLock, ReadLock, RWLock, Semaphore, WriteLock
+from redislock._locks.held import HeldLock
 from redislock._locks.holders import LockOwner
 from redislock._locks.listing import ListedLock, LockHolder, LockWaiter
+from redislock._locks.lock import Lock, MultiLock, ReadLock, RWLock, Semaphore, WriteLock
 
 __all__ = [
     "ANYTHING",

@@ -20,9 +20,11 @@ from redislock._base.durations import (
     to_milliseconds,
 )
 from redislock._base.errors import ARGUMENT_ERRORS, ClosedError, Error, OutcomeUnknownError, ServerError
+from redislock._base.generation import ASYNC
 from redislock._base.loop_waiter import AsyncWaiter
 from redislock._base.options import list_options
 from redislock._base.result import Result, transfer_changes
+from redislock._base.waiters import BlockingWaiter
 from redislock._client.account_types import (
     OpenReservation,
     OpenReservations,
@@ -35,7 +37,7 @@ from redislock._client.async_rule import Rule, RuleCall
 from redislock._client.async_stock import Stock
 from redislock._client.base import BaseClient
 from redislock._client.budgets import check_payers, names_of_request, read_result, update_quotas
-from redislock._client.reservation_call import ReservationCall  # asyncio only
+from redislock._client.reservation_call import ReservationCall
 from redislock._coordination.async_factories import CoordinationFactory
 from redislock._locks.async_factories import LockFactory
 
@@ -51,10 +53,9 @@ if TYPE_CHECKING:
     from redislock._base.options import ClientOptions
     from redislock._base.strategies import Strategy
     from redislock._base.text import Id
+    from redislock._base.waiters import WaiterKind
     from redislock._client.budgets import AccountOrStock, Budget
     from redislock._client.quota_base import Per
-
-    # blocking only: from redislock._base.waiters import WaiterKind
     from redislock._core import Health, HistoryEntry
 
     # Budget, id, amount, overrides, acks and timeout. A signal handler could raise in a class's constructor.
@@ -100,16 +101,25 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         ok 70
     """
 
-    @list_options
-    def __init__(
-        self,
-        url: str | None = None,
-        # blocking only: *, waiter: WaiterKind | None = None,
-        **options: Unpack[ClientOptions],
-    ) -> None:
-        super().__init__(url, **options)
-        self._set_waiter(AsyncWaiter(self._options))  # asyncio only
-        # blocking only: self._set_waiter(BlockingWaiter(self._options, waiter))
+    if ASYNC:
+
+        @list_options
+        def __init__(self, url: str | None = None, **options: Unpack[ClientOptions]) -> None:
+            super().__init__(url, **options)
+            self._set_waiter(AsyncWaiter(self._options))
+
+    else:
+
+        @list_options
+        def __init__(
+            self,
+            url: str | None = None,
+            *,
+            waiter: WaiterKind | None = None,
+            **options: Unpack[ClientOptions],
+        ) -> None:
+            super().__init__(url, **options)
+            self._set_waiter(BlockingWaiter(self._options, waiter))
 
     # ---- Single accounts
 
@@ -543,8 +553,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             OutcomeUnknownError: the change may have been applied. Repeat the call only if it had an
                 `idempotency_key`, with the same one.
         """
-        check_rule(rule, strategy, awaits=True)  # asyncio only
-        # blocking only: check_rule(rule, strategy, awaits=False)
+        check_rule(rule, strategy, awaits=ASYNC)
         overrides = {
             "ttl": idempotency_ttl,
             "floor": floor,
@@ -694,9 +703,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             return Reservation(self, budget, request_id, result, undo=undo, acks=acks)
 
         call = functools.partial(self._run_request, first, make, acks, timeout)
-        reserved = run_reserve(self, call, undo, finish)  # asyncio only
-        return ReservationCall(reserved)  # asyncio only
-        # blocking only: return run_reserve(self, call, undo, finish)
+        if ASYNC:
+            return ReservationCall(run_reserve(self, call, undo, finish))
+        else:  # noqa: RET505 - only this branch remains in the blocking client
+            return run_reserve(self, call, undo, finish)
 
     async def _run_request(
         self,
@@ -1127,9 +1137,12 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             release = self._locks.close(_CLOSE_TIMEOUT)
             if release is not None:
                 with contextlib.suppress(Error):
-                    await self._run(release)  # asyncio only
-                    # blocking only: self._waiter.run_anywhere(release)
-            await self._waiter.cancel_tasks()  # asyncio only
+                    if ASYNC:
+                        await self._run(release)
+                    else:
+                        self._waiter.run_anywhere(release)
+            if ASYNC:
+                await self._waiter.cancel_tasks()
         finally:
             self._waiter.close()
         await self._confirmations.aclose()

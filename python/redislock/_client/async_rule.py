@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from redislock import _core
 from redislock._base.durations import deadline_of, seconds_until, to_seconds
 from redislock._base.errors import Error, ServerError
+from redislock._base.generation import ASYNC
 from redislock._base.pauses import retry_pause
 from redislock._base.result import Result
 from redislock._base.status import Status
@@ -26,8 +27,7 @@ if TYPE_CHECKING:
     from redislock._base.text import Id
     from redislock._client.budgets import AccountOrStock
 
-Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"  # asyncio only
-# blocking only: Rule: TypeAlias = "Callable[[Account], int]"
+Rule: TypeAlias = "Callable[[Account], int | Awaitable[int]]"
 
 _NO_TOKEN = b""  # for a commit without the account's lock
 _MAX_RELEASE = 1.0  # seconds that the result waits for the release of the lock
@@ -74,7 +74,7 @@ class RuleCall:
             balance = await self._read_balance(continuing=self._attempts > 1 or self._strategy == "lock")
             # Without a balance, the commit returns the stored result, or the status `missing`.
             amount: Any = 0 if balance is None else self._rule(Account(self._user, balance))
-            if inspect.isawaitable(amount):  # asyncio only
+            if ASYNC and inspect.isawaitable(amount):
                 amount = await amount
             result = await self._commit(amount, balance, token)
             if result.status != "conflict" or self._attempts > self._max_retries:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Concatenate, ParamSpec, TypeVar
 
 from redislock._base.fork import notice_fork, reset_in_child
 from redislock._base.options import url_in_environment
-from redislock._client.generated_client import Client
+from redislock._client.client import Client
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -7,11 +7,12 @@ Created by `redislock.asyncio.Client.entity`.
 
 from __future__ import annotations
 
-import inspect  # asyncio only
+import inspect
 from typing import TYPE_CHECKING, Any
 
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import ConcurrencyError
+from redislock._base.generation import ASYNC
 from redislock._base.pauses import retry_pause
 from redislock._coordination.entity_base import (
     ANYTHING,
@@ -129,7 +130,7 @@ class Entity(BaseEntity[T]):
         value, etag = self._to_versioned(await self._run(get))
         for retry in range(1, retries + 2):
             returned: Any = fn(value)
-            if inspect.isawaitable(returned):  # asyncio only
+            if ASYNC and inspect.isawaitable(returned):
                 returned = await returned
             new: T = check_new_value(returned)
             put = self._put_operation(new, etag, seconds_until(deadline)).continuing()

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from redislock import _core
 from redislock._base.errors import Error, PermissionDeniedError, WrongTypeError
+from redislock._base.generation import ASYNC
 from redislock._base.guard import async_guarded
 from redislock._base.waiters import check_may_wait
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
-from redislock._coordination.work_task import run_in_own_task, with_time_limit  # asyncio only
+from redislock._coordination.work_task import run_in_own_task, with_time_limit
 from redislock._locks.async_caller import find_owner, find_waiter, for_caller, party_of
 from redislock._locks.callbacks import log_losses
 from redislock._locks.naming import check_finished
@@ -85,11 +86,13 @@ class Once(BaseOnce[T]):
         turn: OnceTurn[T] = OnceTurn(self._hint_of(fn))
         try:
             await self._start_turn(turn)
-            # blocking only: if turn.mine:
-            # blocking only:     self._work(turn, fn, args, kwargs)
-            if turn.mine:  # asyncio only
-                limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)
-                await run_in_own_task(self, turn, functools.partial(self._work, turn, limited, args, kwargs))
+            if turn.mine:
+                if ASYNC:
+                    limited = with_time_limit(fn, self._name(), self._max_hold, turn._began)
+                    work = functools.partial(self._work, turn, limited, args, kwargs)
+                    await run_in_own_task(self, turn, work)
+                else:
+                    await self._work(turn, fn, args, kwargs)
         except BaseException:
             if not turn._has_own_task:
                 self._abandon(turn)
@@ -102,7 +105,8 @@ class Once(BaseOnce[T]):
     ) -> None:
         try:
             await self._call(turn, fn, args, kwargs)
-            self._client._waiter.let_task_end()  # asyncio only
+            if ASYNC:
+                self._client._waiter.let_task_end()
             await self._end_turn(turn, None)
         except BaseException:
             self._abandon(turn)
@@ -114,8 +118,10 @@ class Once(BaseOnce[T]):
         """Get the result of the work. If the work fails, release the lock."""
         self._remember(turn)
         try:
-            turn.result, turn._has_new_result = await fn(*args, **kwargs), True  # asyncio only
-            # blocking only: _core.do_work(turn, fn, args, kwargs)
+            if ASYNC:
+                turn.result, turn._has_new_result = await fn(*args, **kwargs), True
+            else:
+                _core.do_work(turn, fn, args, kwargs)
             check_finished(turn.result, fn)
         except Exception as error:
             if not turn._must_store():  # otherwise a signal handler has raised after the work
@@ -145,8 +151,7 @@ class Once(BaseOnce[T]):
 
     def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, Coroutine[Any, Any, R]]:
         """Decorate a coroutine function so that it runs once, and all calls return this result."""
-        once_of = self._make_selector(function, awaits=True)  # asyncio only
-        # blocking only: once_of = self._make_selector(function, awaits=False)
+        once_of = self._make_selector(function, awaits=ASYNC)
 
         @for_caller
         @functools.wraps(function)
@@ -269,7 +274,8 @@ class Once(BaseOnce[T]):
         while lock := await self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
             turn._lock = lock  # rule "store last" in architecture.md
             turn._began = time.monotonic()
-            lock.renew_during(self._client._waiter.lifetime)  # asyncio only
+            if ASYNC:
+                lock.renew_during(self._client._waiter.lifetime)
             found = await self._run(self._core.once_get(self._key, self._stale).continuing())
             if found is not None and not found[1]:
                 await self._give_up_lock(turn)

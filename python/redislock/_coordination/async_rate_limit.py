@@ -8,6 +8,7 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
+from redislock._base.generation import ASYNC
 from redislock._coordination.rate_limit_base import (
     BaseRateLimit,
     RateLimitResult,
@@ -119,8 +120,7 @@ class RateLimit(BaseRateLimit):
 
     def __call__(self, fn: Callable[P, Awaitable[R]]) -> Callable[P, Awaitable[R]]:
         """Decorate a coroutine function, so that each call waits until it is allowed."""
-        check_function(fn, awaits=True)  # asyncio only
-        # blocking only: check_function(fn, awaits=False)
+        check_function(fn, awaits=ASYNC)
         limit_of = make_selector(fn, self)
 
         @functools.wraps(fn)

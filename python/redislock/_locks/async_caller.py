@@ -19,12 +19,11 @@ from redislock._locks.scope import running_task as find_waiter
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-__all__ = ["AWAITS", "callback_runner", "find_owner", "find_waiter", "for_caller", "party_of", "sleep"]
+__all__ = ["callback_runner", "find_owner", "find_waiter", "for_caller", "party_of", "sleep"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
-AWAITS = True  # whether `locked` decorates coroutine functions
 sleep = asyncio.sleep
 
 

@@ -13,7 +13,8 @@ from redislock import _core
 from redislock._base.client_parts import ClientParts
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, OutcomeUnknownError
-from redislock._locks.async_caller import AWAITS, for_caller, sleep
+from redislock._base.generation import ASYNC
+from redislock._locks.async_caller import for_caller, sleep
 from redislock._locks.async_lock import Lock, MultiLock, RWLock, Semaphore
 from redislock._locks.listing import choose_held, read_lock
 from redislock._locks.naming import (
@@ -228,7 +229,7 @@ class LockFactory(ClientParts):
         checked = _check_options(LockFactory.locked, options)
 
         def decorate(function: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, Coroutine[Any, Any, R]]:
-            check_function(function, "locked('name')", awaits=AWAITS)
+            check_function(function, "locked('name')", awaits=ASYNC)
             name_of = make_namer(function, name)
 
             @functools.wraps(function)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from redislock._base.durations import to_seconds
 from redislock._base.errors import DeadlockError, LockBusyError, LockError, LockLostError
+from redislock._base.generation import ASYNC
 from redislock._base.guard import async_guarded
 from redislock._base.pickling import NotPicklable
 from redislock._base.waiters import in_ipython
@@ -49,7 +50,7 @@ class BaseLock(NotPicklable):
     def __init__(
         self, client: ClientParts, names: tuple[Name, ...], options: LockOptions, *, limit: int = 1
     ) -> None:
-        if in_ipython() and not options.reentrant:  # asyncio only
+        if ASYNC and in_ipython() and not options.reentrant:
             options = options._replace(thread_local=False)  # otherwise, the lock would end with its cell
         self._target = target = Target(client, names, self._kind, options, limit)
         self._owner = find_owner if options.thread_local else whole_process
@@ -128,7 +129,7 @@ class BaseLock(NotPicklable):
         if target.options.reentrant:
             held._references = self._states  # so that other lock objects of this name find it
         # The default is renewal until the release. With asyncio, it also ends when the loop closes.
-        if block is not None:  # asyncio only
+        if ASYNC and block is not None:
             held._renew_during(None)
         if block is None:
             held._renew_during(owner)

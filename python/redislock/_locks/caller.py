@@ -14,9 +14,7 @@ from redislock._locks.loop_party import blocking_party as party_of
 from redislock._locks.scope import owner_here as find_owner
 from redislock._locks.scope import owner_here as find_waiter
 
-__all__ = ["AWAITS", "callback_runner", "find_owner", "find_waiter", "party_of", "sleep"]
-
-AWAITS = False  # whether `locked` decorates coroutine functions
+__all__ = ["callback_runner", "find_owner", "find_waiter", "party_of", "sleep"]
 
 _LONGEST_SLEEP = 0.5  # seconds; `PyThreadState_SetAsyncExc` does not interrupt `time.sleep`
 

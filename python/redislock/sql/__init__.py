@@ -17,7 +17,7 @@ from typing import get_args
 
 from redislock._base.strategies import SqlStrategy, is_sql_url
 from redislock.sql import _schema as tables
-from redislock.sql._generated_client import Client
+from redislock.sql._client import Client
 
 __all__ = ["STRATEGIES", "Client", "SqlStrategy", "connect", "is_sql_url", "tables"]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from redislock._locks import async_held, generated_held
+from redislock._locks import async_held, held
 
 
 @pytest.fixture
@@ -14,5 +14,5 @@ def lock(rt, make_lock, name):
 @pytest.fixture(autouse=True)
 def wait_for_explanations(monkeypatch):
     """An error names the holder of the lock only if the server answers in 0.2 s. Allow for a pause."""
-    for module in (generated_held, async_held):
+    for module in (held, async_held):
         monkeypatch.setattr(module, "_EXPLAIN_TIMEOUT", 30)

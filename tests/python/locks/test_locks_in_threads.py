@@ -156,7 +156,7 @@ def test_signal_at_the_end_of_a_second_acquisition_undoes_it(client, name, monke
 
     lock = client.lock(name, reentrant=True)
     with lock:
-        monkeypatch.setattr("redislock._locks.generated_held.state_lock", interrupted())
+        monkeypatch.setattr("redislock._locks.held.state_lock", interrupted())
         with pytest.raises(KeyboardInterrupt):
             lock.acquire()
         assert lock.owned()

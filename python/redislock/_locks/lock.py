@@ -17,7 +17,7 @@ from redislock._base.guard import guarded
 from redislock._base.pickling import NotPicklable
 from redislock._locks.callbacks import add_loss_listener, log_losses
 from redislock._locks.caller import callback_runner, find_owner, find_waiter, party_of
-from redislock._locks.generated_held import HeldLock, explained
+from redislock._locks.held import HeldLock, explained
 from redislock._locks.scope import whole_process
 from redislock._locks.states import Block, States
 from redislock._locks.target import Target, stopped_loop_error, to_wait

@@ -6,9 +6,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from redislock._base.client_parts import ClientParts
-from redislock._coordination.generated_entity import Entity
-from redislock._coordination.generated_once import Once
-from redislock._coordination.generated_rate_limit import RateLimit
+from redislock._coordination.entity import Entity
+from redislock._coordination.once import Once
+from redislock._coordination.rate_limit import RateLimit
 from redislock._locks.target import LEASE
 
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ from redislock import _core
 from redislock._base.client_parts import ClientParts
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, OutcomeUnknownError
-from redislock._locks.caller import AWAITS, sleep
-from redislock._locks.generated_lock import Lock, MultiLock, RWLock, Semaphore
+from redislock._locks.caller import sleep
 from redislock._locks.listing import choose_held, read_lock
+from redislock._locks.lock import Lock, MultiLock, RWLock, Semaphore
 from redislock._locks.naming import (
     check_attempts,
     check_function,
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from redislock._base.durations import Seconds
-    from redislock._locks.generated_held import HeldLock
+    from redislock._locks.held import HeldLock
     from redislock._locks.listing import ListedLock, LockHolder
     from redislock._locks.states import Block
     from redislock._locks.target import LockArguments, Name, ReentrantLockArguments
@@ -228,7 +228,7 @@ class LockFactory(ClientParts):
         checked = _check_options(LockFactory.locked, options)
 
         def decorate(function: Callable[P, R]) -> Callable[P, R]:
-            check_function(function, "locked('name')", awaits=AWAITS)
+            check_function(function, "locked('name')", awaits=False)
             name_of = make_namer(function, name)
 
             @functools.wraps(function)

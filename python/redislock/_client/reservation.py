@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from redislock._base.result import Result
     from redislock._base.status import Status
     from redislock._base.text import Id
-    from redislock._client.generated_client import Client
+    from redislock._client.client import Client
 
 
 _UNDO_TIMEOUT = 60.0  # seconds, for the background thread

@@ -32,12 +32,12 @@ from redislock._client.account_types import (
 )
 from redislock._client.base import BaseClient
 from redislock._client.budgets import check_payers, names_of_request, read_result, update_quotas
-from redislock._client.generated_quota import Quota
-from redislock._client.generated_reservation import Reservation, run_reserve
-from redislock._client.generated_rule import Rule, RuleCall
-from redislock._client.generated_stock import Stock
-from redislock._coordination.generated_factories import CoordinationFactory
-from redislock._locks.generated_factories import LockFactory
+from redislock._client.quota import Quota
+from redislock._client.reservation import Reservation, run_reserve
+from redislock._client.rule import Rule, RuleCall
+from redislock._client.stock import Stock
+from redislock._coordination.factories import CoordinationFactory
+from redislock._locks.factories import LockFactory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -100,11 +100,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     @list_options
     def __init__(
-        self,
-        url: str | None = None,
-        *,
-        waiter: WaiterKind | None = None,
-        **options: Unpack[ClientOptions],
+        self, url: str | None = None, *, waiter: WaiterKind | None = None, **options: Unpack[ClientOptions]
     ) -> None:
         super().__init__(url, **options)
         self._set_waiter(BlockingWaiter(self._options, waiter))

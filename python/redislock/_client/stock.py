@@ -14,7 +14,7 @@ from redislock._base.pickling import OnlyCopyable
 from redislock._base.result import BudgetName
 from redislock._base.text import Id, to_name
 from redislock._client.account_types import check_supports_acks
-from redislock._client.generated_quota import Quota
+from redislock._client.quota import Quota
 
 if TYPE_CHECKING:
     from datetime import date
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.result import Result
     from redislock._base.strategies import Strategy
-    from redislock._client.generated_client import Client
-    from redislock._client.generated_reservation import Reservation
+    from redislock._client.client import Client
     from redislock._client.quota_base import Per
+    from redislock._client.reservation import Reservation
 
 
 class Stock(OnlyCopyable, BudgetName):

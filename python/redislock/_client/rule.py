@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.text import Id
     from redislock._client.budgets import AccountOrStock
+
 Rule: TypeAlias = "Callable[[Account], int]"
 
 _NO_TOKEN = b""  # for a commit without the account's lock
