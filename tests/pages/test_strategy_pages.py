@@ -55,11 +55,8 @@ def test_statements_about_strategies_match_the_results(measured, is_faster):
     # "naive is fast", and loses money
     assert measured("naive", "naive", "rate") > measured("users-64", "lua", "rate")
     assert 0.5 < measured("naive", "naive", "lost") < 1
-    # With many accounts, "the rounds of lock and lua overlap"
-    lua, lock, watch = (("accounts", each) for each in ("lua", *others))
-    assert not is_faster(lua, lock)
-    assert not is_faster(lock, lua)
-    assert is_faster(lua, watch)
+    # With many accounts, they only "come closer to lua"
+    assert all(is_faster(("accounts", "lua"), ("accounts", name)) for name in others)
     # lua is "the fastest with a busy account or a distant server"
     for row in ("users-64", "accounts-rtt-0.5", "accounts-rtt-2"):
         assert all(is_faster((row, "lua"), (row, name)) for name in others)
