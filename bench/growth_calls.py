@@ -78,7 +78,7 @@ def _hold(lock: Any) -> Calls:
     held = []
     yield f"`{type(lock).__name__}.acquire`", lambda: held.append(lock.acquire())
     yield _method(held[0], "extend", 30)
-    for name in ("locked", "owned", "release"):
+    for name in ("locked", "release"):
         yield _method(lock, name)
 
 

@@ -175,10 +175,12 @@ def kill_programs():
 
 @pytest.fixture
 def caplog(caplog, request):
-    """Ignores lost locks of earlier tests, which a background thread can log at any time."""
+    """Ignores lost and forgotten locks of earlier tests, which a background thread can log at any time."""
 
     def is_of_this_test(record):
-        found = re.match(r"lost the lock .*?((user|lock)-\d+-\d+)", record.getMessage())
+        found = re.match(
+            r"(?:lost|nothing can release) the lock .*?((user|lock)-\d+-\d+)", record.getMessage()
+        )
         names = (request.node.funcargs.get(each) for each in ("user", "name"))
         return found is None or found[1] in names
 

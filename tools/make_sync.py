@@ -92,7 +92,6 @@ MODULES = (
 NAMES = {
     # The modules import each other.
     **{pathlib.Path(module.source).stem: pathlib.Path(module.target).stem for module in MODULES},
-    "async_caller": "caller",
     "ASYNC": "False",
     "async_guarded": "guarded",
     "__aenter__": "__enter__",
@@ -158,9 +157,12 @@ class ToBlocking(cst.CSTTransformer):
 
 
 def _is_false(test: cst.BaseExpression) -> bool:
-    """Return whether a condition was `ASYNC`, or began with `ASYNC and`."""
+    """Return whether a condition was `ASYNC`, `ASYNC and ...`, or `ASYNC or TYPE_CHECKING`."""
     match test:
-        case cst.BooleanOperation(left=left, operator=cst.And()):
+        case (
+            cst.BooleanOperation(left=left, operator=cst.And())
+            | cst.BooleanOperation(left=left, right=cst.Name(value="TYPE_CHECKING"))
+        ):
             return _is_false(left)
     return isinstance(test, cst.Name) and test.value == "False"
 

@@ -33,11 +33,10 @@ py::tuple names_of(const python_held_lock& self) {
     return names;
 }
 
-void renew_during(const python_held_lock& self, const std::optional<python_lifetime>& lifetime,
-                  bool until_close) {
-    self.lock->renew_during(lifetime ? lifetime->lifetime : nullptr, until_close);
+void set_ends_with_client(const python_held_lock& self, bool ends_with_client) {
+    self.lock->ends_with_client = ends_with_client;
     // Another thread may have closed the client since the lock was acquired.
-    if (!until_close || !self.service || !self.service->closed()) return;
+    if (!ends_with_client || !self.service || !self.service->closed()) return;
     if (auto* started = self.service->started()) started->release_for(self.service.get(), nullptr);
 }
 
@@ -52,30 +51,10 @@ std::optional<python_held_lock> next_lost(const py::object& seconds) {
     return python_held_lock(std::move(found), nullptr, false);
 }
 
-void register_lifetime(py::module_& m) {
-    define_class<python_lifetime>(m, "Lifetime",
-                                  "The lifetime of a thread, greenlet, task or event loop. It also ends with "
-                                  "`outer`.")
-        .def(py::init([](const std::optional<python_lifetime>& outer) {
-                 return python_lifetime{std::make_shared<locks::lifetime>(outer ? outer->lifetime : nullptr)};
-             }),
-             "outer"_a = py::none())
-        .def("end", [](const python_lifetime& self) { self.lifetime->end(); });
-}
-
 }  // namespace
 
 void register_held_lock(py::module_& m) {
-    register_lifetime(m);
     define_class<python_held_lock>(m, "HeldLock", "A lock that was acquired.")
-        .def("__eq__",
-             [](const python_held_lock& self, const py::object& other) -> py::object {
-                 if (!py::isinstance<python_held_lock>(other))
-                     return py::reinterpret_borrow<py::object>(Py_NotImplemented);
-                 return py::bool_(self.lock == other.cast<const python_held_lock&>().lock);
-             })
-        .def("__hash__",
-             [](const python_held_lock& self) { return std::hash<const void*>{}(self.lock.get()); })
         .def_property_readonly("names", &names_of)
         .def_property_readonly(
             "kind",
@@ -102,9 +81,17 @@ void register_held_lock(py::module_& m) {
         .def_readwrite("kept", &python_held_lock::kept,
                        "Whether the caller has stored this object. If not, deleting the object releases\n"
                        "the lock.")
-        .def("renew_during", &renew_during, "lifetime"_a, "until_close"_a = false,
-             "End the renewal with this lifetime; None: renew the lock until it is released.\n\n"
-             "With `until_close`, closing the client releases the lock.")
+        .def_readwrite("reports_deletion", &python_held_lock::reports_deletion,
+                       "Whether deleting this object reports the lock to `next_lost`.")
+        .def_property(
+            "ends_with_client",
+            [](const python_held_lock& self) { return self.lock->ends_with_client.load(); },
+            &set_ends_with_client, "Whether closing the client releases the lock, if it is renewed.")
+        .def_property(
+            "is_renewal_paused",
+            [](const python_held_lock& self) { return self.lock->is_renewal_paused.load(); },
+            [](const python_held_lock& self, bool is_paused) { self.lock->is_renewal_paused = is_paused; },
+            "While this is true, the lease is not renewed.")
         .def(
             "claim_log", [](const python_held_lock& self) { return self.lock->claim_log(); },
             "Return whether the caller has to log the loss of the lock: true at the first call only.")
@@ -120,8 +107,8 @@ void register_held_lock(py::module_& m) {
         .def("give_back_after", &python_held_lock::give_back, "operation"_a,
              "Run an operation that has not started, and then release the lock. Wait for neither.");
     m.def("next_lost", &next_lost, "seconds"_a,
-          "Wait until a lock acquired with `renew` or `watched` is lost. Return the lock, or None after "
-          "`seconds`.");
+          "Wait until a lock acquired with `renew` or `watched` is lost, or an object with\n"
+          "`reports_deletion` is deleted. Return the lock, or None after `seconds`.");
 }
 
 }  // namespace redislock::bindings

@@ -15,15 +15,10 @@ namespace redislock::bindings {
 
 using service_ptr = std::shared_ptr<locks::lock_service_handle>;
 
-/// `_core.Lifetime`.
-struct python_lifetime {
-    std::shared_ptr<locks::lifetime> lifetime;
-};
-
 /// `_core.HeldLock`. Keeps the lock service running, which renews the lease.
 ///
 /// The destructor releases the lock unless `kept` is set: rule "native guard" in architecture.md. Copies
-/// never release it.
+/// never release it, and do not report their deletion.
 class python_held_lock {
 public:
     python_held_lock(std::shared_ptr<locks::held_lock> held_lock, service_ptr lock_service,
@@ -34,13 +29,15 @@ public:
         : lock(std::move(other.lock)),
           service(std::move(other.service)),
           kept(std::exchange(other.kept, true)),
+          reports_deletion(std::exchange(other.reports_deletion, false)),
           generation_(other.generation_) {}
     python_held_lock& operator=(const python_held_lock&) = delete;
     python_held_lock& operator=(python_held_lock&&) = delete;
     ~python_held_lock() {
-        if (kept || generation_ != locks::generation()) return;
+        if (generation_ != locks::generation()) return;
         try {
-            give_back();
+            if (!kept) give_back();
+            if (reports_deletion) locks::push_loss(lock);
         } catch (...) {  // NOLINT(bugprone-empty-catch): the lease will expire
         }
     }
@@ -55,6 +52,7 @@ public:
     std::shared_ptr<locks::held_lock> lock;
     service_ptr service;
     bool kept = true;
+    bool reports_deletion = false;
 
 private:
     std::uint32_t generation_ =

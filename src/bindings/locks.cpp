@@ -263,10 +263,10 @@ void register_lock_functions(py::module_& m) {
           "Raise the error that `Locks.acquire` would raise for these arguments.");
     m.def(
         "make_token",
-        [](const std::string& party, const std::string& client_name) {
-            return py::bytes(locks::make_token(party, client_name));
+        [](const std::string& caller, const std::string& client_name) {
+            return py::bytes(locks::make_token(caller, client_name));
         },
-        "party"_a, "client_name"_a = "",
+        "caller"_a, "client_name"_a = "",
         "Return a unique token that names its owner and contains 128 random bits.");
     m.def("end_locks", &end_locks,
           "Release the locks that end with their clients, and stop the background thread.\n\n"

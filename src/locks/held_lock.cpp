@@ -59,17 +59,6 @@ void held_lock::set_deadline(nanos next) {
     }
 }
 
-void held_lock::renew_during(std::shared_ptr<const lifetime> lifetime, bool until_close) {
-    until_close_.store(until_close);
-    const std::scoped_lock lock(mutex_);
-    renewed_during_ = std::move(lifetime);
-}
-
-bool held_lock::orphaned() {
-    const std::scoped_lock lock(mutex_);
-    return renewed_during_ && renewed_during_->ended();
-}
-
 bool held_lock::end(state final_state) {
     auto expected = state::held;
     if (!state_.compare_exchange_strong(expected, final_state, std::memory_order_acq_rel)) return false;

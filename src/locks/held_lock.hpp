@@ -1,4 +1,4 @@
-// A held lock: its token, its fencing tokens and its local deadline. Shared by the threads of its owner and
+// A held lock: its token, its fencing tokens and its local deadline. Shared by the threads that use it and
 // the background thread.
 #pragma once
 
@@ -11,7 +11,6 @@
 
 #include "engine/loop/async_queue.hpp"
 #include "locks/identity.hpp"
-#include "locks/lifetime.hpp"
 #include "locks/target.hpp"
 #include "types/clock.hpp"
 #include "types/duration_counter.hpp"
@@ -60,13 +59,6 @@ public:
     void limit_lease(nanos sent_at, nanos lease);
     /// Sets the duration of the next renewals.
     void renew_for(nanos lease) noexcept { lease_.store(lease, std::memory_order_relaxed); }
-    /// Ends the renewal with this lifetime; null: the lock is renewed until it is released. `until_close`:
-    /// closing the client releases the lock.
-    void renew_during(std::shared_ptr<const lifetime> lifetime, bool until_close);
-    /// Whether the lifetime that was passed to `renew_during` has ended.
-    bool orphaned();
-    /// Whether closing the client releases the lock.
-    bool ends_with_client() const noexcept { return until_close_.load(); }
     /// Marks the lock as lost and notifies the watchers. False if it was already lost or released.
     bool lose();
     /// Marks the lock as released and notifies the watchers. False if it was already lost or released.
@@ -85,6 +77,8 @@ public:
     bool reports_loss = false;     ///< the owner is notified of a loss; set before the lock is shared
     std::uint32_t acks = 0;        ///< how many replicas must acknowledge each lease
     std::atomic<bool> release_unanswered = false;  ///< an earlier request may have released the lock
+    std::atomic<bool> ends_with_client = false;    ///< if it is renewed, closing the client releases it
+    std::atomic<bool> is_renewal_paused = false;   ///< the renewal can continue until the lease ends
 
 private:
     enum class state : std::uint8_t { held, lost, released };
@@ -99,11 +93,9 @@ private:
     std::atomic<bool> logged_ = false;
     mutable std::atomic<bool> counted_ = false;
     const std::uint32_t generation_ = generation();
-    std::atomic<bool> until_close_ = false;
     std::atomic<std::uint32_t> changes_ = 0;
     std::mutex mutex_;  // guards the members below, and changes of the deadline
     std::vector<std::weak_ptr<engine::async_queue>> watchers_;
-    std::shared_ptr<const lifetime> renewed_during_;
 };
 
 /// A shorter lease would end before any reply can arrive, see `deadline_of`.
@@ -112,9 +104,10 @@ inline constexpr nanos min_lease = 3 * millisecond;
 /// The local deadline of a lease that was requested at `sent_at`, on the monotonic clock.
 nanos deadline_of(nanos sent_at, nanos lease) noexcept;
 
-/// Queues a lost lock for the thread that notifies its owner.
+/// Queues a lock for the thread that notifies its owner: the lock is lost, or nothing can release it any
+/// more.
 void push_loss(std::shared_ptr<held_lock> lock);
-/// Waits for the next lost lock. Null if the timeout expired or `stop_losses` was called.
+/// Waits for the next such lock. Null if the timeout expired or `stop_losses` was called.
 std::shared_ptr<held_lock> next_loss(nanos timeout);
 /// Ends all current and future calls of `next_loss`.
 void stop_losses();

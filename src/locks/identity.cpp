@@ -68,12 +68,12 @@ std::string wake_channel(std::string start) {
     return start + "redislock:wake:" + get_identity().nonce;
 }
 
-std::string make_token(std::string_view party, std::string_view client_name) {
+std::string make_token(std::string_view caller, std::string_view client_name) {
     const auto& process = get_identity().process;
     std::string token;
-    token.reserve(process.size() + party.size() + client_name.size() + 36);
+    token.reserve(process.size() + caller.size() + client_name.size() + 36);
     token.append(process).push_back(':');
-    append_safe(token, party);
+    append_safe(token, caller);
     token.push_back('/');
     append_random_token(token);
     if (!client_name.empty()) {

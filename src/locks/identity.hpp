@@ -16,10 +16,10 @@ std::string process_name();
 /// "redislock:wake:NONCE". It contains no spaces, because these separate the fields of a waiter's request.
 std::string wake_channel(std::string start);
 
-/// "host:pid:nonce:PARTY/RANDOM", plus "/client_name" if there is one. PARTY is the id of a thread, greenlet
-/// or task in this process. RANDOM is 128 bits from the operating system, in hexadecimal. Unsafe characters
-/// in names are replaced by '_'.
-std::string make_token(std::string_view party, std::string_view client_name);
+/// "host:pid:nonce:CALLER/RANDOM", plus "/client_name" if there is one. CALLER is the id of a thread,
+/// greenlet or task in this process. RANDOM is 128 bits from the operating system, in hexadecimal. Unsafe
+/// characters in names are replaced by '_'.
+std::string make_token(std::string_view caller, std::string_view client_name);
 
 /// The owner that a token names, for people: "web-1 pid 4711 (client_name)". Shows nothing of other
 /// values, because they can be secrets.

@@ -66,7 +66,7 @@ std::vector<std::shared_ptr<held_lock>> lease_registry::ending_with(const void* 
     const std::scoped_lock guard(mutex_);
     for (const auto& [key, record] : records_) {
         auto lock = record.renew ? record.lock.lock() : nullptr;
-        if (lock && lock->ends_with_client() && (client == nullptr || lock->client == client))
+        if (lock && lock->ends_with_client && (client == nullptr || lock->client == client))
             found.push_back(std::move(lock));
     }
     return found;
@@ -135,9 +135,8 @@ void lease_registry::collect_due(std::vector<std::shared_ptr<held_lock>>& to_ren
         } else if (!record.renew || now >= record.renew_until) {
             record.renew = false;
             schedule(record, deadline);
-        } else if (lock->orphaned()) {
-            // The owner has ended, but another thread may still use the lock in a `with` block, which renews
-            // it again. So check again until shortly before the lease ends.
+        } else if (lock->is_renewal_paused) {
+            // Check again until shortly before the lease ends.
             const nanos next = now + lock->lease() / 10;
             record.renew = next < deadline;
             schedule(record, std::min(next, deadline));

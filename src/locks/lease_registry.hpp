@@ -47,7 +47,7 @@ public:
 
 private:
     struct lease_record {
-        std::weak_ptr<held_lock> lock;  // expired if the owner dropped the lock; then the lease just ends
+        std::weak_ptr<held_lock> lock;  // if it has expired, the lease just ends
         const held_lock* key = nullptr;
         bool renew = false;
         nanos renew_until = never;

@@ -12,6 +12,7 @@ import weakref
 
 import pytest
 from shared.processes import programs
+from shared.timing.waiting import wait_until
 
 import redislock.asyncio
 
@@ -105,5 +106,9 @@ def test_closed_loop_with_running_calls_is_freed(url, user):
     asyncio.run(client.aclose())
     remaining = weakref.ref(loop), weakref.ref(client)
     del loop, client
-    gc.collect()
-    assert [each() for each in remaining] == [None, None]
+
+    def are_freed():
+        gc.collect()
+        return [each() for each in remaining] == [None, None]
+
+    wait_until(are_freed, 10)  # a background thread forgets the lock that `aclose` has released

@@ -189,9 +189,11 @@ class Case:
     def __init__(self, client, name, call, acks, is_repetition):
         self.client, self.name, self.call = client, name, call
         self.title = f"{call}, acks={acks}, {'repetition' if is_repetition else 'first call'}"
-        self.subject = CALLS[call].prepare(client, name)
-        # The results are kept, because a lock that is garbage-collected is released.
-        self.results = [CALLS[call].run(client, self.subject)] if is_repetition else []
+        self.thread = concurrent.futures.ThreadPoolExecutor(1)  # `lock.release()` needs the same caller
+        self.subject = self.thread.submit(CALLS[call].prepare, client, name).result()
+        self.results = []  # kept, because a lock that nothing can release is logged
+        if is_repetition:
+            self.results.append(self.thread.submit(CALLS[call].run, client, self.subject).result())
         self.error = None
         self.seconds = None
 
@@ -270,8 +272,10 @@ def test_every_call(state, servers, connect):
     before = read_data(servers.raw)
 
     with state(servers) as cause:
-        for running in [in_background(case.run) for case in cases]:
+        for running in [case.thread.submit(case.run) for case in cases]:
             running.result(60)
+    for case in cases:
+        case.thread.shutdown()
     failed = [case for case in cases if case.error is not None]
     assert [case for case in failed if not isinstance(case.error, redislock.Error)] == []
     assert [case for case in cases if case.seconds > TIME_LIMIT] == []

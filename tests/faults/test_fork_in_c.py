@@ -36,7 +36,8 @@ FIRST_STEP = """
 
     client = connect()
     do(lambda: client.init(name, 100))
-    held = do(client.lock(name, thread_local=False).acquire)
+    # A renewed lock keeps its client alive, until the child has noticed the fork.
+    held = do(client.lock(name, auto_renew=step != "collect").acquire)
     reservation = do(lambda: client.reserve(name, 10, "order"))
     do(reservation.__aenter__ if api == "asyncio" else reservation.__enter__)
     do(held.__aenter__ if api == "asyncio" else held.__enter__)
@@ -54,7 +55,8 @@ FIRST_STEP = """
         loop = asyncio.new_event_loop()
         if step == "close":
             close()
-        elif step == "collect":
+        elif step.endswith("collect"):
+            if step != "collect": client.stats()
             waiter = weakref.ref(client._waiter)
             del client, held, reservation
             gc.collect()
@@ -83,7 +85,9 @@ FIRST_STEP = """
 """
 
 
-@pytest.mark.parametrize("step", ["exit", "close", "collect", "stats", "new client", "release"])
+@pytest.mark.parametrize(
+    "step", ["exit", "close", "collect", "stats", "stats and collect", "new client", "release"]
+)
 @pytest.mark.parametrize("api", ["threads", "asyncio", "gevent"])
 def test_parent_keeps_its_connection_lock_and_reservation(server, user, api, step):
     run(FIRST_STEP, server.url, user, api, step)
@@ -112,27 +116,47 @@ def test_hub_of_the_child_does_not_read_the_replies_of_the_parent(server, user):
 def test_child_does_not_own_the_locks_of_its_parent_but_keeps_its_own(server, user):
     source = """
         client = redislock.Client(url, timeout=60)
-        of_thread = client.lock(f"{name}-thread", reentrant=True)
-        of_process = client.lock(f"{name}-process", thread_local=False)
-        own = client.lock(f"{name}-own", reentrant=True)
+        of_parent, own = client.lock(f"{name}-parent"), client.semaphore(f"{name}-own", 2)
 
         def acquire_twice():
             with own, own:
                 assert client.once(name, ttl=60).run(lambda: 7).value == 7
 
-        def cannot_acquire(): assert not of_thread.acquire(wait=0)
+        def cannot_acquire(): assert not of_parent.acquire(wait=0)
 
         def cannot_release():
-            try: of_process.release()
+            try: of_parent.release()
             except redislock.LockError: pass
             else: raise AssertionError("the child has released the lock")
 
-        with of_thread, of_process:
+        with of_parent:
             run_after_fork(acquire_twice)
             run_after_fork(cannot_acquire)
             run_after_fork(cannot_release)
     """
     run(source, server.url, user)
+
+
+@pytest.mark.parametrize("how", ["fork_in_c", "os.fork"])
+def test_child_neither_renews_nor_warns_about_the_locks_of_its_parent(server, user, how):
+    source = """
+        import logging.handlers, queue
+        client = redislock.Client(url, timeout=60)
+        kept, dropped = (client.lock(f"{name}-{each}", lease=1).acquire() for each in ("kept", "dropped"))
+        if eval(sys.argv[3])():
+            os._exit(0)  # releases nothing
+
+        records = queue.Queue()
+        logging.getLogger("redislock").addHandler(logging.handlers.QueueHandler(records))
+        own = client.try_lock(f"{name}-own")  # starts the threads that renew and warn
+        del dropped
+        gc.collect()
+        for each in ("kept", "dropped"):
+            with client.lock(f"{name}-{each}", wait=20): pass
+        del own  # its warning must be the first one
+        assert f"{name}-own" in records.get(timeout=20).getMessage()
+    """
+    run(source, server.url, user, how)
 
 
 def test_resets_run_once_for_each_fork_and_before_any_thread_continues(server, user):
@@ -197,7 +221,7 @@ def test_child_does_not_wait_for_threads_of_its_parent(server, user):
         time.sleep(0.05)
         for first_step in (
             lambda: client.balance(name),
-            lambda: client.lock(name, reentrant=True),
+            lambda: client.try_lock(name).release(),
             lambda: client.quota(name, 5, tz="Europe/Berlin"),
             lambda: client.once(name, ttl=60).run(lambda: 1),
             lambda: redislock.Client(url, credentials=lambda: ("default", "any")),

@@ -147,47 +147,6 @@ def test_shorter_lease_counts_before_the_reply_to_extend_arrives(direct, delayed
     assert held.lost
 
 
-def test_holder_that_enters_again_gets_a_longer_lease_but_no_shorter_one(direct, raw, name):
-    def lock(lease):
-        return direct.lock(name, lease=lease, reentrant=True, auto_renew=False)
-
-    with lock(20) as outer, lock(600), lock(10), lock(60):
-        assert 500 < outer.remaining <= 600
-        assert raw.pttl(name) > 500_000
-
-
-def test_holder_that_enters_again_gets_its_whole_lease_if_the_lock_is_not_renewed(direct, raw, name):
-    lock = direct.lock(name, lease=600, reentrant=True, auto_renew=False)
-    with lock:
-        assert raw.pexpire(name, 20_000)  # as if time had passed
-        with lock:
-            assert raw.pttl(name) > 500_000
-
-
-def test_holder_does_not_enter_again_if_its_new_lease_has_ended(direct, delayed, proxy, raw, name):
-    def enter_twice():
-        with delayed.lock(
-            name, lease=30, reentrant=True, auto_renew=False, raise_on_release_error=False
-        ) as held:
-            held.extend(1)
-            proxy.hold("reply")
-            delayed.lock(name, lease=1.5, reentrant=True, auto_renew=False).acquire()
-
-    entering = in_background(enter_twice)
-    wait_until(lambda: raw.exists(name))
-    with direct.lock(name):
-        proxy.release()
-        with pytest.raises(redislock.LockLostError):
-            entering.result(30)
-
-
-@pytest.mark.parametrize("more", [{"lease": None}, {"acks": 1}], ids=str)
-def test_holder_cannot_enter_again_with_more_than_an_extension_gives(direct, name, more):
-    with direct.lock(name, reentrant=True), pytest.raises(redislock.LockError, match="the first time"):
-        direct.lock(name, reentrant=True, **more).acquire()
-    assert not direct.lock(name).locked()
-
-
 @pytest.mark.parametrize("kind", ["m", "p"])
 def test_late_renewal_does_not_shorten_a_longer_lease(server, name, kind):
     with redis.Redis.from_url(server.url) as connection, redislock.Client(server.url) as client:

@@ -10,8 +10,6 @@ from shared.timing.waiting import wait_until
 import redislock
 import redislock.asyncio
 
-plain_and_reentrant = pytest.mark.parametrize("reentrant", [False, True], ids=["plain", "reentrant"])
-
 
 def release_without_an_answer(lock, proxy, direction):
     """Hold back the request or the reply until the release has failed."""
@@ -21,10 +19,9 @@ def release_without_an_answer(lock, proxy, direction):
     proxy.release()
 
 
-@plain_and_reentrant
-def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, connect, server, raw, name):
+def test_lock_with_unanswered_release_does_not_count_as_held(proxy, connect, server, raw, name):
     client = connect(proxy.url)
-    lock = client.lock(name, reentrant=reentrant)
+    lock = client.lock(name)
     with lock:
         pass  # loads the scripts, so that the server executes the release below
     held = lock.acquire()
@@ -35,15 +32,14 @@ def test_lock_with_unanswered_release_does_not_count_as_held(reentrant, proxy, c
     with connect(server.url).lock(name, wait=5):
         assert not lock.acquire(wait=0)
     with lock as new:
-        assert lock.owned()
+        assert raw.get(name) == new.token.decode()
         assert new.fence > held.fence
     assert not raw.exists(name)
 
 
-@plain_and_reentrant
 @pytest.mark.parametrize("direction", ["request", "reply"])
-def test_unanswered_release_can_be_repeated(direction, reentrant, proxy, connect, raw, name, caplog):
-    lock = connect(proxy.url).lock(name, reentrant=reentrant)
+def test_unanswered_release_can_be_repeated(direction, proxy, connect, raw, name, caplog):
+    lock = connect(proxy.url).lock(name)
     with lock:
         pass  # loads the scripts
     lock.acquire()
@@ -94,23 +90,22 @@ def test_late_release_does_not_release_the_lock_of_the_next_holder(proxy, server
         lock.release()
     raw.delete(name)  # as if its lease had ended
     new = connect(server.url).lock(name, lease=None)
-    assert new.acquire()
+    held = new.acquire()
     proxy.release()
     time.sleep(0.2)  # the requests of the client and of the lock thread arrive
-    assert new.owned()
+    assert raw.get(name) == held.token.decode()
     new.release()
 
 
-@plain_and_reentrant
-def test_lock_thread_finishes_the_release_of_a_with_block(reentrant, proxy, connect, raw, name):
-    lock = connect(proxy.url).lock(name, lease=None, reentrant=reentrant)
+def test_lock_thread_finishes_the_release_of_a_with_block(proxy, connect, raw, name):
+    lock = connect(proxy.url).lock(name, lease=None)
     with short_release_timeout(), lock:
         proxy.hold("request")
     proxy.release()
     assert not is_held(lock)
     wait_until(lambda: not raw.exists(name))  # it has no lease
-    with lock:
-        assert lock.owned()
+    with lock as held:
+        assert raw.get(name) == held.token.decode()
     assert not raw.exists(name)
 
 
@@ -121,13 +116,13 @@ def test_inner_with_block_releases_its_own_permit(proxy, connect, raw, name):
             proxy.hold("request")
         proxy.release()
         assert outer.remaining > 0
-        assert semaphore.owned()
+        assert raw.zscore(name, outer.token)
     proxy.wait_for(lambda: not raw.exists(name))
 
 
 async def test_unanswered_release_in_asyncio(proxy, raw, name):
     async with redislock.asyncio.Client(proxy.url) as client:
-        lock = client.lock(name, reentrant=True)
+        lock = client.lock(name)
         async with lock:  # so that the server knows the scripts
             pass
         held = await lock.acquire()
@@ -137,6 +132,6 @@ async def test_unanswered_release_in_asyncio(proxy, raw, name):
         proxy.release()
         assert held.remaining == 0.0
         wait_until(lambda: not raw.exists(name), 10)
-        async with lock:
-            assert await lock.owned()
+        async with lock as new:
+            assert raw.get(name) == new.token.decode()
         assert not raw.exists(name)

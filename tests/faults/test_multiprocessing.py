@@ -9,7 +9,7 @@ from shared.processes import programs
 
 import redislock
 
-NAMES = "lock reentrant shared semaphore read write a b not-renewed first second"
+NAMES = "lock semaphore read write a b not-renewed first second"
 
 # Arguments: the URL, a name, the start method, what runs the job, the job, and who imports redislock first.
 PROGRAM = """
@@ -33,8 +33,6 @@ def acquire_all():
     own, options = client or connect(), {"lease": 600}
     locks = [
         own.lock(f"{name}-lock", **options),
-        own.lock(f"{name}-reentrant", reentrant=True, **options),
-        own.lock(f"{name}-shared", thread_local=False, **options),
         own.semaphore(f"{name}-semaphore", 1, **options),
         own.rw_lock(f"{name}-read", **options).read(),
         own.rw_lock(f"{name}-write", **options).write(),
@@ -64,8 +62,8 @@ def use_in_later_thread():
     held = client.lock(f"{name}-first", lease=600).acquire()
     def work():
         time.sleep(0.2)  # the child's function returns
-        held.raise_if_lost()
-        assert client.lock(f"{name}-second", lease=600, thread_local=False).acquire()
+        held.extend(600)  # raises unless the server still has the lock
+        assert client.lock(f"{name}-second", lease=600).acquire()
         print("used", flush=True)
     threading.Thread(target=work).start()
 
@@ -137,10 +135,11 @@ def test_child_releases_its_asyncio_locks(run_job):
 
 
 @pytest.mark.parametrize("runner", others_in_ci(["process", "process_with_gevent"], "process"))
-def test_locks_are_released_only_after_the_last_thread_of_the_child(run_job, runner):
+def test_child_does_not_release_the_locks_of_its_running_threads(run_job, runner):
+    """Depending on the version of Python, they are released later, or end with their leases."""
     if runner == "process_with_gevent":
         pytest.importorskip("gevent")
-    assert run_job("fork", runner, "use_in_later_thread") == ("used", [])
+    assert run_job("fork", runner, "use_in_later_thread")[0] == "used"
 
 
 @pytest.mark.ci

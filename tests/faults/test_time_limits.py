@@ -10,7 +10,7 @@ from shared.suite.matrix import LONG
 SIGNALS = 2000 if LONG else 200
 
 PROGRAM = """
-import itertools, json, random, signal, sys
+import contextlib, itertools, json, random, signal, sys
 import redislock
 from shared.timing.waiting import wait_until
 
@@ -18,6 +18,7 @@ url, name, case, signals, seed = sys.argv[1:]
 client, observer = redislock.Client(url), redislock.Client(url)
 numbers, rng = itertools.count(), random.Random(seed)
 rings, kept, late_reservations = [], [], 0
+lasting_lock, received = client.lock(name), None
 
 class TimeLimit(Exception):
     pass
@@ -42,12 +43,21 @@ def decorated():
     pass
 
 def nested():
-    with client.lock(name, reentrant=True), client.lock(name, reentrant=True):
+    with client.semaphore(name, 3), client.semaphore(name, 3):
         pass
 
 def tried():
-    with client.try_lock(name, reentrant=True, wait=10):
+    with client.try_lock(name, wait=10):
         pass
+
+def permit():
+    with client.semaphore(name, 3).acquire(wait=10):
+        pass
+
+def acquired():
+    global received
+    received = lasting_lock.acquire()
+    received.release()
 
 def reservation():
     with client.reserve(name, 1, next(numbers), hold=600):
@@ -79,12 +89,16 @@ step = globals()[case.removeprefix("inside ")]
 step()  # imports modules, and starts threads
 for _ in range(int(signals)):
     if case.startswith("inside "):
-        with client.lock(name, reentrant=True) as outer:
+        with client.semaphore(name, 3) as outer:
             interrupt(step)
             client.balance(name)
-            assert client.lock(name, reentrant=True).owned() and not outer.lost
+            outer.extend(30)  # raises unless the server still has the permit
+            assert not outer.lost
     else:
         interrupt(step)
+    if received:  # the program releases only what it has received
+        with contextlib.suppress(redislock.LockError):
+            received.release()
     if case == "reservation":
         try:
             wait_until(lambda: observer.balance(name) == 1000, 5)
@@ -104,7 +118,8 @@ CASES = [
     "nested",
     "inside nested",
     "tried",
-    "inside tried",
+    "inside permit",
+    "acquired",
     "reservation",
     "once",
     "once_block",

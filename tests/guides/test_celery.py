@@ -4,6 +4,7 @@ import functools
 import os
 import re
 import signal
+import time
 
 import pytest
 from shared.timing.waiting import wait_until
@@ -44,6 +45,21 @@ exports.print = work
 exports.HOLD = float(os.environ.get("HOLD", exports.HOLD))
 """
 
+# An import works until the test creates the file "finish". Its lease is short.
+SLOW_IMPORTS = """
+import functools, os, time
+import catalog
+from tasks import app, client
+
+def work(text):
+    print(f"begin {text}")
+    while not os.path.exists("finish"):
+        time.sleep(0.01)
+
+catalog.print = work
+client.try_lock = functools.partial(client.try_lock, lease=2)
+"""
+
 # Only the time limit ends these tasks. Their exceptions stay alive, as in a tool that reports errors.
 TIME_LIMITS = """
 from celery.exceptions import SoftTimeLimitExceeded
@@ -57,8 +73,8 @@ def plain(name):
         pass
 
 def nested(name):
-    with client.lock(name, reentrant=True) as outer:
-        with client.lock(name, reentrant=True):
+    with client.lock(name) as outer:
+        with client.lock(f"{name}-inner"):
             pass
         outer.raise_if_lost()
 
@@ -166,6 +182,26 @@ def test_work_is_done_once(start, output):
     output(r"send_invoice\S+ succeeded", 2)
     output(r"nightly_report\S+ succeeded", 6)
     assert len(output("begin invoice")) == len(output("begin report")) == 1
+
+
+def test_task_is_skipped_while_its_last_run_continues(start, output, project):
+    def schedule():
+        program = "from catalog import import_catalog; import_catalog.delay()"
+        assert start("python", "-c", program).wait(20) == 0
+
+    finished = r"import_catalog\S+ succeeded in \S+ '(\w+)'"
+    (project / "slow_imports.py").write_text(SLOW_IMPORTS)
+    start_worker(start, "slow_imports", processes=2)
+    schedule()
+    output("begin importing")
+    time.sleep(2.5)  # longer than the lease
+    schedule()
+    assert output(finished) == ["skipped"]
+    (project / "finish").touch()
+    output(finished, 2)
+    schedule()
+    assert output(finished, 3) == ["skipped", "done", "done"]
+    assert len(output("begin importing")) == 2
 
 
 def test_export_that_is_delivered_twice_runs_once(start, output, project, bank):

@@ -330,19 +330,18 @@ def test_cells_print_what_their_comments_say(cells, run):
 
 
 def test_lock_is_held_between_cells(cells, run, bank):
-    define, define_async, create, acquire, release = cells
-    run(define + create)
+    define, define_async, acquire, release = cells
+    run(define)
     run(acquire)
     assert bank.try_lock("results.csv", wait=0.5) is None
     with pytest.raises(nbclient.exceptions.CellExecutionError, match="DeadlockError"):
         run(acquire)
     run(release)
 
-    run(define_async + create.replace("client", "async_client"))
-    assert run("print(await lock.acquire(wait=0.5))") != "None\n"
-    assert run("print(await lock.acquire(wait=0.5))") == "None\n"
-    assert bank.try_lock("results.csv") is None
-    run("await lock.release()")
+    run(define_async)
+    run(acquire.replace("client", "await async_client"))
+    assert bank.try_lock("results.csv", wait=0.5) is None
+    run(f"await {release}")
     assert bank.try_lock("results.csv")
 
 
@@ -357,11 +356,11 @@ def signal_later(run, number):
 
 @pytest.mark.timing
 def test_interrupt_ends_a_wait_and_releases_the_lock_of_a_block(cells, run, bank):
-    run(cells[0] + cells[2])
+    run(cells[0])
     with bank.lock("results.csv"):
         signal_later(run, signal.SIGINT)
         with at_most(5), pytest.raises(nbclient.exceptions.CellExecutionError, match="KeyboardInterrupt"):
-            run(cells[3])
+            run(cells[2])
     signal_later(run, signal.SIGINT)
     with pytest.raises(nbclient.exceptions.CellExecutionError, match="KeyboardInterrupt"):
         run(cells[0] + "    time.sleep(60)")
@@ -369,7 +368,7 @@ def test_interrupt_ends_a_wait_and_releases_the_lock_of_a_block(cells, run, bank
 
 
 def test_restart_of_the_kernel_releases_its_locks(cells, run, kernel, bank):
-    run("".join([cells[0], *cells[2:4]]))
+    run(cells[0] + cells[2])
     assert bank.try_lock("results.csv") is None
     kernel.restart_kernel()
     assert bank.try_lock("results.csv")

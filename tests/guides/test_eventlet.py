@@ -102,21 +102,27 @@ def test_locks_are_renewed_and_their_loss_is_reported(run_patched):
     """)
 
 
-def test_each_green_thread_is_an_owner(run_patched):
+def test_each_green_thread_is_a_caller_whose_lock_outlasts_it(run_patched):
     run_patched("""
-        lock = client.lock("report", wait=0, reentrant=True, lease=1.5)
+        from redislock import LockError
+
+        lock = client.lock("report", wait=0, lease=1.5)
 
         def intrude():
             assert lock.acquire() is None
-            assert not lock.owned()
+            try:
+                lock.release()
+            except LockError:
+                return "refused"
 
         def hold():
             held = lock.acquire()
-            eventlet.spawn(intrude).wait()
+            assert eventlet.spawn(intrude).wait() == "refused"
             return held
 
-        holder = eventlet.spawn(hold)
-        assert holder.wait().lost.wait(10)  # the renewal ends with the owner
+        held = eventlet.spawn(hold).wait()
+        assert not held.lost.wait(2)  # longer than the lease
+        held.release()
     """)
 
 

@@ -1,5 +1,6 @@
 """docs/how-to/locks.md: the recipes are safe, and the figure is up to date."""
 
+import asyncio
 import contextlib
 import re
 import runpy
@@ -7,16 +8,20 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 import redis
+import redis.asyncio
 from shared.examples.doc_snippets import snippets
+from shared.timing.waiting import wait_until
+
+import redislock
+import redislock.asyncio
 
 TOP = Path(__file__).parents[2]
 PAGE = (TOP / "docs" / "how-to" / "locks.md").read_text(encoding="utf-8")
 
 
 def test_factories_in_the_table_exist():
-    import redislock
-
     factories = re.findall(r"^\| `client\.(\w+)\(", PAGE, re.MULTILINE)
     assert factories
     assert [each for each in factories if not hasattr(redislock.Client, each)] == []
@@ -25,6 +30,37 @@ def test_factories_in_the_table_exist():
 def test_figure_is_up_to_date():
     script = runpy.run_path(str(TOP / "docs" / "figures" / "make_locks.py"))
     assert script["PICTURE"].read_text(encoding="utf-8") == script["draw"]()
+
+
+def test_discarded_lock_stays_held_with_the_quoted_warning(redislock_client, caplog):
+    (warning,) = re.findall(r'The warning "(.+?)"', PAGE)
+    assert redislock_client.try_lock("report")
+    wait_until(lambda: warning in caplog.text)
+    assert redislock_client.try_lock("report") is None
+
+
+def test_timeout_around_gather_leaves_a_lock_held(redislock_server, redislock_client):
+    async def main():
+        async with redislock.asyncio.Client(redislock_server.url) as client:
+            a, b = client.lock("a"), client.lock("b")
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(asyncio.gather(a.acquire(), b.acquire()), 1)
+            assert await a.locked()
+
+    with redislock_client.lock("b"):
+        asyncio.run(main())
+
+
+def test_lock_of_redis_py_excludes_the_calls_in_the_table(redislock_server, redislock_client):
+    async def main():
+        r = redis.asyncio.Redis.from_url(redislock_server.url)
+        async with r, redislock.asyncio.Client.from_redis(r) as client:
+            async with r.lock("report", timeout=10):
+                assert await client.lock("report").acquire(wait=0) is None
+            async with client.lock("report", lease=10):
+                assert not await r.lock("report").acquire(blocking=False)
+
+    asyncio.run(main())
 
 
 class PausingDatabase:

@@ -19,7 +19,6 @@ def threads(client: Client) -> int:
     lock = client.lock("a", lease=5, wait=timedelta(seconds=1), max_hold=60, on_lost=on_lost, fair=False)
     assert_type(lock, redislock.Lock)
     assert_type(lock.acquire(wait=0), HeldLock | None)
-    assert_type(lock.owned(), bool)
     assert_type(lock.locked(), bool)
     lock.release()
     with lock as held:
@@ -67,7 +66,6 @@ async def tasks(client: redislock.asyncio.Client) -> None:
     async with lock as held:
         assert_type(held, redislock.asyncio.HeldLock)
         assert_type(held.fence, int)
-        assert_type(await lock.owned(), bool)
         assert_type(await lock.locked(), bool)
         assert_type(await held.lost.wait(1), bool)
         await held.extend(5)

@@ -21,6 +21,5 @@ class ClientParts:
     _locks: _core.Locks
     _client_name: str
     _encoding: tuple[str, str]  # of the names of locks, as arguments for `str.encode`
-    _reentrant: Any  # a `ReentrantStates`
     _waiter: Any  # a `BlockingWaiter` or an `AsyncWaiter`
     _run: Callable[..., Any]  # runs an operation; with asyncio, its result must be awaited

@@ -170,7 +170,7 @@ class LockBusyError(LockError):
 
 
 class LockNotOwnedError(LockError):
-    """This owner does not hold the lock, or no longer holds it."""
+    """The caller does not hold the lock, or no longer holds it."""
 
 
 class LockLostError(LockNotOwnedError):
@@ -178,9 +178,9 @@ class LockLostError(LockNotOwnedError):
 
 
 class DeadlockError(LockError):
-    """Several owners wait for each other's locks, or one owner would wait for a lock that it holds itself.
+    """Several callers wait for each other's locks, or one would wait for a lock that it holds itself.
 
-    `parties` lists these owners, the caller first. Each entry is a tuple: the owner, the name of the lock
+    `parties` lists them, this caller first. Each entry is a tuple: its name, the name of the lock
     that it waits for, and the time at which it began to wait, in seconds since 1970.
     """
 

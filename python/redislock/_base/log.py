@@ -37,10 +37,15 @@ def emit(level: int, text: str) -> None:
         logger.log(*record)
 
 
+def show_names(lock: HeldLock) -> str:
+    """Return the names of a lock for a message."""
+    return ", ".join(repr(name.decode(errors="backslashreplace")) for name in lock.names)
+
+
 def log_loss(lock: HeldLock) -> None:
     """Log that a lock was lost, unless that was done before."""
     if lock.claim_log():
-        names = ", ".join(repr(name.decode(errors="backslashreplace")) for name in lock.names)
+        names = show_names(lock)
         with contextlib.suppress(Exception):  # a filter that raises must not hide the loss from the caller
             logger.warning("lost the lock %s: its lease ended, or the server refused to renew it", names)
 

@@ -13,7 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 from redislock import _core
 from redislock._base.fork import needs_reset, notice_fork
-from redislock._base.waiters import Anchor, Closer, closed_error, find_unpatched, on_ready, require_acks
+from redislock._base.waiters import (
+    Anchor,
+    Closer,
+    after_end_of_loop,
+    closed_error,
+    find_unpatched,
+    on_ready,
+    require_acks,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -51,10 +59,9 @@ class LoopWaiter:
         self._core = _core.AsyncioDriver(options, loop, _make_finished_future())
         # Starts an operation and returns it; the caller awaits it at once.
         self.start: Callable[[Operation], Awaitable[Any]] = self._core.start
-        self.lifetime = _core.Lifetime()
         # A loop that closes notifies nobody, but it deletes its readers with their arguments.
         anchor = Anchor()
-        weakref.finalize(anchor, _end_if_closed, self.loop, weakref.ref(self), self.lifetime).atexit = False
+        weakref.finalize(anchor, _end_if_closed, self.loop, weakref.ref(self)).atexit = False
         # The loop must not keep the waiter of a deleted client alive, nor the context of its first caller.
         context = contextvars.Context()
         context.run(loop.add_reader, self._core.fileno(), on_ready, weakref.ref(self), anchor)
@@ -121,13 +128,6 @@ class AsyncWaiter:
             raise closed_error()
         return waiter
 
-    @property
-    def lifetime(self) -> _core.Lifetime | None:
-        """The lifetime of the running event loop; None if this client has not been used in it."""
-        loop = asyncio._get_running_loop()  # noqa: SLF001
-        waiter = None if loop is None else self._loops.get(weakref.ref(loop))
-        return None if waiter is None else waiter.lifetime
-
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine until it ends or the client is closed."""
         notice_fork()
@@ -177,14 +177,11 @@ class AsyncWaiter:
         return [waiter for loop in list(self._loops) if (waiter := self._loops.pop(loop, None)) is not None]
 
 
-def _end_if_closed(
-    loop_reference: LoopReference,
-    waiter_reference: weakref.ref[LoopWaiter],
-    lifetime: _core.Lifetime,
-) -> None:
+def _end_if_closed(loop_reference: LoopReference, waiter_reference: weakref.ref[LoopWaiter]) -> None:
     loop, waiter = loop_reference(), waiter_reference()
     if loop is None or loop.is_closed():  # otherwise only the client was closed
-        lifetime.end()
+        for function in after_end_of_loop:
+            function()
         _tasks.difference_update([task for task in list(_tasks) if task.get_loop().is_closed()])
         if waiter is not None:  # calls that still wait refer to the client, and would keep it open
             waiter.close()

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import random
+import sys
+import time
 from typing import Final
 
 from redislock import _core
+from redislock._base.waiters import hub_of_this_thread
 
 _CONFLICT_BASE: Final = _core.default_settings()["least_conflict_pause"]
 _CONFLICT_LONGEST: Final = _core.default_settings()["most_conflict_pause"]
 _MAX_DOUBLINGS: Final = 20  # avoids an overflow
+_LONGEST_SLEEP: Final = 0.5  # seconds; `PyThreadState_SetAsyncExc` does not interrupt `time.sleep`
 
 
 def retry_pause(
@@ -22,3 +26,16 @@ def retry_pause(
     """
     bound = min(longest, base * 2 ** min(failures, _MAX_DOUBLINGS))
     return random.uniform(least * bound, bound)  # noqa: S311 - jitter, not a secret
+
+
+def sleep(seconds: float) -> None:
+    """Block this thread, or only this greenlet if the thread has a gevent hub."""
+    if "gevent" in sys.modules and hub_of_this_thread() is not None:
+        import gevent
+
+        gevent.sleep(seconds)
+        return
+    while seconds > _LONGEST_SLEEP:
+        time.sleep(_LONGEST_SLEEP)
+        seconds -= _LONGEST_SLEEP
+    time.sleep(seconds)

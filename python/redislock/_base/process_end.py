@@ -21,13 +21,8 @@ _finalized_process = 0  # the finalizer may be added several times, but must run
 
 
 def at_end_of_child(function: Callable[[], None]) -> None:
-    """Call `function` in each forked child that ends normally, after its threads have ended."""
+    """Call `function` in each forked child that ends normally, unless other threads still run."""
     _functions.append(function)
-
-
-def _run_functions() -> None:
-    for function in _functions:
-        function()
 
 
 def _finalize() -> None:
@@ -36,18 +31,10 @@ def _finalize() -> None:
         return
     _finalized_process = os.getpid()
     ending = threading.current_thread(), threading.main_thread()
-    if all(thread.daemon or thread in ending for thread in threading.enumerate()):
-        _run_functions()
-        return
     # Older versions of Python run finalizers first, and then wait for the threads, which may still use locks.
-    module: Any = threading
-    wait_for_threads = module._shutdown  # noqa: SLF001
-
-    def wait_and_run() -> None:
-        wait_for_threads()
-        _run_functions()
-
-    module._shutdown = wait_and_run  # noqa: SLF001
+    if all(thread.daemon or thread in ending for thread in threading.enumerate()):
+        for function in _functions:
+            function()
 
 
 def _add_finalizer(util: Any) -> None:

@@ -28,8 +28,8 @@ class Statistics(NamedTuple):
     result is a status, the name of an exception, or ``cancelled`` if the caller was cancelled or interrupted.
     An entity with another etag counts as ``conflict``. A method can consist of several operations: each
     attempt of `change` counts as ``read_for_rule``, then as ``commit_rule``. Calls that end before they start
-    an operation do not count: those with an invalid argument, on a closed client, on a reentrant lock that
-    stays held, or with a `DeadlockError` because the caller or its event loop holds the lock."""
+    an operation do not count: those with an invalid argument, on a closed client, or with a
+    `DeadlockError` because the caller or its event loop holds the lock."""
     retries: int
     """Further attempts of calls after a conflict with other callers, or because an account was locked. Those
     of a withdrawal or an order count only if it returns a result."""

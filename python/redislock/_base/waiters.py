@@ -27,21 +27,29 @@ WaiterKind: TypeAlias = Literal["thread", "gevent"]
 
 _modules = sys.modules
 
+after_end_of_loop: list[Callable[[], None]] = []
+"""Called when an event loop in which an open client was used is closed or garbage-collected."""
 
-def in_ipython() -> bool:
+
+def _in_ipython() -> bool:
     """Return whether this process is an IPython shell or a notebook.
 
-    A notebook runs each cell in an event loop, even if the cell uses no asyncio. If it does, it is a task.
+    A notebook runs each cell in an event loop, even if the cell uses no asyncio.
     """
     find_shell = getattr(_modules.get("IPython"), "get_ipython", None)
     return find_shell is not None and find_shell() is not None
 
 
-def _warn_if_loop_runs() -> None:
+def running_loop() -> Any:
+    """Return the asyncio event loop that runs in this thread, or None. Does not import asyncio."""
     # The public get_running_loop() raises if no loop runs. Another thread may be importing asyncio, so that
     # the function does not exist yet.
     find_loop = getattr(_modules.get("asyncio"), "_get_running_loop", None)
-    if find_loop is not None and find_loop() is not None and not in_ipython():
+    return None if find_loop is None else find_loop()
+
+
+def _warn_if_loop_runs() -> None:
+    if running_loop() is not None and not _in_ipython():
         warnings.warn(
             "a blocking redislock call inside a running event loop stops that loop; "
             "use redislock.asyncio.Client",
@@ -263,8 +271,6 @@ def _close_in_hub(hub: Any, io: Any, driver: _core.LoopDriver, closer: Closer) -
 
 class BlockingWaiter:
     """Runs the operations of one client. All threads of a process share a driver; each hub has its own."""
-
-    lifetime = None  # only event loops have one
 
     def __init__(self, options: _core.Options, kind: WaiterKind | None) -> None:
         if kind not in ("thread", "gevent", None):

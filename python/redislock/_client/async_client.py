@@ -101,7 +101,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         ok 70
     """
 
-    if ASYNC:
+    if ASYNC or TYPE_CHECKING:  # the type checkers of users must see only one signature
 
         @list_options
         def __init__(self, url: str | None = None, **options: Unpack[ClientOptions]) -> None:

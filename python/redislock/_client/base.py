@@ -14,7 +14,6 @@ from redislock._base.options import add_account_defaults, make_options, split_op
 from redislock._base.pickling import OnlyCopyable
 from redislock._base.redis_py import encoding_from_redis, url_from_redis
 from redislock._base.statistics import read_statistics
-from redislock._locks.states import ReentrantStates
 
 if TYPE_CHECKING:
     from typing import Self
@@ -51,7 +50,6 @@ class BaseClient(OnlyCopyable, ClientParts):
         self._locks = _core.Locks(self._options, warn_after, self._prefix)
         self._client_name = self._options.client_name
         self._encoding = "utf-8", "strict"
-        self._reentrant = ReentrantStates()
         self._coordination = _core.Coordination(self._options, self._prefix)
 
     @classmethod

@@ -100,7 +100,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
     @list_options
     def __init__(
-        self, url: str | None = None, *, waiter: WaiterKind | None = None, **options: Unpack[ClientOptions]
+        self,
+        url: str | None = None,
+        *,
+        waiter: WaiterKind | None = None,
+        **options: Unpack[ClientOptions],
     ) -> None:
         super().__init__(url, **options)
         self._set_waiter(BlockingWaiter(self._options, waiter))

@@ -15,13 +15,14 @@ from redislock import _core
 from redislock._base.errors import Error, PermissionDeniedError, WrongTypeError
 from redislock._base.generation import ASYNC
 from redislock._base.guard import async_guarded
-from redislock._base.waiters import check_may_wait
+from redislock._base.waiters import check_may_wait, running_loop
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
 from redislock._coordination.work_task import run_in_own_task, with_time_limit
-from redislock._locks.async_caller import find_owner, find_waiter, for_caller, party_of
 from redislock._locks.callbacks import log_losses
+from redislock._locks.caller import deadlock_caller, find_caller, for_caller, running_task, stopped_loop
+from redislock._locks.holds import add_hold, find_blocking, find_hold, remove_hold
 from redislock._locks.naming import check_finished
-from redislock._locks.target import stopped_loop_error
+from redislock._locks.target import deadlock_error, describe_stopped_loop
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
@@ -165,7 +166,7 @@ class Once(BaseOnce[T]):
         try:
             await self._start_turn(turn)
             self._remember(turn)
-            turn._owner_id = find_owner().id
+            turn._caller_id = find_caller(ASYNC).id
             self._open += [turn]  # rule "store last" in architecture.md
         except BaseException:
             self._abandon(turn)
@@ -173,11 +174,11 @@ class Once(BaseOnce[T]):
         return turn
 
     def _abandon_block(self, call: GuardedCall, kind: type[BaseException] | None, *_: object) -> None:
-        self._abandon(self._leave_block(find_owner(), call, kind))
+        self._abandon(self._leave_block(find_caller(ASYNC).id, call, kind))
 
     @async_guarded(_abandon_block)
     async def __aexit__(self, call: GuardedCall, kind: type[BaseException] | None, *_: object) -> None:
-        await self._end_turn(self._leave_block(find_owner(), call, kind), kind)
+        await self._end_turn(self._leave_block(find_caller(ASYNC).id, call, kind), kind)
 
     async def _end_turn(self, turn: OnceTurn[T], kind: type[BaseException] | None) -> None:
         """Store the result and release the lock. `kind`: the type of the exception that ended the work.
@@ -212,31 +213,36 @@ class Once(BaseOnce[T]):
             raise
 
     def _remember(self, turn: OnceTurn[T]) -> None:
-        """Remember that the caller does the work, for `_check_not_running_here`."""
-        if turn.mine:
-            party_of(find_owner()).remember(turn, [self._lock_key])
+        """Remember that the caller does the work, for the next two methods."""
+        if turn.mine and turn._lock is not None and (hold := find_hold(turn._lock)) is not None:
+            hold.belongs_to(deadlock_caller(find_caller(ASYNC), ASYNC), [self._lock_key], "w")
 
     async def _check_not_running_here(self) -> None:
         if self._wait is not None:  # the wait ends
             return
-        own = party_of(find_owner()).blocking_locks([self._lock_key], "w")
+        caller = find_caller(ASYNC)
+        if stopped_loop(caller, ASYNC) is not None:  # see `_check_other_tasks`
+            return
+        own = find_blocking(deadlock_caller(caller, ASYNC), None, [self._lock_key], "r")
         if own and await self._is_held_by(own, has_sent=False):
             raise RuntimeError(
                 f"once {self._key!r} would wait for itself: this thread, greenlet or task already runs it"
             )
 
     async def _check_other_tasks(self) -> None:
-        """Raise `DeadlockError` if the work runs in a task that cannot continue while the caller waits."""
-        if self._wait is not None or self._max_hold is not None:  # the wait ends
+        """Raise `DeadlockError` if the work runs in an event loop that the blocking client would stop."""
+        caller = find_caller(ASYNC)
+        loop = stopped_loop(caller, ASYNC)
+        if loop is None or self._wait is not None or self._max_hold is not None:  # the wait ends
             return
-        stopped = party_of(find_owner()).locks_of_other_tasks([self._lock_key], "r")
+        holder = deadlock_caller(caller, ASYNC)
+        stopped = find_blocking(holder, loop, [self._lock_key], "r")
         if stopped and await self._is_held_by(stopped, has_sent=True):
-            token = _core.make_token(party_of(find_owner()).id, self._client._client_name)
-            raise stopped_loop_error(f"runs once {self._key!r}", token, self._name())
+            token = _core.make_token(holder.token_id, self._client._client_name)
+            raise deadlock_error(describe_stopped_loop(f"runs once {self._key!r}"), token, self._name())
 
-    async def _is_held_by(self, locks: list[_core.HeldLock], *, has_sent: bool) -> bool:
-        """Return whether this server stores one of these locks."""
-        tokens = {lock.token for lock in locks}
+    async def _is_held_by(self, tokens: set[bytes], *, has_sent: bool) -> bool:
+        """Return whether this server stores one of these tokens."""
         operation = self._locks.list([self._lock_key], first=0, tokens=tokens)
         [listed] = await self._run(operation.continuing(has_sent))
         return not tokens.isdisjoint(holder["token"] for holder in listed["holders"])
@@ -271,18 +277,19 @@ class Once(BaseOnce[T]):
 
         `remaining` returns how many seconds the caller may still wait.
         """
-        while lock := await self._run(self._acquire_operation(party_of(find_waiter()).id, kind, remaining())):
+        waiter = deadlock_caller(running_task() if ASYNC else find_caller(ASYNC), ASYNC)
+        while lock := await self._run(self._acquire_operation(waiter.token_id, kind, remaining())):
             turn._lock = lock  # rule "store last" in architecture.md
             turn._began = time.monotonic()
-            if ASYNC:
-                lock.renew_during(self._client._waiter.lifetime)
+            if kind == "w":
+                log_losses()
+                add_hold(lock, None, running_loop() if ASYNC else None)
             found = await self._run(self._core.once_get(self._key, self._stale).continuing())
             if found is not None and not found[1]:
                 await self._give_up_lock(turn)
                 turn.result = self._decode(found[0], turn._hint)
                 return True
             if not lock.lost:
-                log_losses()
                 turn.mine = True
                 return True
             # The lease ended before the reply arrived, so another caller may have started the work.
@@ -302,3 +309,4 @@ class Once(BaseOnce[T]):
             await self._run(self._locks.release(lock))
         except Error:  # the work is done, so do not raise; the lock ends with its lease at the latest
             lock.give_back()
+        remove_hold(lock)

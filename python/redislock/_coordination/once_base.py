@@ -23,6 +23,7 @@ from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._base.text import uuid_as_text
 from redislock._coordination.entity_base import check_codec, encode
+from redislock._locks.holds import remove_hold
 from redislock._locks.naming import check_function, has_run, make_selector
 
 if TYPE_CHECKING:
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from redislock._base.durations import Seconds
     from redislock._base.guard import GuardedCall
     from redislock._coordination.entity_base import Codec
-    from redislock._locks.scope import Owner
 
 T = TypeVar("T")
 
@@ -75,13 +75,12 @@ class OnceTurn(NotPicklable, Generic[T]):
     """
 
     __slots__ = (
-        "__weakref__",
         "_began",
+        "_caller_id",
         "_has_new_result",
         "_has_own_task",
         "_hint",
         "_lock",
-        "_owner_id",
         "_process",
         "mine",
         "result",
@@ -98,7 +97,7 @@ class OnceTurn(NotPicklable, Generic[T]):
         self._hint = hint  # the return annotation of the function that does the work
         self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
-        self._owner_id = ""
+        self._caller_id = ""
         self.mine = False
         self.result = None  # type: ignore[assignment]  # until there is one
 
@@ -117,12 +116,6 @@ class OnceTurn(NotPicklable, Generic[T]):
 
     def _must_store(self) -> bool:
         return self._has_new_result and has_run(self.result)
-
-    def _endless(self) -> _core.HeldLock | None:
-        lock = self._lock  # its lease is renewed
-        if lock is None or lock.released or lock.lost or self._process != os.getpid():
-            return None
-        return lock
 
 
 class BaseOnce(OnlyCopyable, Generic[T]):
@@ -186,9 +179,9 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         """Return the function's return annotation. Raise TypeError if such a result cannot be stored."""
         return _result_codec().return_hint(function, self._codec)
 
-    def _acquire_operation(self, party_id: str, kind: str, wait: float | None) -> _core.Operation:
+    def _acquire_operation(self, caller_id: str, kind: str, wait: float | None) -> _core.Operation:
         """Return the operation that acquires the write lock ("w") or the read lock ("r")."""
-        token = _core.make_token(party_id, self._client._client_name)
+        token = _core.make_token(caller_id, self._client._client_name)
         return self._locks.acquire(
             [self._lock_key],
             kind,
@@ -212,14 +205,16 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _timeout_error(self) -> Exception:
         return TimeoutError(f"once {self._key!r} is still running elsewhere after {self._wait:g} s")
 
-    def _leave_block(self, owner: Owner, call: GuardedCall, kind: type[BaseException] | None) -> OnceTurn[T]:
+    def _leave_block(
+        self, caller_id: str, call: GuardedCall, kind: type[BaseException] | None
+    ) -> OnceTurn[T]:
         """Return the turn that this call of `__exit__` ends; the same one if this is repeated.
 
-        It is the owner's innermost turn, or the latest if another owner closes a generator.
+        It is the caller's innermost turn, or the latest if another caller closes a generator.
         """
         if not call.has_subject:
             turns = self._open.copy()  # if another thread removed its turn meanwhile, the loop would skip one
-            found = ([turn for turn in turns if turn._owner_id == owner.id] or turns)[-1]
+            found = ([turn for turn in turns if turn._caller_id == caller_id] or turns)[-1]
             found._has_new_result = kind is None
             call.subject, call.has_subject = found, True
         ending: OnceTurn[T] = call.subject
@@ -255,6 +250,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
             lock.give_back()
         else:
             lock.give_back_after(store)
+        remove_hold(lock)
 
     def _name(self) -> str:
         return self._key if isinstance(self._key, str) else self._key.decode(errors="replace")

@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from redislock._base.log import logger
 from redislock._base.waiters import closed_error
-from redislock._locks.async_caller import find_owner, find_waiter
-from redislock._locks.scope import LentLocks
+from redislock._locks.caller import act_for, caller_of, find_caller, make_id, running_task
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
@@ -22,22 +21,26 @@ if TYPE_CHECKING:
 async def run_in_own_task(
     once: BaseOnce[Any], turn: OnceTurn[Any], work: Callable[[], Coroutine[Any, Any, None]]
 ) -> None:
-    """Wait for the work in a new task, which may use the caller's locks as long as the caller waits.
+    """Wait for the work in a new task. Meanwhile, the detection of deadlocks counts that task as the caller.
 
     Closing the client cancels the task. If the caller is gone, exceptions of the work are logged. The task
     ends the turn if `_has_own_task` is set; otherwise the caller has to.
     """
 
     async def start() -> None:
+        if not turn._has_own_task:  # an eager task starts inside `start_task`
+            await asyncio.sleep(0)
         if turn._has_own_task:
-            await locks.use_in_task(work())
+            await act_for(None, work())
 
     waiter, name = once._client._waiter, once._name()
     if waiter._closed:
         raise closed_error()
-    locks = LentLocks(find_owner(), find_waiter())
+    caller, waiting_task = find_caller(is_async=True), running_task()
     task = waiter.start_task(start())
     task.add_done_callback(lambda _: once._abandon(turn))  # the task may end before the work begins
+    worker = caller_of(task)
+    worker.awaited_by, worker.token_id = caller, waiting_task.token_id
     turn._has_own_task = True
     try:
         await asyncio.wait([task])
@@ -45,7 +48,9 @@ async def run_in_own_task(
         task.add_done_callback(functools.partial(_log_failure, name))
         raise
     finally:
-        locks.take_back(task_continues=not task.done())
+        worker.awaited_by = None
+        if not task.done():  # from now on, they can wait for each other's locks
+            waiting_task.token_id = make_id("a")
     if task.cancelled() and waiter._closed:
         raise closed_error()
     task.result()

@@ -3,28 +3,35 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from redislock._base.durations import to_seconds
 from redislock._base.errors import ClosedError, Error, LockError, LockLostError
+from redislock._base.generation import ASYNC
 from redislock._base.guard import async_guarded
 from redislock._base.pickling import NotPicklable
-from redislock._base.state_lock import state_lock
-from redislock._base.waiters import check_may_wait
-from redislock._locks.callbacks import stop_watching, watch_for_deletion
+from redislock._base.waiters import check_may_wait, running_loop
+from redislock._locks.callbacks import (
+    LossListener,
+    add_loss_listener,
+    hub_or_thread_runner,
+    log_losses,
+    loop_runner,
+)
 from redislock._locks.holders import MAX_NAMED, describe_holders
-from redislock._locks.scope import lifetime_of
+from redislock._locks.holds import add_hold, move_to_loop, remove_hold
 
 if TYPE_CHECKING:
+    import weakref
     from types import TracebackType
     from typing import Self
 
     from redislock import _core
     from redislock._base.durations import Seconds
     from redislock._base.guard import GuardedCall
-    from redislock._locks.scope import Owner
-    from redislock._locks.states import State
+    from redislock._locks.caller import Caller
     from redislock._locks.target import Name, Target
 
 
@@ -82,21 +89,20 @@ class Lost(NotPicklable):
         return f"<{type(self).__name__} {'set' if self.is_set() else 'not set'}>"
 
 
-class _Renewal(NamedTuple):
-    """How long an acquisition needs the renewal: the arguments of `_core.HeldLock.renew_during`."""
+class Acquisitions(dict["HeldLock", None]):
+    """What one caller has acquired through one lock object, and nobody has released; the latest last.
 
-    lifetime: _core.Lifetime | None
-    until_close: bool
+    Other threads can change it at any time, so iterate over a `copy`, which is atomic.
+    """
 
-
-_UNTIL_RELEASE = _Renewal(None, until_close=False)  # the default of the core
+    __slots__ = ("__weakref__",)
 
 
 class HeldLock(NotPicklable):
     """An acquired lock, until it is released.
 
-    Any thread or task may use and release it. As a context manager it releases the lock at the end of the
-    block::
+    Any thread or task may use and release it. Deleting this object does not end the lock. As a context
+    manager it releases the lock at the end of the block::
 
         held = await client.try_lock("report")
         if held:
@@ -107,41 +113,27 @@ class HeldLock(NotPicklable):
     __slots__ = (
         "__weakref__",
         "_acquisitions",
-        "_first",
-        "_key",
+        "_is_releasing",
         "_listener",
         "_native",
         "_process",
-        "_references",
         "_release_unknown",
         "_released",
-        "_state",
         "_target",
-        "_unclaimed",
     )
 
     _instead_of_pickling = "it belongs to this process; pass its fence to the other process"
 
     def __init__(
-        self, target: Target, native: _core.HeldLock, state: State, earlier: HeldLock | None = None
+        self, target: Target, native: _core.HeldLock, acquisitions: weakref.ref[Acquisitions]
     ) -> None:
-        """`earlier` is an acquisition of the same reentrant lock; then call `_begin_again`."""
         self._target = target
         self._native = native
-        self._state = state.ref
+        self._acquisitions = acquisitions  # weak, so that this object is deleted once nothing can release it
         self._released = False
-        self._release_unknown = False  # a release was sent without a reply: another owner may hold the lock
-        self._unclaimed = [True]  # empty while `release` of the lock object has chosen this permit
-        # If a reentrant lock was acquired again: the target of its first acquisition.
-        self._first: Target | None = None if earlier is None else earlier._first or earlier._target
-        self._key = object()
-        # The acquisitions that have not ended, by `_key`; shared by all of a reentrant lock. Not a number,
-        # which an interrupted caller could decrease twice.
-        self._acquisitions: dict[object, _Renewal | None] = (
-            {self._key: _UNTIL_RELEASE} if earlier is None else earlier._acquisitions
-        )
-        self._listener: Any = None
-        self._references: Any = None  # objects that must live until the lock is released
+        self._is_releasing = False
+        self._release_unknown = False  # a release was sent without a reply: another caller may hold the lock
+        self._listener: LossListener | None = None
         self._process = os.getpid()
 
     @property
@@ -185,39 +177,26 @@ class HeldLock(NotPicklable):
         # A forked child does not own its parent's locks.
         return not (self._released or self._release_unknown) and self._process == os.getpid()
 
-    def _renew_during(self, owner: Owner | None) -> None:
-        """End the renewal with the owner, or when the client closes.
+    def _keep(self, caller: Caller) -> None:
+        """Keep the lock held until its release, even if this object is deleted.
 
-        None: renew until the release, or until the event loop closes.
+        `caller` is for the detection of deadlocks.
         """
-        target = self._target
-        if not (self._first or target).options.auto_renew:
+        target, native = self._target, self._native
+        options = target.options
+        expires = options.lease is not None and not options.auto_renew
+        if expires and options.on_lost is None:
             return
-        loop = target.waiter.lifetime
-        lifetime = loop if owner is None else lifetime_of(owner, loop)
-        if not target.options.reentrant:
-            self._native.renew_during(lifetime, until_close=owner is not None)
-        else:
-            with state_lock:
-                if self._key in self._acquisitions:
-                    self._acquisitions[self._key] = _Renewal(lifetime, until_close=owner is not None)
-                    self._update_renewal()
-        if owner is not None:
-            watch_for_deletion(self._native)
-
-    def _update_renewal(self) -> None:
-        """Renew the lock as its `with` blocks need it; without any, as its first acquisition does."""
-        chosen = None
-        for renewal in self._acquisitions.values():
-            if renewal is not None and (chosen is None or not renewal.until_close):
-                chosen = renewal
-        if chosen is not None:
-            self._native.renew_during(*chosen)
-
-    def _endless(self) -> _core.HeldLock | None:
-        options, left = self._target.options, self.remaining
-        renewed = options.auto_renew and options.max_hold is None
-        return self._native if left is None or (left > 0 and renewed) else None
+        if options.on_lost is not None:
+            make_again = functools.partial(type(self), target, native.copy(), self._acquisitions)
+            run = loop_runner() if ASYNC else hub_or_thread_runner()
+            self._listener = LossListener(self, make_again, options.on_lost, run)
+            add_loss_listener(native, self._listener)
+        log_losses()
+        hold = add_hold(native, (target.client, self._listener), running_loop() if ASYNC else None)
+        hold.expires = expires
+        if options.detect_deadlocks and not expires and options.max_hold is None:
+            hold.belongs_to(caller, target.keys, target.kind)
 
     def raise_if_lost(self) -> None:
         """Raise an error unless the lock is still held. Call this before a step that cannot be undone.
@@ -263,69 +242,50 @@ class HeldLock(NotPicklable):
 
     async def _release(self, *, explains: bool) -> None:
         """With `explains`, a `LockError` says who holds the lock."""
-        target, inherited = self._target, self._process != os.getpid()
-        if target.options.reentrant and not inherited and self._end_unless_last():
-            return
-        if self._released or inherited:
+        target = self._target
+        if self._released or self._process != os.getpid():
             error = target.not_held()
             raise await explained(target, error) if explains else error
         try:
+            self._is_releasing = True
             was_held = await target.run(target.locks.release(self._native))
+            self._forget()
         except ClosedError:
             self._abandon()
             raise
         except BaseException:
-            self._release_unknown = True
+            self._release_unknown, self._is_releasing = True, False
+            self._native.kept = False  # if the caller does not repeat the call, deleting this object does
+            remove_hold(self._native)
             raise
-        self._forget()
         if not was_held:
             error = target.not_owned("release", self._native)
             raise await explained(target, error) if explains else error
 
-    def _begin_again(self) -> bool:
-        """Count this as another acquisition of a reentrant lock. Return False if the last one is ending."""
-        with state_lock:
-            if not self._acquisitions:
-                return False
-            self._acquisitions[self._key] = None
-            return True
-
-    def _end_unless_last(self) -> bool:
-        """End this acquisition of a reentrant lock. Return False if it has ended, or is the last one."""
-        with state_lock:
-            if self._released:
-                return False
-            self._acquisitions.pop(self._key, None)
-            if not self._acquisitions:
-                return False
-            self._update_renewal()
-            self._forget()
-            return True
-
     def _forget(self) -> None:
         self._released = True
-        self._references = None
-        if self._native.released or self._native.lost:
-            stop_watching(self._native)
-        state = self._state()
-        if state is not None:
-            state.pop(self, None)
+        acquisitions = self._acquisitions()
+        if acquisitions is not None:
+            acquisitions.pop(self, None)
+        remove_hold(self._native)
 
     def _abandon(self, *_: object) -> None:
-        """End this acquisition without waiting. If it is the last one, the background thread releases."""
+        """End this acquisition without waiting. The background thread releases the lock."""
         if self._process != os.getpid():
             return
-        if not (self._end_unless_last() or self._released):
+        if not self._released:
             self._native.give_back()
         self._forget()
 
     @async_guarded(_abandon)
     async def __aenter__(self, _call: GuardedCall) -> Self:
-        if self._first is None:
-            self._native.kept = False  # rule "native guard" in architecture.md
+        native = self._native
+        native.kept = False  # rule "native guard" in architecture.md
         if not self._is_held():
             raise self._target.error(LockError, "The lock is not held: acquire it again")
-        self._renew_during(None)
+        native.ends_with_client = False
+        if ASYNC:
+            move_to_loop(native, running_loop())
         return self
 
     @async_guarded(_abandon)

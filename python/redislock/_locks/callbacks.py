@@ -1,7 +1,7 @@
-"""Logs lost locks and calls their `on_lost` callbacks.
+"""Logs lost and forgotten locks, and calls the `on_lost` callbacks.
 
-The native core detects lost locks. One Python thread, started with the first lock that is renewed or has a
-callback, is notified of them. It schedules each callback in the event loop or gevent hub in which the lock
+The native core detects such locks. One Python thread, started with the first lock that is in `holds`, is
+notified of them. It schedules each callback in the event loop or gevent hub in which the lock
 was acquired. If there was none, it calls the callback itself.
 """
 
@@ -10,7 +10,6 @@ from __future__ import annotations
 import atexit
 import contextlib
 import functools
-import os
 import sys
 import typing
 import weakref
@@ -23,6 +22,7 @@ from redislock._base.log import log_loss, logger
 from redislock._base.process_end import at_end_of_child
 from redislock._base.state_lock import state_lock
 from redislock._base.waiters import find_unpatched, hub_of_this_thread
+from redislock._locks.holds import clear_holds, on_reported
 
 _MAX_BLOCK = 3600.0  # maximum seconds for which the thread blocks in the core
 _MAX_START = 5.0  # maximum seconds to wait until the thread runs
@@ -32,88 +32,65 @@ Runner = Callable[[Callback, Any], None]  # calls a callback with its argument, 
 
 
 class LossListener:
-    """The callback of one held lock. It is called only while there is a reference to this object."""
+    """The callback of one held lock. It is called only while there is a reference to this object.
 
-    __slots__ = ("__weakref__", "_lock", "_on_lost", "_run")
+    Its argument is `lock`. If the program has deleted that object, `make_lock` returns a new one.
+    """
 
-    def __init__(self, lock: Any, on_lost: Callback, run: Runner) -> None:
+    __slots__ = ("__weakref__", "_lock", "_make_lock", "_on_lost", "_run")
+
+    def __init__(self, lock: Any, make_lock: Callable[[], Any], on_lost: Callback, run: Runner) -> None:
         self._on_lost = on_lost
         self._lock = weakref.ref(lock)
+        self._make_lock = make_lock
         self._run = run
 
     def notify(self) -> None:
         """Run the callback, or schedule it. Raises nothing."""
-        lock = self._lock()
-        if lock is None:
-            return
+        lock = self._lock() or self._make_lock()
         try:
             self._run(self._on_lost, lock)
         except Exception:  # noqa: BLE001  # the hub or loop may be ending
             logger.exception("on_lost of lock %r cannot be called", lock.name)
 
 
-_listeners: dict[_core.HeldLock, weakref.ref[LossListener]] = {}
+_listeners: dict[bytes, weakref.ref[LossListener]] = {}  # by token
 _thread_running: Any = None  # a lock that the thread holds until it ends; None if there is no thread
 _stopping = False
-_watched: dict[_core.HeldLock, weakref.ref[Any]] = {}
-_ENDED = _core.Lifetime(None)
-_ENDED.end()
 
 
 def log_losses() -> None:
-    """Log the losses of all renewed locks from now on."""
+    """Log lost and forgotten locks from now on."""
     if _thread_running is None:
         with contextlib.suppress(RuntimeError):  # the interpreter is ending
             _start_thread()
 
 
-def add_loss_listener(lock: Any, native: _core.HeldLock, on_lost: Callback, run: Runner) -> LossListener:
-    """Call `on_lost` with `lock`, through `run`, when `native` is lost. The caller has to keep the result."""
-    listener = LossListener(lock, on_lost, run)
+def add_loss_listener(native: _core.HeldLock, listener: LossListener) -> None:
+    """Notify the listener when the lock is lost. The caller has to keep the listener."""
+    token = native.token
     # This callback runs no Python code, in which the exception of a signal handler would be ignored.
-    _listeners[native] = weakref.ref(listener, functools.partial(_listeners.pop, native))
+    _listeners[token] = weakref.ref(listener, functools.partial(_listeners.pop, token))
     if _thread_running is None:
         _start_thread()
     if native.lost:  # it may have been lost before the thread could find the listener
         _notify(native)
-    return listener
-
-
-def watch_for_deletion(shared: _core.HeldLock) -> None:
-    """If all objects of a lock are deleted before its release, end the renewal, but keep it until it is lost.
-
-    The end of the process, or closing the client, then releases the lock.
-    """
-    if shared in _watched:
-        return
-    process, native = os.getpid(), shared.copy()
-
-    def on_deleted(_: object) -> None:
-        if process == os.getpid() and not (native.released or native.lost):
-            native.renew_during(_ENDED, until_close=True)
-            native.claim_log()  # nobody uses the lock, so its loss needs no warning
-        else:
-            stop_watching(native)
-
-    _watched[native] = weakref.ref(shared, on_deleted)
-
-
-def stop_watching(native: _core.HeldLock) -> None:
-    """Undo `watch_for_deletion`, if it was called."""
-    _watched.pop(native, None)
 
 
 def _notify(native: _core.HeldLock) -> None:
-    reference = _listeners.pop(native, None)
+    reference = _listeners.pop(native.token, None)
     if reference is not None and (listener := reference()) is not None:
         listener.notify()
 
 
 def _notify_safely(native: _core.HeldLock) -> None:
     try:
-        stop_watching(native)
-        log_loss(native)
-        _notify(native)
+        try:
+            if native.lost:
+                log_loss(native)
+                _notify(native)
+        finally:
+            on_reported(native)
     except BaseException:  # noqa: BLE001  # KeyboardInterrupt in one callback must not end the thread
         logger.exception("an on_lost callback raised")
 
@@ -187,7 +164,7 @@ def loop_runner() -> Runner:
     """Return a function that runs callbacks in this event loop, also those that return a coroutine."""
     import asyncio
 
-    loop = asyncio.get_running_loop()
+    loop = weakref.ref(asyncio.get_running_loop())  # a held lock must not keep its loop alive
 
     async def wait_for(awaitable: Any, lock: Any) -> None:
         try:
@@ -202,13 +179,14 @@ def loop_runner() -> Runner:
             logger.exception("on_lost of lock %r raised", lock.name)
             return
         if hasattr(result, "__await__"):
-            task = loop.create_task(wait_for(result, lock))
+            task = asyncio.create_task(wait_for(result, lock))
             _tasks.add(task)
             task.add_done_callback(_tasks.discard)
 
     def call(on_lost: Callback, lock: Any) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop was closed, and its locks with it
-            loop.call_soon_threadsafe(call_here, on_lost, lock)
+        if (living := loop()) is not None:
+            with contextlib.suppress(RuntimeError):  # the loop was closed, and its locks with it
+                living.call_soon_threadsafe(call_here, on_lost, lock)
 
     return call
 
@@ -228,6 +206,7 @@ def _at_exit() -> None:
     _core.end_locks()
     if _thread_running is not None:
         _thread_running.acquire(timeout=1.0)  # a callback may be running
+    clear_holds()  # they refer to clients and callbacks, which Python could not finalize otherwise
     _notifiers.remove(_notify_safely)  # the core would keep this module from being garbage-collected
     _clear_caches_of_typing()
 
@@ -246,7 +225,6 @@ def _after_fork_in_child() -> None:
     global _thread_running  # noqa: PLW0603  # the parent's thread does not exist in the child
     _thread_running = None
     _listeners.clear()
-    _watched.clear()
 
 
 _core.keep_imports()  # for the `with` blocks of generators, which end after the exit functions

@@ -14,7 +14,7 @@ from redislock import _core
 from redislock._base.client_parts import ClientParts
 from redislock._base.durations import deadline_of, seconds_until
 from redislock._base.errors import Error, OutcomeUnknownError
-from redislock._locks.caller import sleep
+from redislock._base.pauses import sleep
 from redislock._locks.listing import choose_held, read_lock
 from redislock._locks.lock import Lock, MultiLock, RWLock, Semaphore
 from redislock._locks.naming import (
@@ -34,10 +34,10 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from redislock._base.durations import Seconds
+    from redislock._locks.blocks import Block
     from redislock._locks.held import HeldLock
     from redislock._locks.listing import ListedLock, LockHolder
-    from redislock._locks.states import Block
-    from redislock._locks.target import LockArguments, Name, ReentrantLockArguments
+    from redislock._locks.target import LockArguments, Name
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -61,9 +61,7 @@ class LockFactory(ClientParts):
         wait: Seconds | None = None,
         auto_renew: bool | None = None,
         max_hold: Seconds | None = None,
-        reentrant: bool = False,
         fair: bool = True,
-        thread_local: bool = True,
         detect_deadlocks: bool = True,
         raise_on_release_error: bool = True,
         on_lost: Callable[[HeldLock], Any] | None = None,
@@ -80,17 +78,12 @@ class LockFactory(ClientParts):
             lease: seconds after which the lock expires unless it is renewed, so that a crashed holder does
                 not block other callers for long. None: the lock does not expire, even if its holder crashes.
             wait: maximum seconds to wait for the lock. 0: do not wait. None: no limit.
-            auto_renew: renew the lease until the lock is released, or outside a `with` block until its owner
-                ends. Default: True unless `lease` is None.
+            auto_renew: renew the lease until the lock is released, even if its caller has ended or has
+                dropped the lock. Default: True unless `lease` is None.
             max_hold: seconds after which the lease is no longer renewed. None: no limit.
-            reentrant: let the holder acquire it again, also through another lock object of this client with
-                the same name. The holder then gets the whole `lease` again. Only the first acquisition can
-                ask for renewal, `acks` or ``lease=None``.
             fair: first come, first served. False: a new caller may get the lock before those that wait.
-            thread_local: the owner is the thread, greenlet or asyncio task that acquires the lock. False: the
-                owner is the process, so that any thread may call `release`.
-            detect_deadlocks: raise `DeadlockError` if the wait would never end. Has no effect with
-                ``thread_local=False``.
+            detect_deadlocks: raise `DeadlockError` if the wait would never end. Pass False if you hand the
+                acquired lock over to another thread or task, which releases it.
             raise_on_release_error: raise if the lock is no longer held when the `with` block ends. False:
                 log a warning.
             on_lost: called with the `HeldLock` as soon as the lock is lost; with asyncio it may be a
@@ -103,9 +96,7 @@ class LockFactory(ClientParts):
             wait=wait,
             auto_renew=auto_renew,
             max_hold=max_hold,
-            reentrant=reentrant,
             fair=fair,
-            thread_local=thread_local,
             detect_deadlocks=detect_deadlocks,
             raise_on_release_error=raise_on_release_error,
             on_lost=on_lost,
@@ -120,7 +111,7 @@ class LockFactory(ClientParts):
         *,
         retries: int = 0,
         retry_delay: Seconds = 0.1,
-        **options: Unpack[ReentrantLockArguments],
+        **options: Unpack[LockArguments],
     ) -> HeldLock | None:
         """Acquire a lock if it is free or becomes free in time; otherwise return None.
 
@@ -138,13 +129,14 @@ class LockFactory(ClientParts):
             options: as for `lock`, but by default, `wait` is 0 and the call does not wait.
 
         Returns:
-            The acquired lock, to be used with `with` or released; None if another caller holds it.
+            The acquired lock, which stays held until you release it or use it in `with`. None if
+            another caller holds it.
         """
         checked = _check_options(LockFactory.try_lock, {"wait": 0, **options})
         delay = check_attempts(retries, retry_delay)
         return _RetryingLock(self, name, checked, retries, delay).acquire()
 
-    @with_options_of(lock, without=("reentrant",))
+    @with_options_of(lock)
     def semaphore(
         self,
         name: Name,
@@ -165,7 +157,7 @@ class LockFactory(ClientParts):
     def rw_lock(
         self,
         name: Name,
-        **options: Unpack[ReentrantLockArguments],
+        **options: Unpack[LockArguments],
     ) -> RWLock:
         """Return a read-write lock: many callers can hold `read()` at the same time, or one holds `write()`.
 
@@ -183,7 +175,7 @@ class LockFactory(ClientParts):
     def multi_lock(
         self,
         names: Iterable[Name],
-        **options: Unpack[ReentrantLockArguments],
+        **options: Unpack[LockArguments],
     ) -> MultiLock:
         """Return a lock that acquires several names together, or none of them.
 
@@ -206,7 +198,7 @@ class LockFactory(ClientParts):
         *,
         retries: int = 0,
         retry_delay: Seconds = 0.1,
-        **options: Unpack[ReentrantLockArguments],
+        **options: Unpack[LockArguments],
     ) -> Callable[[Callable[P, R]], Callable[P, R]]:
         """Decorate a function so that each call holds a lock, whose name can contain the call's arguments.
 

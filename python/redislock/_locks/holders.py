@@ -29,11 +29,11 @@ class LockOwner(NamedTuple):
     """None: another program created the token, and nothing else is known about the owner."""
     pid: int | None = None
     kind: str | None = None
-    """thread, task or greenlet; None if the whole process owns the lock."""
+    """thread, task or greenlet; None if the token names none of these."""
     number: int | None = None
     client_name: str | None = None
     identity: bytes | None = None
-    """Common prefix of all tokens of this owner; None if the owner is a whole process."""
+    """Common prefix of all tokens of this owner; None if the token names no caller."""
 
     @property
     def ours(self) -> bool:
@@ -60,20 +60,20 @@ class LockOwner(NamedTuple):
 
 
 def parse_owner(token: bytes) -> LockOwner:
-    """Parse a token: "host:pid:nonce:party/random[/client_name]"."""
+    """Parse a token: "host:pid:nonce:caller/random[/client_name]"."""
     found = _TOKEN.fullmatch(token)
     if found is None:
         return LockOwner(token)
-    host, pid, _, party, client_name = found.groups()
-    numbered = re.fullmatch(rb"([tag])(\d{1,20})", party)
+    host, pid, _, caller, client_name = found.groups()
+    numbered = re.fullmatch(rb"([tag])(\d{1,20})", caller)
     return LockOwner(
         token,
         readable(host),
         int(pid),
-        _KINDS[numbered[1].decode()] if numbered else readable(party) or None,
+        _KINDS[numbered[1].decode()] if numbered else readable(caller) or None,
         int(numbered[2]) if numbered else None,
         readable(client_name) if client_name else None,
-        token.partition(b"/")[0] if party else None,
+        token.partition(b"/")[0] if caller else None,
     )
 
 

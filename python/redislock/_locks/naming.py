@@ -69,10 +69,8 @@ def check_keywords(method: Any, keywords: Mapping[str, Any]) -> None:
         raise TypeError(f"{method.__name__}() got an unexpected keyword argument {min(unknown)!r}")
 
 
-def with_options_of(
-    lock: Callable[..., Any], *, without: tuple[str, ...] = (), **defaults: Any
-) -> Callable[[F], F]:
-    """Decorate a method whose `**options` are the options of `lock`, except `without`.
+def with_options_of(lock: Callable[..., Any], **defaults: Any) -> Callable[[F], F]:
+    """Decorate a method whose `**options` are the options of `lock`.
 
     Then `help()` shows each option. The method calls `check_keywords` itself: a wrapper would break the rule
     "store last" in architecture.md.
@@ -80,7 +78,7 @@ def with_options_of(
     options = {
         name: parameter.replace(default=defaults.get(name, parameter.default))
         for name, parameter in inspect.signature(lock).parameters.items()
-        if parameter.kind is parameter.KEYWORD_ONLY and name not in without
+        if parameter.kind is parameter.KEYWORD_ONLY
     }
 
     def decorate(method: F) -> F:
@@ -255,14 +253,12 @@ def check_finished(result: Any, function: Any) -> None:
 def check_result(result: Any, function: Any) -> None:
     """Check the result of a function that ran under a lock, before the lock is released.
 
-    Raises TypeError as `check_finished` does. But if the function has run, and returned a streaming response
-    or the generator of another function, only log a warning, once per function.
+    Raises TypeError as `check_finished` does. But if the function has run, and returned the generator of
+    another function, only log a warning, once per function.
     """
     code = getattr(result, "gi_code", None) or getattr(result, "ag_code", None)
-    is_generator = isinstance(result, (GeneratorType, AsyncGeneratorType))
-    if not is_generator or _code_of(function) is code:
+    if not isinstance(result, (GeneratorType, AsyncGeneratorType)) or _code_of(function) is code:
         check_finished(result, function)
-    if not is_generator and not _is_stream(result):
         return
     named = getattr(function, "__qualname__", type(function).__qualname__)
     first = object()
@@ -279,18 +275,6 @@ def _code_of(function: Any) -> Any:
     """Return the code of a function, even if another decorator hides it."""
     original = inspect.unwrap(function)
     return getattr(original, "__code__", None) or getattr(type(original).__call__, "__code__", None)
-
-
-def _is_stream(result: Any) -> bool:
-    """Return whether an object contains a generator, as the streaming responses of web frameworks do."""
-    attributes = getattr(result, "__dict__", None)
-    return isinstance(attributes, dict) and (
-        "body_iterator" in attributes  # Starlette: any asynchronous iterable
-        or any(
-            isinstance(attribute, (GeneratorType, AsyncGeneratorType))
-            for attribute in list(attributes.values())
-        )
-    )
 
 
 _warned: dict[tuple[Any, str], object] = {}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict
 from uuid import UUID
@@ -44,17 +43,10 @@ class LockArguments(TypedDict, total=False):
     auto_renew: bool | None
     max_hold: Seconds | None
     fair: bool
-    thread_local: bool
     detect_deadlocks: bool
     raise_on_release_error: bool
     on_lost: Callable[[Any], Any] | None
     acks: int | None
-
-
-class ReentrantLockArguments(LockArguments, total=False):
-    """The options of locks that can be reentrant."""
-
-    reentrant: bool
 
 
 class LockOptions(NamedTuple):
@@ -65,11 +57,9 @@ class LockOptions(NamedTuple):
     auto_renew: bool | None = None
     max_hold: Seconds | None = None
     fair: bool = True
-    thread_local: bool = True
     detect_deadlocks: bool = True
     raise_on_release_error: bool = True
     on_lost: Callable[[Any], Any] | None = None
-    reentrant: bool = False
     acks: int | None = None
 
     def checked(self) -> LockOptions:
@@ -85,8 +75,6 @@ class LockOptions(NamedTuple):
             raise ValueError("auto_renew needs a lease to renew")
         if self.max_hold is not None and not auto_renew:
             raise ValueError("max_hold limits the renewal: it needs auto_renew=True")
-        if self.reentrant and not self.thread_local:
-            raise ValueError("a reentrant lock belongs to one owner: it needs thread_local=True")
         if self.on_lost is not None and not callable(self.on_lost):
             raise TypeError(f"on_lost must be callable, not {type(self.on_lost).__name__}")
         return self._replace(
@@ -109,7 +97,7 @@ class Target:
     """
 
     __slots__ = (
-        "_client_name",
+        "client",
         "keys",
         "kind",
         "limit",
@@ -133,7 +121,7 @@ class Target:
         self.locks = client._locks
         self.run = client._run
         self.waiter = client._waiter
-        self._client_name = client._client_name
+        self.client = client
         if options.acks is not None:
             _core.check_acks(options.acks)
             check_replicas(options.acks, client._options)
@@ -145,9 +133,9 @@ class Target:
 
     # ---- operations
 
-    def make_token(self, party_id: str) -> bytes:
-        """Return a token for the server: 128 random bits, preceded by the party unless it is the process."""
-        return _core.make_token(party_id, self._client_name) if party_id else os.urandom(16).hex().encode()
+    def make_token(self, caller_id: str) -> bytes:
+        """Return a token for the server: the process, the caller, and 128 random bits."""
+        return _core.make_token(caller_id, self.client._client_name)
 
     def acquire(self, token: bytes, wait: Seconds | None) -> Operation:
         """Return the operation that acquires the lock with a unique token. `wait` is None for no limit."""
@@ -158,7 +146,7 @@ class Target:
             more["limit"] = self.limit
         if not options.fair:
             more["fair"] = False
-        if not (options.detect_deadlocks and options.thread_local):
+        if not options.detect_deadlocks:
             more["detect"] = False
         if options.auto_renew:
             more["renew"] = True
@@ -187,18 +175,28 @@ class Target:
         """Return the error for releasing a lock that the caller does not hold."""
         return self.error(LockError, "Cannot release a lock that's not owned or is already unlocked.")
 
+    def not_acquired(self) -> LockError:
+        """Return the error for `release` of a lock object through which the caller holds nothing."""
+        return self.error(
+            LockError,
+            "Cannot release a lock that's not owned or is already unlocked. If another thread, task or lock "
+            "object has acquired it, keep the result `held` of acquire(), and call held.release().",
+        )
+
     def not_owned(self, verb: str, native: _core.HeldLock) -> LockError:
         """Log that a lock was lost, and return the error for using it: another owner may hold it now."""
         log_loss(native)
         return self.error(LockLostError, f"Cannot {verb} a lock that's no longer owned")
 
-    def own_lock_error(self, name: Name, own: _core.HeldLock, party_id: str) -> DeadlockError:
-        """Return the error for waiting for `name`, which the caller holds itself with the lock `own`."""
+    def own_lock_error(self, name: Name, token: bytes, *, stops_loop: bool) -> DeadlockError:
+        """Return the error for waiting for `name`, which the caller holds itself. `token` is its new one."""
         held = f"all permits of {name!r}" if self.kind == "p" else f"lock {name!r}"
-        text = f"deadlock: the caller already holds {held} and would wait for itself: release it first"
-        if own.kind == self.kind != "p" and set(own.names) == set(self.keys):
-            text += ", or create both locks with reentrant=True"
-        return _deadlock_error(text, self.make_token(party_id), self.label)
+        hand_over = "If another thread or task releases it, pass detect_deadlocks=False"
+        if stops_loop:
+            text = f"{describe_stopped_loop(f'holds {held}')}. {hand_over}"
+        else:
+            text = f"the caller already holds {held} and would wait for itself: release it first. {hand_over}"
+        return deadlock_error(text, token, self.label)
 
     def raises_at_exit(self, error: BaseException | None) -> bool:
         """Return whether a `with` block that ends with `error` raises if the lock is no longer held."""
@@ -225,17 +223,18 @@ class Target:
             error.add_note(f"redislock: lock {self.label!r} was not released: {failure}")
 
 
-def _deadlock_error(text: str, token: bytes, label: Any) -> DeadlockError:
-    return DeadlockError(text, [(token.partition(b"/")[0].decode(), label, time.time())], label)
+def deadlock_error(text: str, token: bytes, label: Any) -> DeadlockError:
+    """Return the error for a caller that would wait for itself. `token` is one of the caller."""
+    waiter = token.partition(b"/")[0].decode(), label, time.time()
+    return DeadlockError(f"deadlock: {text}", [waiter], label)
 
 
-def stopped_loop_error(activity: str, token: bytes, label: Any) -> DeadlockError:
-    """Return the error for waiting for a task that cannot run meanwhile. `token` is one of the caller."""
-    text = (
-        f"deadlock: a task of this event loop {activity}, and the blocking client would stop the loop while "
-        "it waits: use redislock.asyncio.Client"
+def describe_stopped_loop(activity: str) -> str:
+    """Say that the caller would wait for a task that cannot run meanwhile."""
+    return (
+        f"this or another task of the event loop {activity}, and the blocking client would stop the loop "
+        "while it waits: use redislock.asyncio.Client"
     )
-    return _deadlock_error(text, token, label)
 
 
 def to_key(name: Any, encoding: tuple[str, str]) -> bytes:

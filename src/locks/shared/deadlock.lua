@@ -1,6 +1,6 @@
 -- Deadlock detection. Scripts include this file after queue.lua.
 --
--- The wait-for graph is stored per process, in the hash "redislock:waits:PROCESS": one field per party, with the
+-- The wait-for graph is stored per process, in the hash "redislock:waits:PROCESS": one field per caller, with the
 -- locks that it waits for. In a cluster, a script can only use keys of one hash slot, so there is one such hash
 -- for each hash tag: "{TAG}:redislock:waits:PROCESS". A client's prefix comes before these names, so each prefix has its
 -- own graph. The script that adds a waiter searches the graph from its owner, so only the waiter
@@ -18,15 +18,15 @@ local MAX_WRITER_SEARCH = 100  -- waiters that `writer_before` checks
 -- A wait is stored as "SINCE_MS TOKEN NAMES", with token and names packed (owner.lua), because they can contain any
 -- bytes. A caller that wants several locks waits for the holders of all of them.
 local function remember_wait(locks, token, ticket)
-  local key, party = waits_of(owner_of(token) or '')
+  local key, caller = waits_of(owner_of(token) or '')
   if not key then return end
-  local waits = other_waits(key, party, token) or {}
+  local waits = other_waits(key, caller, token) or {}
   local strings = {#token .. ':' .. token}
   for i, lock in ipairs(locks) do strings[i + 1] = #lock.name .. ':' .. lock.name end
   local wait = integer(math.floor(ticket / 1000)) .. ' ' .. table.concat(strings)
   waits[#waits + 1] = #wait .. ':' .. wait
   if #waits > MAX_WAITS then table.remove(waits, 1) end
-  if type(redis.pcall('HSET', key, party, table.concat(waits))) ~= 'table' then
+  if type(redis.pcall('HSET', key, caller, table.concat(waits))) ~= 'table' then
     redis.pcall('PEXPIRE', key, integer(WAITS_LIFETIME))
   end
 end
@@ -51,8 +51,8 @@ end
 
 -- All waits of an owner, or with `only` the wait of this token.
 local function read_waits(owner, only)
-  local key, party = waits_of(owner)
-  local text = key and redis.pcall('HGET', key, party)
+  local key, caller = waits_of(owner)
+  local text = key and redis.pcall('HGET', key, caller)
   local waits = {}
   for _, packed_wait in ipairs(type(text) == 'string' and unpack_strings(text) or {}) do
     waits[#waits + 1] = read_wait(packed_wait, only) or nil

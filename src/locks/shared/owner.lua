@@ -14,8 +14,8 @@ local function unpack_strings(text)
   return strings
 end
 
--- The owner is the part of a token before the slash: "host:pid:nonce:party". `party` is the id of a thread,
--- greenlet or task in its process (`Party.id` in Python).
+-- The owner is the part of a token before the slash: "host:pid:nonce:caller". `caller` is the id of a thread,
+-- greenlet or task in its process (`Caller.token_id` in Python).
 local function owner_of(token) return string.match(token, '^([^/]+:[^/]+)/') end
 
 -- The hash with the waits of a process.
@@ -25,14 +25,14 @@ end
 
 -- The hash with the waits of the owner's process, and the owner's field in it.
 local function waits_of(owner)
-  local process, party = string.match(owner, '^([^:]*:[^:]*:[^:]*):(.+)$')
-  return process and waits_key(process), party
+  local process, caller = string.match(owner, '^([^:]*:[^:]*:[^:]*):(.+)$')
+  return process and waits_key(process), caller
 end
 
--- A field holds one packed string per wait (format: deadlock.lua), because a party can wait for several locks
+-- A field holds one packed string per wait (format: deadlock.lua), because a caller can wait for several locks
 -- at once. Returns all waits except the one of this token, and whether there was one. Nil if there is no field.
-local function other_waits(key, party, token)
-  local text = redis.pcall('HGET', key, party)
+local function other_waits(key, caller, token)
+  local text = redis.pcall('HGET', key, caller)
   if type(text) ~= 'string' then return nil end
   local packed_token = ' ' .. #token .. ':' .. token
   local others, found = {}, false
@@ -45,10 +45,10 @@ local function other_waits(key, party, token)
 end
 
 local function forget_wait(token)
-  local key, party = waits_of(owner_of(token) or '')
+  local key, caller = waits_of(owner_of(token) or '')
   if not key then return end
-  local others, found = other_waits(key, party, token)
+  local others, found = other_waits(key, caller, token)
   if not found then return end
-  if #others == 0 then redis.pcall('HDEL', key, party)
-  else redis.pcall('HSET', key, party, table.concat(others)) end
+  if #others == 0 then redis.pcall('HDEL', key, caller)
+  else redis.pcall('HSET', key, caller, table.concat(others)) end
 end

@@ -55,19 +55,6 @@ TEST(held_lock, cannot_be_released_after_it_was_lost) {
     EXPECT_TRUE(held->lost(0));
 }
 
-TEST(held_lock, is_orphaned_when_its_lifetime_or_an_outer_one_ends) {
-    const auto held = make_lock(0, second);
-    EXPECT_FALSE(held->orphaned());
-    const auto loop = std::make_shared<lifetime>(nullptr);
-    const auto task = std::make_shared<lifetime>(loop);
-    held->renew_during(task, false);
-    EXPECT_FALSE(held->orphaned());
-    loop->end();
-    EXPECT_TRUE(held->orphaned());
-    held->renew_during(nullptr, false);
-    EXPECT_FALSE(held->orphaned());
-}
-
 TEST(held_lock, notifies_watchers_added_before_and_after_the_release) {
     engine::loop loop;
     const auto held = make_lock(0, second);

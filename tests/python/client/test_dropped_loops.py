@@ -19,7 +19,7 @@ DROPPED_LOOPS = """
 
     kept = asyncio.new_event_loop()
     kept.run_until_complete(client.init(name, 0))
-    lock = client.lock(f"{name}-kept", lease=60, thread_local=False)
+    lock = client.lock(f"{name}-kept", lease=60)
     held = kept.run_until_complete(lock.acquire())
     at_first = open_after(2)
     assert at_first[1] == 1, at_first

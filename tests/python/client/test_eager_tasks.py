@@ -54,6 +54,18 @@ def test_lock_belongs_to_the_eager_task(backend_url, user):
     run_eagerly(backend_url, main)
 
 
+def test_once_does_its_work(backend_url, user):
+    async def work():
+        return "done"
+
+    async def main(client):
+        once = client.once(user, ttl=60)
+        assert await once.run(work) == ("done", True)
+        assert await once.run(work) == ("done", False)
+
+    run_eagerly(backend_url, main)
+
+
 def test_cancelled_before_the_first_reply(backend_url, user):
     async def main(client):
         for _ in range(10):

@@ -122,7 +122,7 @@ def test_threads_run_one_event_loop_after_another_with_the_same_client(user):
 
 
 def test_threads_share_the_permits_of_a_semaphore(client, user):
-    semaphore = client.semaphore(user, THREADS // 2, thread_local=False, wait=30)
+    semaphore = client.semaphore(user, THREADS // 2, wait=30)
 
     def work(_):
         for _ in range(50):

@@ -114,7 +114,7 @@ import gevent, sys, redislock
 blocking = redislock.Client(sys.argv[1], waiter="thread", prefix="")  # so the lock has no reserved name
 cooperative = redislock.Client(sys.argv[1], prefix="")
 blocking.init({user!r}, 1)
-held = blocking.lock(blocking.keys({user!r})["lock"], thread_local=False).acquire()
+held = blocking.lock(blocking.keys({user!r})["lock"]).acquire()
 gevent.spawn(held.release)
 print(blocking.withdraw_lock({user!r}, 1, wait=0.05).status)
 print(cooperative.withdraw_lock({user!r}, 1, wait=30).status)

@@ -69,7 +69,7 @@ def test_times_of_locks(client, user):
 
     held = client.lock(user).acquire()
     released = in_background(release_later)
-    with client.lock(user, thread_local=False):
+    with client.lock(user, detect_deadlocks=False):
         time.sleep(0.1)
     released.result()
     assert client.try_lock(user).release() is None

@@ -84,46 +84,10 @@ async def test_callers_that_give_up_too_early_do_not_repeat_the_work(rt, user, h
     assert await charged() == (1 if how == "decorator" else (1, False))
 
 
-@pytest.mark.parametrize("how", ["block", "acquire"])
-@pytest.mark.parametrize(
-    ("lease", "wait"), [(30, 0.05), pytest.param(0.6, 0.9, marks=pytest.mark.timing, id="renewed")]
-)
-async def test_work_may_use_the_reentrant_locks_of_its_caller(rt, user, how, lease, wait):
-    lock = rt.client.lock(f"{user}-lock", reentrant=True, lease=lease)
-
-    async def enter():
-        if how == "block":
-            async with rt.client.lock(f"{user}-lock", reentrant=True):
-                entered.set()
-                await work.may_end.wait()
-        else:
-            await lock.acquire()
-            entered.set()
-            await work.may_end.wait()
-            await lock.release()
-
-    async def call():
-        async with lock:
-            charged = once(charge) if how == "block" else lambda: once.run(charge)
-            return await asyncio.wait_for(charged(), 5)
-
-    async def charge():
-        return await work()
-
-    once, work, entered = rt.client.once(user, ttl=60), Work(enter), asyncio.Event()
-    caller = asyncio.create_task(call())
-    await entered.wait()
-    await cancel(caller)
-    assert await rt.client.try_lock(f"{user}-lock", wait=wait) is None  # the work still uses it
-    work.may_end.set()
-    async with rt.client.lock(f"{user}-lock", wait=5):
-        pass
-
-
 async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
-    """Not even if the caller's task continues, and the lock is reentrant."""
+    """Not even if the caller's task continues."""
 
-    lock = rt.client.lock(f"{user}-lock", reentrant=True)
+    lock = rt.client.lock(f"{user}-lock")
     inside = 0
 
     async def use():
@@ -149,9 +113,8 @@ async def test_cancelled_caller_and_work_do_not_hold_the_same_lock(rt, user):
     assert await once.run(work) == (1, False)
 
 
-@pytest.mark.parametrize("reentrant", [False, True])
-async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, user, reentrant):
-    lock, order = rt.client.lock(f"{user}-lock", reentrant=reentrant), []
+async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, user):
+    lock, order = rt.client.lock(f"{user}-lock"), []
 
     async def enter():
         await cancelled.wait()
@@ -163,7 +126,7 @@ async def test_work_waits_for_locks_that_its_cancelled_caller_still_holds(rt, us
             with pytest.raises(asyncio.CancelledError):
                 await rt.client.once(user, ttl=60).run(work)
             cancelled.set()
-            await asyncio.sleep(0.05)
+            await rt.wait_for_waiters(lock.name, 1)
             order.append("caller")
 
     work, cancelled = Work(enter), asyncio.Event()
@@ -201,28 +164,60 @@ async def test_wait_of_a_cancelled_caller_is_no_deadlock(rt, user):
     await cancel_during(work, call())
 
 
-async def test_only_one_of_several_works_may_use_the_locks_of_the_caller(rt, user):
-    async def use():
-        try:
-            async with rt.client.lock(f"{user}-lock", reentrant=True):
-                await asyncio.wait_for(one_has_ended.wait(), 5)
-        finally:
-            one_has_ended.set()
-
-    one_has_ended = asyncio.Event()
-    async with rt.client.lock(f"{user}-lock", reentrant=True):
-        works = [rt.client.once(f"{user}-{each}", ttl=60).run(use) for each in range(2)]
-        results = await asyncio.gather(*works, return_exceptions=True)
-    assert sorted(isinstance(each, redislock.DeadlockError) for each in results) == [False, True]
-
-
-async def test_work_that_would_wait_for_its_caller_gets_an_error(rt, user):
+@pytest.mark.parametrize("how", ["run", "decorator", "wait_for", "gather", "nested"])
+async def test_work_that_would_wait_for_its_caller_gets_an_error(rt, user, how):
     async def acquire():
-        await rt.client.lock(f"{user}-lock").acquire()
+        with pytest.raises(redislock.DeadlockError):
+            await rt.client.lock(f"{user}-lock").acquire()
 
+    async def run_inner():
+        await other.run(acquire)
+
+    once, other = rt.client.once(user, ttl=60), rt.client.once(f"{user}-2", ttl=60)
+    calls = {
+        "run": lambda: once.run(acquire),
+        "decorator": once(acquire),
+        "wait_for": lambda: asyncio.wait_for(once.run(acquire), 10),
+        "gather": lambda: asyncio.gather(once.run(acquire), other.run(acquire)),
+        "nested": lambda: once.run(run_inner),
+    }
     async with rt.client.lock(f"{user}-lock"):
+        await calls[how]()
+    assert await once.peek()
+
+
+async def test_server_finds_a_cycle_through_the_work_and_its_caller(rt, user):
+    """The work waits for another task, which waits for the caller."""
+
+    async def wait_for_caller():
+        async with second, first:
+            pass
+
+    async def acquire():
+        await second.acquire(wait=10)
+
+    first, second = rt.client.lock(f"{user}-a"), rt.client.lock(f"{user}-b")
+    async with first:
+        other = asyncio.create_task(wait_for_caller())
+        await rt.wait_for_waiters(first.name, 1)
         with pytest.raises(redislock.DeadlockError):
             await rt.client.once(user, ttl=60).run(acquire)
+    await other
+
+
+async def test_work_and_its_caller_do_not_release_the_locks_of_each_other(rt, user):
+    async def release_and_acquire():
+        with pytest.raises(redislock.LockError):
+            await of_caller.release()
+        held.append(await of_work.acquire())
+
+    of_caller, of_work = rt.client.lock(f"{user}-a"), rt.client.lock(f"{user}-b")
+    held = [await of_caller.acquire()]
+    await rt.client.once(user, ttl=60).run(release_and_acquire)
+    with pytest.raises(redislock.LockError):
+        await of_work.release()
+    for each in held:
+        await each.release()  # raises unless it is still held
 
 
 async def test_works_that_wait_for_each_other_get_a_deadlock_error(rt, user):

@@ -15,7 +15,6 @@ pytestmark = pytest.mark.filterwarnings("ignore:a blocking redislock call:Runtim
 
 LOCKS = {
     **EXCLUSIVE_LOCKS,
-    "reentrant": lambda c, n: c.lock(n, reentrant=True),
     "once": lambda c, n: c.once(n, ttl=60),
 }
 FIRST_AND_SECOND = {
@@ -54,7 +53,6 @@ def outcomes_of(*locks):
 def check_error(error, name):
     assert isinstance(error, redislock.DeadlockError)
     assert "redislock.asyncio.Client" in str(error)
-    assert "reentrant" not in str(error)
     assert repr(name) in str(error)
     assert name in error.lock_name
     assert len(error.parties) == 1
@@ -84,19 +82,19 @@ def test_holder_may_use_the_asyncio_client(client, server, make, name):
     check_error(*finish(lambda: asyncio.run(program())), name)
 
 
-def test_asyncio_lock_of_a_task_that_has_ended_ends_by_itself(client, server, name):
+def test_holder_may_be_a_task_that_has_ended(client, server, name):
     async def program():
         async with redislock.asyncio.Client(server.url) as other:
 
             async def acquire():
-                return await other.lock(name, lease=0.2).acquire()
+                return await other.lock(name).acquire()
 
             task = asyncio.create_task(acquire())
             await task
             await asyncio.sleep(0)
-            return await use(client.lock(name))
+            return await together(client.lock(name))
 
-    assert finish(lambda: asyncio.run(program()))
+    check_error(*finish(lambda: asyncio.run(program())), name)
 
 
 def test_semaphore_raises_only_if_the_tasks_hold_all_permits(client, name):
@@ -127,7 +125,7 @@ def test_task_waits_for_a_lock_that_ends_by_itself(client, options, name):
 
 @pytest.mark.parametrize(
     ("first", "second"),
-    [({"thread_local": False}, {}), ({}, {"thread_local": False}), ({}, {"detect_deadlocks": False})],
+    [({"detect_deadlocks": False}, {}), ({}, {"detect_deadlocks": False})],
     ids=str,
 )
 def test_task_waits_if_detection_is_off(client, first, second, name):
@@ -157,22 +155,37 @@ def test_once_returns_a_stale_result_while_another_task_refreshes_it(client, nam
     assert second.result == "old"
 
 
-def test_task_may_reenter_its_own_lock_and_that_of_its_thread(client, name):
-    lock = client.lock(name, reentrant=True)
+def test_task_does_not_wait_for_its_own_lock_or_that_of_its_thread(client, name):
+    lock = client.lock(name)
 
     async def twice():
-        with lock, lock, pytest.raises(redislock.DeadlockError, match="release it first"):
-            client.lock(name).acquire()
+        with lock:
+            return await together(lock)
 
     def program():
-        asyncio.run(twice())
+        outcomes = asyncio.run(twice())
         with lock:
-            asyncio.run(twice())
-            return asyncio.run(together(lock, lock))
+            return outcomes + asyncio.run(together(lock, lock))
 
-    first, second = finish(program)
-    assert type(first) is redislock.HeldLock
-    check_error(second, name)
+    for each in finish(program):
+        check_error(each, name)
+
+
+def test_only_the_task_that_has_acquired_can_release_through_the_lock_object(client, name):
+    lock = client.lock(name)
+
+    async def release():
+        lock.release()
+
+    async def program():
+        lock.acquire()
+        with pytest.raises(redislock.LockError, match=r"held\.release\(\)"):
+            await asyncio.create_task(release())
+        assert lock.locked()
+        await release()
+        assert not lock.locked()
+
+    asyncio.run(program())
 
 
 def test_task_waits_for_a_task_of_another_loop(client, name):

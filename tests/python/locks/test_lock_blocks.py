@@ -32,10 +32,9 @@ async def test_with_block_may_end_in_another_thread_or_task(rt, lock):
         await rt.result(lock.release())
 
 
-@pytest.mark.parametrize("shared", [False, True], ids=["thread-local", "shared"])
 @pytest.mark.parametrize("lock_type", ["lock", "semaphore"])
-async def test_end_of_block_does_not_release_the_lock_of_another_caller(rt, lock_type, shared, name):
-    lock = ALL_LOCKS[lock_type](rt.client, name, thread_local=not shared)
+async def test_end_of_block_does_not_release_the_lock_of_another_caller(rt, lock_type, name):
+    lock = ALL_LOCKS[lock_type](rt.client, name)
     block = rt.holding(lock)
     await block.__aenter__()
     await rt.result(lock.release())
@@ -69,30 +68,47 @@ async def test_end_of_block_releases_the_permit_of_its_own_caller(rt, name):
         assert first.remaining > 0
 
 
-async def test_blocks_of_generators_may_end_in_any_order(rt, name):
-    semaphore = rt.client.semaphore(name, 2)
+async def start_generator(rt, lock):
+    """Start a generator that pauses in a block. Return its held lock, and the function that closes it."""
+
+    def hold():
+        with lock as held:
+            yield held
+
+    async def hold_async():
+        async with lock as held:
+            yield held
+
     if isinstance(rt.client, redislock.Client):
+        generator = hold()
+        return next(generator), generator.close
+    generator = hold_async()
+    return await anext(generator), generator.aclose
 
-        def hold():
-            with semaphore as held:
-                yield held
 
-        generators = hold(), hold()
-        first, second = map(next, generators)
-        close = [each.close for each in generators]
-    else:
-
-        async def hold():
-            async with semaphore as held:
-                yield held
-
-        generators = hold(), hold()
-        first, second = [await anext(each) for each in generators]
-        close = [each.aclose for each in generators]
-    await rt.result(close[0]())
+@pytest.mark.parametrize("order", [1, -1])
+async def test_blocks_of_generators_may_end_in_any_order(rt, order, name):
+    semaphore = rt.client.semaphore(name, 2)
+    generators = [await start_generator(rt, semaphore) for _ in range(2)]
+    (first, close_first), (second, close_second) = generators[::order]
+    await rt.result(close_first())
     assert first.remaining == 0.0
     second.raise_if_lost()
-    await rt.result(close[1]())
+    await rt.result(close_second())
+    assert second.remaining == 0.0
+
+
+@pytest.mark.parametrize("limit", [1, 2], ids=["lost lock", "permit"])
+async def test_generator_that_is_closed_in_the_block_of_another_caller_leaves_its_lock(rt, limit, name):
+    lock = rt.client.lock(name) if limit == 1 else rt.client.semaphore(name, limit)
+    of_generator, close = await rt.join(await rt.spawn(start_generator, rt, lock))
+    if limit == 1:
+        await rt.result(rt.client.unlock(name))
+    async with rt.holding(lock) as held:
+        await rt.result(close())
+        assert of_generator.remaining == 0.0
+        [listed] = await rt.result(rt.client.locks(name))
+        assert [each.owner.token for each in listed.holders] == [held.token]
 
 
 @with_all_locks
@@ -159,11 +175,11 @@ def test_methods_of_asyncio_locks_are_coroutine_functions():
     is_coroutine_function = (
         inspect.iscoroutinefunction if sys.version_info >= (3, 12) else asyncio.iscoroutinefunction
     )
-    for method in (lock.acquire, lock.release, lock.owned, lock.locked):
+    for method in (lock.acquire, lock.release, lock.locked):
         assert is_coroutine_function(method)
 
 
-def test_cancelled_block_does_not_release_what_another_task_has_acquired_for_its_owner(name):
+def test_cancelled_block_does_not_release_what_another_task_has_acquired_for_its_caller(name):
     async def main():
         async with redislock.asyncio.Client("memory://") as client:
             first = await client.semaphore(name, 1).acquire()

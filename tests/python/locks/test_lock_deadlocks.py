@@ -9,17 +9,17 @@ from shared.locks.lock_scripts import make_token
 
 OTHER_CHANNEL = b"redislock:wake:other"
 
-A, B, C, D, E = (make_token(each) for each in "abcde")  # make_token("a", 1) is another token of A's owner
-FOREIGN_TOKEN = b"deadbeef"  # as redis-py makes them: it does not name its owner
+A, B, C, D, E = (make_token(each) for each in "abcde")  # make_token("a", 1) is another token of A's caller
+FOREIGN_TOKEN = b"deadbeef"  # as redis-py makes them: it does not name its caller
 
 
 def parse_cycle(reply):
-    """Return the owners of a reported deadlock, each with the lock that it waits for."""
+    """Return the callers of a reported deadlock, each with the lock that it waits for."""
     assert reply[0] == b"deadlock"
     return [(reply[i], reply[i + 1]) for i in range(1, len(reply), 3)]
 
 
-def owner(token):
+def caller(token):
     return token.split(b"/")[0]
 
 
@@ -31,7 +31,7 @@ def test_report_starts_with_the_caller_and_names_locks_and_times(scripts, names)
     ticket = int(scripts.acquire(three, B, waiter=2)[1])
     scripts.acquire(three, B, waiter=2, ticket=ticket)  # a repeated request keeps its start time
     reply = scripts.acquire(one, C, waiter=3)
-    assert parse_cycle(reply) == [(owner(C), one), (owner(A), two), (owner(B), three)]
+    assert parse_cycle(reply) == [(caller(C), one), (caller(A), two), (caller(B), three)]
     assert int(reply[9]) == ticket // 1000  # when B began to wait, in ms; the ticket is this time in µs
     assert scripts.queue(one) == []
     # Only C got the deadlock. The others still wait, and B gets what C releases.
@@ -40,7 +40,7 @@ def test_report_starts_with_the_caller_and_names_locks_and_times(scripts, names)
 
 
 @pytest.mark.parametrize(("slow", "holders"), [(False, {A, B}), (True, {B})], ids=["handed", "slow process"])
-def test_owner_for_which_a_permit_has_become_free_does_not_wait(scripts, names, slow, holders):
+def test_caller_for_which_a_permit_has_become_free_does_not_wait(scripts, names, slow, holders):
     permits, lock, _ = names
     scripts.acquire(permits, B, "p", limit=2)
     scripts.acquire(permits, C, "p", limit=2)
@@ -53,7 +53,7 @@ def test_owner_for_which_a_permit_has_become_free_does_not_wait(scripts, names, 
     assert scripts.acquire(lock, B, waiter=2)[0] == b"queued"
 
 
-def test_owner_that_was_admitted_as_a_reader_does_not_wait(scripts, names):
+def test_caller_that_was_admitted_as_a_reader_does_not_wait(scripts, names):
     shared, lock, _ = names
     scripts.acquire(shared, C, "w")
     scripts.acquire(lock, A)
@@ -81,7 +81,7 @@ def test_reader_queued_behind_a_writer_waits_for_the_current_readers(scripts, na
     scripts.acquire(shared, C, "w", waiter=1)
     scripts.acquire(lock, A)
     scripts.acquire(shared, A, "r", waiter=2)
-    assert parse_cycle(scripts.acquire(lock, B, waiter=3)) == [(owner(B), lock), (owner(A), shared)]
+    assert parse_cycle(scripts.acquire(lock, B, waiter=3)) == [(caller(B), lock), (caller(A), shared)]
 
 
 def test_two_readers_that_both_want_to_write_are_a_deadlock(scripts, names):
@@ -102,7 +102,7 @@ def test_semaphore_is_a_deadlock_only_if_no_holder_can_release_its_permit(script
     assert scripts.acquire(two, B, waiter=3)[0] == b"deadlock"
 
 
-def test_deadlock_if_all_permit_holders_wait_for_the_owner_that_needs_a_permit(scripts, names):
+def test_deadlock_if_all_permit_holders_wait_for_the_caller_that_needs_a_permit(scripts, names):
     permits, one, two = names
     scripts.acquire(permits, B, "p", limit=2)
     scripts.acquire(permits, C, "p", limit=2)
@@ -147,7 +147,7 @@ def test_waiter_for_several_locks_waits_for_the_holders_of_all(scripts, names, o
     if one_is_released:
         scripts.release(one, C)
     assert scripts.queue(two) == [A]
-    assert parse_cycle(scripts.acquire(lock, B, waiter=2)) == [(owner(B), lock), (owner(A), two)]
+    assert parse_cycle(scripts.acquire(lock, B, waiter=2)) == [(caller(B), lock), (caller(A), two)]
 
 
 @pytest.mark.parametrize("kind", ["m", "p", "w"])
@@ -163,7 +163,7 @@ def test_cycles_of_any_length_are_found(scripts, user, kind, size):
     assert len(parse_cycle(reply)) == size
 
 
-def test_tokens_without_an_owner_are_ignored(scripts, names):
+def test_tokens_without_a_caller_are_ignored(scripts, names):
     one, two, _ = names
     scripts.acquire(one, FOREIGN_TOKEN)
     scripts.acquire(two, B)
@@ -180,7 +180,7 @@ def test_names_may_contain_any_bytes(scripts, user, prefix):
     scripts.acquire(two, B)
     scripts.acquire([one, two], C, waiter=1)
     scripts.acquire(two, A, waiter=2)
-    assert parse_cycle(scripts.acquire(one, B, waiter=3)) == [(owner(B), one), (owner(A), two)]
+    assert parse_cycle(scripts.acquire(one, B, waiter=3)) == [(caller(B), one), (caller(A), two)]
     scripts.release(one, A)
     scripts.release(two, B)
     assert scripts.holders(one) == {C}

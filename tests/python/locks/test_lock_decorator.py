@@ -52,7 +52,7 @@ def test_decorated_recursive_method(blocking_client, name):
     class Shop:
         number = 7
 
-        @blocking_client.locked(name + ":{self.number}", reentrant=True)
+        @blocking_client.locked(name + ":{self.number}:{depth}")
         def outer(self, depth=2):
             return self.outer(depth - 1) + 1 if depth else 0
 
@@ -66,8 +66,7 @@ def test_decorated_function_retries(blocking_client, name):
     def work():
         calls.append(1)
 
-    holder = blocking_client.lock(name, thread_local=False)
-    holder.acquire()
+    holder = blocking_client.lock(name).acquire()
     threading.Timer(0.1, holder.release).start()
     work()
     assert calls == [1]
@@ -135,21 +134,14 @@ def body():
     yield b"text"
 
 
-def streaming_response(generator):
-    return pytest.importorskip("starlette.responses").StreamingResponse(generator())
-
-
 STREAMS = {
     "generator": body,
     "async generator": async_body,
-    "starlette": lambda: streaming_response(body),
-    "starlette async": lambda: streaming_response(async_body),
-    "flask": lambda: pytest.importorskip("flask").Response(body()),
 }
 
 
 @pytest.mark.parametrize("make_stream", STREAMS.values(), ids=STREAMS)
-async def test_warning_is_logged_once_if_a_function_returns_a_stream(rt, make_stream, name, caplog):
+async def test_warning_is_logged_once_if_a_function_returns_a_generator(rt, make_stream, name, caplog):
     calls = []
 
     def view():
@@ -171,9 +163,8 @@ async def test_warning_is_logged_once_if_a_function_returns_a_stream(rt, make_st
     assert calls == [name] * 4
 
 
-def test_no_warning_is_logged_for_a_complete_response(blocking_client, name, caplog):
-    responses = pytest.importorskip("starlette.responses")
-    for result in (responses.PlainTextResponse("text"), [1], iter([1]), None, Order):
+def test_no_warning_is_logged_for_a_complete_result(blocking_client, name, caplog):
+    for result in ("text", [1], iter([1]), None, Order):
         assert blocking_client.locked(name)(lambda result=result: result)() is result
     assert not caplog.records
 

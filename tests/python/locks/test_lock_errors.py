@@ -45,7 +45,7 @@ def test_errors_say_who_holds_the_lock_and_for_how_long(server, name):
         held = holder.lock(name).acquire()
         facts = rf"'{name}' is held by \S+ pid {os.getpid()} thread \d+ \(shop\) for \d\.\d s$"
         lock = client.lock(name, wait=0)
-        with pytest.raises(redislock.LockError, match=rf"^Cannot release .* already unlocked\. {facts}"):
+        with pytest.raises(redislock.LockError, match=rf"^Cannot release .* held\.release\(\)\. {facts}"):
             lock.release()
         with pytest.raises(redislock.LockError, match=rf"^Unable to acquire .*: {facts}"):
             lock.__enter__()
@@ -114,7 +114,10 @@ def test_error_stays_the_same_if_the_holder_cannot_be_found_out(own_server, name
         lock = client.lock(name)
         assert not lock.locked()  # connects
         own_server.kill()
-        with at_most(2), pytest.raises(redislock.LockError, match=rf"already unlocked\. '{name}'$") as caught:
+        with (
+            at_most(2),
+            pytest.raises(redislock.LockError, match=rf"held\.release\(\)\. '{name}'$") as caught,
+        ):
             lock.release()
         assert caught.value.lock_name == name
 

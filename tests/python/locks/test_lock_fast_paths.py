@@ -11,7 +11,7 @@ import redis
 from shared.locks.lock_scripts import LockScripts, keys, make_token, read_script, side_key, slow_down
 
 NAME, OTHER_NAME = b"first", b"second"
-TOKENS = [make_token(party, number) for party in "ab" for number in (0, 1)]
+TOKENS = [make_token(caller, number) for caller in "ab" for number in (0, 1)]
 FAST_PATH_CONDITION = "#KEYS == KEYS_PER_LOCK"
 LEASES = (0, 200_000, 400_000)  # ms; 0: none
 TOLERANCE = 10_000  # ms; the expiries that the scripts set differ by more

@@ -53,7 +53,7 @@ def test_lock_is_released_on_behalf_of_its_holder(client, user):
 
 
 def test_all_holders_of_a_semaphore_are_released(client, user):
-    permits = client.semaphore(user, 2, raise_on_release_error=False, thread_local=False)
+    permits = client.semaphore(user, 2, raise_on_release_error=False)
     with permits, permits:
         assert [each.kind for each in client.unlock(user)] == ["permit", "permit"]
 

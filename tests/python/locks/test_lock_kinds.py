@@ -4,6 +4,7 @@ import pytest
 from shared.clients.adapters import on_server
 from shared.locks.lock_types import (
     CriticalSection,
+    is_held,
 )
 
 import redislock
@@ -98,5 +99,5 @@ async def test_multi_lock_uses_the_same_keys_as_single_locks(rt, name, raw):
         assert raw.get(a) == raw.get(b) == held.token.decode()
         assert await rt.result(rt.client.lock(a).locked())
         assert await rt.result(lock.locked())
-        assert await rt.result(lock.owned())
+        assert is_held(lock)
     assert raw.exists(a, b) == 0

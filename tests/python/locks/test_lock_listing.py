@@ -1,7 +1,7 @@
 """The model behind `redislock locks`: owners, readable names and deadlocks.
 
-A token is "host:pid:nonce:party/random", optionally followed by the name of the client. The party is a thread
-(t3), an asyncio task (a7), a greenlet (g5) or a name that the program chose.
+A token is "host:pid:nonce:caller/random", optionally followed by the name of the client. The caller is a
+thread (t3), an asyncio task (a7), a greenlet (g5) or a name that the program chose.
 """
 
 import pytest

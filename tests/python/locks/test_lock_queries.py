@@ -48,16 +48,16 @@ def test_warning_about_a_long_wait(client, own_raw, caplog):
     assert reads < FEW
 
 
-def test_locked_and_owned_ignore_ended_leases(client, own_raw):
+def test_locked_ignores_ended_leases(client, own_raw):
     semaphore = client.semaphore("pool", CROWD, lease=600)
     held = semaphore.acquire()
     own_raw.zadd("pool", {held.token: "inf"})  # the last of the holders
     add_holders(own_raw, b"pool", CROWD - 1, expires_at=9e12)
     add_holders(own_raw, b"pool", CROWD, expires_at=1)
     add_waiters(own_raw, b"pool", CROWD)
-    assert (semaphore.locked(), semaphore.owned()) == (True, True)
+    assert semaphore.locked()
     own_raw.zadd("pool", {held.token: 1})
-    assert (semaphore.locked(), semaphore.owned()) == (False, False)
+    assert not semaphore.locked()
     assert count_reads(own_raw) < FEW
 
 

@@ -351,7 +351,7 @@ def test_refresh_repeats_a_hand_over_of_a_semaphore_with_very_many_holders(scrip
 
 
 @pytest.mark.parametrize("waiter", [0, 2])
-def test_only_an_owner_that_reads_already_may_pass_a_waiting_writer(scripts, names, waiter):
+def test_only_a_caller_that_reads_already_may_pass_a_waiting_writer(scripts, names, waiter):
     scripts.acquire(names[0], make_token("reader"), "r")
     scripts.acquire(names[0], make_token("writer"), "w", waiter=1)
     assert scripts.acquire(names[0], make_token("other"), "r")[0] == b"busy"

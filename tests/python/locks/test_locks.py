@@ -46,16 +46,14 @@ async def test_acquire_and_release(rt, make_lock, name, lock):
     assert isinstance(held.token, bytes)
     assert 25 < held.remaining <= 30  # the default lease
     assert held.fence > 0
-    assert await rt.result(lock.owned()) is True
     assert await rt.result(lock.locked()) is True
     assert await rt.result(make_lock(rt.client, name).locked()) is True
-    assert await rt.result(make_lock(rt.client, name).owned()) is False
+    assert not is_held(make_lock(rt.client, name))
     assert not held.lost.is_set()
     held.raise_if_lost()
     assert await rt.result(lock.release()) is None
     assert not is_held(lock)
     assert held.remaining == 0.0
-    assert await rt.result(lock.owned()) is False
     assert await rt.result(lock.locked()) is False
     with pytest.raises(redislock.LockError, match="not held"):
         held.raise_if_lost()
@@ -142,7 +140,8 @@ async def test_release_of_a_lock_that_is_not_held_raises(rt, name, lock):
     expected = "Cannot release a lock that's not owned or is already unlocked."
     with pytest.raises(redislock.LockError) as caught:
         await rt.result(lock.release())
-    assert str(caught.value).startswith(f"{expected} '{name}' is free now")
+    assert str(caught.value).startswith(expected)
+    assert f"'{name}' is free now" in str(caught.value)
     assert caught.value.lock_name in (name, (name, f"{name}-b"))  # a multi-lock has two names here
     async with rt.holding(lock):
         pass
@@ -151,28 +150,44 @@ async def test_release_of_a_lock_that_is_not_held_raises(rt, name, lock):
 
 
 @with_all_locks
-async def test_only_shared_lock_objects_can_be_released_by_others(rt, make_lock, name, lock):
+async def test_another_caller_can_release_only_the_held_lock(rt, make_lock, name, lock):
     async def release(lock):
         await rt.result(lock.release())
 
-    await rt.result(lock.acquire())
+    held = await rt.result(lock.acquire())
     other = await rt.spawn(release, lock)
-    with pytest.raises(redislock.LockError, match="not owned"):
+    with pytest.raises(redislock.LockError, match=r"held\.release\(\)"):
         await rt.join(other)
+    with pytest.raises(redislock.LockError, match=r"held\.release\(\)"):
+        await release(make_lock(rt.client, name))  # another object
     assert is_held(lock)
-    await rt.result(lock.release())
+    assert await rt.result(lock.locked())
 
-    shared = make_lock(rt.client, name, thread_local=False)
-    await rt.result(shared.acquire())
-    await rt.join(await rt.spawn(release, shared))
-    assert not is_held(shared)
+    await rt.join(await rt.spawn(release, held))
+    assert not is_held(lock)
+    assert not await rt.result(lock.locked())
     async with rt.holding(make_lock(rt.client, name)):
         pass
 
 
-@pytest.mark.parametrize("reentrant", [False, True], ids=["plain", "reentrant"])
-async def test_many_callers_can_use_one_lock_object(rt, reentrant, name):
-    lock = rt.client.lock(name, reentrant=reentrant)
+async def test_release_returns_the_latest_permit_of_its_caller(rt, name):
+    semaphore = rt.client.semaphore(name, 4)
+
+    async def acquire():
+        return await rt.result(semaphore.acquire())
+
+    permits = [await acquire(), await acquire(), await acquire(), await rt.join(await rt.spawn(acquire))]
+    await rt.result(permits[1].release())
+    await rt.result(semaphore.release())
+    assert [each.remaining > 0 for each in permits] == [True, False, False, True]
+    await rt.result(semaphore.release())
+    with pytest.raises(redislock.LockError):
+        await rt.result(semaphore.release())
+    assert [each.remaining > 0 for each in permits] == [False, False, False, True]
+
+
+async def test_many_callers_can_use_one_lock_object(rt, name):
+    lock = rt.client.lock(name)
     fences = []
 
     async def work():
@@ -190,8 +205,8 @@ async def test_many_callers_can_use_one_lock_object(rt, reentrant, name):
 
 
 @with_exclusive_locks
-async def test_lock_that_is_not_thread_local_behaves_like_threading_lock(rt, make_lock, name):
-    lock = make_lock(rt.client, name, thread_local=False)
+async def test_lock_is_handed_from_caller_to_caller(rt, make_lock, name):
+    lock = make_lock(rt.client, name, detect_deadlocks=False)
     assert await rt.result(lock.acquire())
     assert await rt.result(lock.acquire(wait=0)) is None
     assert await rt.result(lock.acquire(wait=0.05)) is None
@@ -200,10 +215,12 @@ async def test_lock_that_is_not_thread_local_behaves_like_threading_lock(rt, mak
         return await rt.result(lock.acquire(wait=20))
 
     waiter = await rt.spawn(wait)
-    await rt.sleep(0.05)  # until it waits
+    await rt.wait_for_waiters(name, 1)
     await rt.result(lock.release())
-    assert await rt.join(waiter)
-    await rt.result(lock.release())
+    held = await rt.join(waiter)
+    await rt.result(held.release())
+    with pytest.raises(redislock.LockError):
+        await rt.result(held.release())
     with pytest.raises(redislock.LockError):
         await rt.result(lock.release())
 
@@ -231,46 +248,11 @@ async def test_exception_in_a_with_block_releases_the_lock(rt, make_lock, name):
     assert await rt.result(make_lock(rt.client, name).acquire(wait=0))
 
 
-# ---- Reentrant locks
-
-
-@pytest.mark.parametrize("lock_type", ["lock", "write", "multi"])
-async def test_reentrant_lock_is_released_as_often_as_it_was_acquired(rt, lock_type, name):
-    make_lock = ALL_LOCKS[lock_type]
-
-    lock = make_lock(rt.client, name, reentrant=True)
-    async with rt.holding(lock) as held:
-        fence = held.fence
-        async with rt.holding(lock) as again:
-            assert again.fence == fence
-            async with rt.holding(make_lock(rt.client, name, reentrant=True)) as other:
-                assert other.fence == fence
-
-        async def acquire_in_another_task():
-            return await rt.result(make_lock(rt.client, name, reentrant=True).acquire(wait=0))
-
-        assert await rt.join(await rt.spawn(acquire_in_another_task)) is None
-    assert not is_held(lock)
-    assert await rt.result(make_lock(rt.client, name).acquire(wait=0)) is not None
-
-
-async def test_locks_are_not_reentrant_by_default(rt, name):
+async def test_locks_are_not_reentrant(rt, name):
     lock = rt.client.lock(name)
     async with rt.holding(lock):
         assert await rt.result(lock.acquire(wait=0.05)) is None
         assert is_held(lock)
-
-
-async def test_entering_again_with_renewal_raises_only_if_the_lease_is_not_renewed(rt, name):
-    def lock(**options):
-        return rt.client.lock(name, reentrant=True, **options)
-
-    async with rt.holding(lock(auto_renew=False)):
-        with pytest.raises(redislock.LockError, match="auto_renew=True the first time"):
-            await rt.result(lock().acquire())
-    for first in (lock(), lock(lease=None)):
-        async with rt.holding(first) as held, rt.holding(lock(auto_renew=False)), rt.holding(lock()) as again:
-            assert again.fence == held.fence
 
 
 # ---- Fencing tokens
@@ -330,6 +312,6 @@ async def test_deadlock_is_reported_to_one_waiter(rt, name):
     [error] = errors
     assert error.lock_name in (a, b)
     assert sorted(lock for _, lock, _ in error.parties) == [a, b]
-    assert len({owner for owner, _, _ in error.parties}) == 2
+    assert len({caller for caller, _, _ in error.parties}) == 2
     assert isinstance(error, redislock.LockError)
     assert not isinstance(error, (ValueError, redislock.LockBusyError))

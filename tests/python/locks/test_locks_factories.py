@@ -70,7 +70,8 @@ def test_names_are_encoded_as_redis_py_encodes_them_with_hiredis(server, name, p
 def test_default_options(blocking_client, raw, name):
     lock = blocking_client.lock(name)
     options = lock._target.options
-    assert (options.lease, options.auto_renew, options.fair, options.thread_local) == (30.0, True, True, True)
+    assert (options.lease, options.auto_renew, options.fair) == (30.0, True, True)
+    assert options.detect_deadlocks
     with lock:
         assert 25_000 < raw.pttl(name) <= 30_000
     lock = blocking_client.lock(name, lease=None)
@@ -84,7 +85,6 @@ def test_default_options(blocking_client, raw, name):
     [
         ({"auto_renew": True, "lease": None}, "auto_renew needs a lease"),
         ({"max_hold": 3, "auto_renew": False}, "max_hold limits the renewal"),
-        ({"reentrant": True, "thread_local": False}, "reentrant .* one owner"),
         *(({"lease": each}, "lease .* than 0") for each in (0, -1, nan, timedelta(0))),
     ],
 )
@@ -126,8 +126,7 @@ async def test_durations_are_seconds_or_timedelta(rt, name):
 
 @pytest.mark.parametrize("seconds", [float("inf"), 1e9, threading.TIMEOUT_MAX])
 def test_very_long_and_infinite_waits(blocking_client, name, seconds):
-    holder = blocking_client.lock(name, thread_local=False)
-    holder.acquire()
+    holder = blocking_client.lock(name, detect_deadlocks=False).acquire()
     releasing = in_background(
         lambda: (wait_until(lambda: blocking_client.locks(name)[0].waiters), holder.release())
     )
@@ -136,7 +135,7 @@ def test_very_long_and_infinite_waits(blocking_client, name, seconds):
 
 
 def test_arguments_of_the_wrong_type_are_rejected(blocking_client):
-    with pytest.raises(TypeError, match=r"name .* bytes, not int"):
+    with pytest.raises(TypeError, match=r"name .* bytes.*, not int"):
         blocking_client.lock(5)
     with pytest.raises(TypeError, match="on_lost must be callable"):
         blocking_client.lock("name", on_lost="later")
@@ -144,8 +143,11 @@ def test_arguments_of_the_wrong_type_are_rejected(blocking_client):
         blocking_client.multi_lock("name")
     with pytest.raises(ValueError, match=r"names .* empty"):
         blocking_client.multi_lock([])
-    with pytest.raises(TypeError, match="reentrant"):
-        blocking_client.semaphore("name", 1, reentrant=True)
+    for argument in ("reentrant", "thread_local"):
+        with pytest.raises(TypeError, match=argument):
+            blocking_client.semaphore("name", 1, **{argument: True})
+        with pytest.raises(TypeError, match=argument):
+            blocking_client.lock("name", **{argument: True})
     for lock in (blocking_client.lock("name"), blocking_client.try_lock("other")):
         with pytest.raises(TypeError, match=f"cannot pickle a {type(lock).__name__}"):
             pickle.dumps(lock)
@@ -167,18 +169,6 @@ async def test_try_lock_returns_a_held_lock_or_none(rt, name):
     with pytest.raises(redislock.LockError, match="acquire it again"):
         async with rt.holding(held):
             pass
-
-
-async def test_reentrant_try_lock_releases_only_its_own_acquisition(rt, name):
-    outer = rt.client.lock(name, reentrant=True)
-    async with rt.holding(outer):
-        async with rt.holding(await rt.result(rt.client.try_lock(name, reentrant=True))) as inner:
-            pass
-        assert await rt.result(outer.owned())
-        with pytest.raises(redislock.LockError):
-            await rt.result(inner.release())
-        assert await rt.result(outer.owned())
-    assert not await rt.result(outer.locked())
 
 
 @pytest.mark.parametrize("api_and_backend", [("asyncio", "memory"), ("asyncio", "server")], indirect=True)

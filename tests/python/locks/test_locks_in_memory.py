@@ -53,8 +53,7 @@ OPTIONS = {
     "unfair": {"lease": 5, "fair": False},
     "not blocking": {"lease": 5, "wait": 0},
     "with timeout": {"lease": 5, "wait": 1.5},
-    "shared": {"lease": 5, "thread_local": False},
-    "reentrant": {"lease": 5, "reentrant": True},
+    "no detection": {"lease": 5, "detect_deadlocks": False},
 }
 
 
@@ -146,8 +145,8 @@ def test_lock_is_free_when_its_lease_has_expired(client):
     assert not client.lock("x", wait=0).acquire()
     with pytest.raises(redislock.LockLostError):
         lost.release()
-    assert other.owned()
-    other.release()
+    assert other.locked()
+    other.release()  # raises if the lock is no longer held
 
 
 def test_closed_client_neither_acquires_nor_releases(url):

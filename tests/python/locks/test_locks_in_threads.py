@@ -30,16 +30,16 @@ def in_thread(call):
 
 @pytest.fixture(params=["semaphore", "read lock"])
 def shared(request, client, name):
-    """A lock that the process can hold several times."""
+    """A lock that one caller can hold several times."""
     if request.param == "semaphore":
-        return client.semaphore(name, 4, thread_local=False)
-    return client.rw_lock(name, thread_local=False).read()
+        return client.semaphore(name, 4)
+    return client.rw_lock(name).read()
 
 
 def test_threads_release_different_permits(client, shared):
     for race in switch_points():
-        permits = [in_thread(shared.acquire) for _ in range(2)]
-        race(shared.release, shared.release)
+        permits = [shared.acquire() for _ in range(2)]
+        race(shared.release, permits[0].release)
         assert [each.remaining for each in permits] == [0, 0]
     assert client.locks() == []
 
@@ -96,71 +96,54 @@ async def test_tasks_release_different_permits(name):
 
 
 def test_lock_is_read_while_another_thread_releases_it(client, name):
-    lock = client.lock(name, lease=None, thread_local=False)
+    lock = client.lock(name, lease=None)
     for race in switch_points():
         held = lock.acquire()
-        assert race(lambda held=held: held.remaining, lock.release)[0] in (None, 0)
+        assert race(lambda held=held: held.remaining, held.release)[0] in (None, 0)
 
 
-# ---- reentrant locks
-
-
-def test_reentrant_locks_that_are_created_at_the_same_time(client, name):
-    for number, race in enumerate(switch_points(("redislock._locks.states", "weakref"))):
-        create = functools.partial(client.lock, f"{name}-{number}", reentrant=True)
-        first, second = race(create, create)
-        with first:
-            inner = second.acquire(wait=0)
-            assert inner
-            inner.release()
-
-
-def test_two_threads_end_the_two_acquisitions_of_a_reentrant_lock(client, name):
-    lock = client.lock(name, reentrant=True)
-    for race in switch_points():
-        outer, inner = lock.acquire(), lock.acquire()
-        race(inner.release, outer.release)
-        assert not lock.locked()
-
-
-def test_two_threads_end_the_same_acquisition_of_a_reentrant_lock(client, name):
+def test_two_threads_release_the_same_permit(client, name):
     def release(held):
         with contextlib.suppress(redislock.LockError):
             held.release()
             return True
         return False
 
-    lock = client.lock(name, reentrant=True)
+    lock = client.semaphore(name, 2)
     for race in switch_points():
-        with lock:
+        with lock as outer:
             release_inner = functools.partial(release, lock.acquire())
             assert sorted(race(release_inner, release_inner)) == [False, True]
-            assert lock.owned()
+            assert [each.owner.token for each in client.locks(name)[0].holders] == [outer.token]
 
 
-def test_reentrant_lock_is_acquired_again_while_another_thread_releases_it(client, name):
-    lock = client.lock(name, reentrant=True, wait=30)
+def test_lock_is_acquired_again_while_another_thread_releases_it(client, name):
+    lock = client.lock(name, wait=30)
     for race in switch_points():
-        again, _ = race(lock.acquire, lock.acquire().release)
+        _, again = race(lock.acquire().release, lambda: lock.acquire(wait=0))
+        again = again or lock.acquire()
         assert lock.locked()
         again.release()
         assert not lock.locked()
 
 
-def test_signal_at_the_end_of_a_second_acquisition_undoes_it(client, name, monkeypatch):
-    @contextlib.contextmanager
-    def interrupted():
-        yield
-        monkeypatch.undo()
-        raise KeyboardInterrupt
+def test_permit_is_acquired_while_another_thread_releases_an_earlier_one(client, shared):
+    for race in switch_points():
+        again, _ = race(shared.acquire, shared.acquire().release)
+        again.raise_if_lost()
+        shared.release()
+    assert client.locks() == []
 
-    lock = client.lock(name, reentrant=True)
-    with lock:
-        monkeypatch.setattr("redislock._locks.held.state_lock", interrupted())
-        with pytest.raises(KeyboardInterrupt):
-            lock.acquire()
-        assert lock.owned()
-    assert not lock.locked()
+
+def test_threads_end_their_own_blocks(client, shared):
+    def use():
+        with shared as held:
+            held.raise_if_lost()
+        assert held.remaining == 0
+
+    for race in switch_points():
+        race(use, use)
+    assert client.locks() == []
 
 
 # ---- others

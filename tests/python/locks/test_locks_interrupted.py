@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+import gc
 import random
 import re
 import signal
 import sys
 import time
+import weakref
 
 import pytest
 from shared.clients.adapters import on_server
@@ -17,7 +19,6 @@ from shared.timing.interruptions import interrupt_each_call
 from shared.timing.waiting import at_most, wait_until
 
 import redislock
-from redislock._locks.scope import Party
 
 
 @cancellable
@@ -75,15 +76,22 @@ async def test_cancellation_at_any_moment_leaves_the_lock_free(rt, make_lock, na
 
 
 @pytest.mark.parametrize("api_and_backend", [("asyncio", "server"), ("asyncio", "memory")], indirect=True)
-async def test_lock_acquired_in_wait_for_belongs_to_the_calling_task(rt, name):
+@pytest.mark.parametrize(
+    "wrap", [lambda call: asyncio.wait_for(call, 5), asyncio.shield], ids=["wait_for", "shield"]
+)
+async def test_caller_is_the_calling_task_even_if_another_task_runs_the_call(rt, wrap, name):
     lock = rt.client.lock(name)
-    assert await asyncio.wait_for(lock.acquire(), 5)
+    assert await wrap(lock.acquire())
+    await lock.release()
+    assert await lock.acquire()
+    await wrap(lock.release())
+    assert await wrap(lock.acquire())
     assert is_held(lock)
-    assert await asyncio.gather(lock.owned(), lock.owned()) == [True, True]
     with pytest.raises(asyncio.TimeoutError):
         await asyncio.wait_for(rt.client.lock(name).acquire(wait=60), 0.05)
-    await asyncio.wait_for(lock.release(), 5)
+    await wrap(lock.release())
     assert not is_held(lock)
+    assert not await lock.locked()
 
 
 @on_server
@@ -107,15 +115,15 @@ async def test_released_lock_leaves_only_the_keys_of_the_fence_and_the_processes
 INTERRUPTED_WAIT = """
 import sys, time, redislock
 client = redislock.Client(sys.argv[1])
-holder = client.lock(sys.argv[2], thread_local=False)
+holder = client.lock(sys.argv[2], detect_deadlocks=False)
 holder.acquire()
 print("waiting", flush=True)
 try:
-    client.lock(sys.argv[2], thread_local=False).acquire()
+    client.lock(sys.argv[2], detect_deadlocks=False).acquire()
 except KeyboardInterrupt:
     print(time.time(), flush=True)
     holder.release()
-    assert client.lock(sys.argv[2]).acquire(wait=5)
+    client.lock(sys.argv[2]).acquire(wait=5).release()
     print("free", flush=True)
 """
 
@@ -135,19 +143,6 @@ def test_ctrl_c_ends_a_wait_immediately(backend, server, name):
     interrupted, free = done.stdout.split()
     assert float(interrupted) - sent < 0.2
     assert free == "free"
-
-
-def test_interrupted_second_acquisition_does_not_count(monkeypatch, name):
-    def interrupt(*_):
-        raise KeyboardInterrupt
-
-    with redislock.Client("memory://") as client:
-        lock = client.lock(name, reentrant=True)
-        with lock:
-            monkeypatch.setattr(Party, "remember", interrupt)
-            with pytest.raises(KeyboardInterrupt):
-                lock.acquire()
-        assert not lock.locked()
 
 
 def test_no_function_is_called_between_the_acquisition_and_the_block(name):
@@ -198,21 +193,20 @@ def test_exception_of_a_signal_handler_leaves_no_lock_of_a_decorator(name):
 @pytest.mark.parametrize("inner", ["lock", "held lock"])
 def test_interrupted_inner_block_ends_only_its_own_acquisition(inner, name):
     with redislock.Client("memory://") as client:
-
-        def make_lock():
-            return client.lock(name, reentrant=True)
+        semaphore = client.semaphore(name, 1000)
 
         def use(_):
-            with make_lock().acquire() if inner == "held lock" else make_lock():
+            with client.semaphore(name, 1000).acquire() if inner == "held lock" else semaphore:
                 pass
 
-        with make_lock() as outer:
+        with semaphore as outer:
             use("first")
             for _, interrupted in interrupt_each_call(use):
                 outer.raise_if_lost()
                 assert outer.remaining != 0.0, interrupted
-            assert make_lock().owned()
-        assert not make_lock().locked()
+                wait_until(lambda: len(client.locks(name)[0].holders) == 1, 10)
+            assert client.locks(name)[0].holders[0].owner.token == outer.token
+        assert not client.locks(name)[0].holders
 
 
 @pytest.mark.parametrize("call", ["enter", "release"])
@@ -232,7 +226,7 @@ FORK = """
 import os, sys, redislock
 client = redislock.Client(sys.argv[1])
 own = client.lock("a" + sys.argv[2], lease=1.0)
-shared = client.lock("b" + sys.argv[2], lease=1.0, thread_local=False)
+shared = client.lock("b" + sys.argv[2], lease=1.0, detect_deadlocks=False)
 with own as held, shared as held_by_all:
     child = os.fork()
     if child == 0:
@@ -278,12 +272,12 @@ EXIT_WITH = {
 import asyncio, redislock.asyncio
 async def main():
     other = redislock.asyncio.Client(sys.argv[1])
-    await other.lock("c" + sys.argv[2], on_lost=print).acquire()
-asyncio.run(main())
+    return await other.lock("c" + sys.argv[2], on_lost=print).acquire()
+held = asyncio.run(main())
 """,
     "gevent": """
 import gevent
-gevent.spawn(client.lock("d" + sys.argv[2], on_lost=print).acquire).join()
+held = gevent.spawn(client.lock("d" + sys.argv[2], on_lost=print).acquire).get()
 """,
 }
 
@@ -312,7 +306,7 @@ gevent.spawn(tick)
 lost_locks = []
 short = client.lock("b" + sys.argv[2], lease=0.1, auto_renew=False, on_lost=lost_locks.append)
 held = short.acquire()
-waiter = threading.Thread(target=lambda: client.lock(sys.argv[2]).acquire())
+waiter = threading.Thread(target=lambda: client.lock(sys.argv[2]).acquire().release())
 waiter.start()
 while not lost_locks or len(ticks) < 10:  # other greenlets run while the thread waits
     gevent.sleep(0.01)
@@ -332,11 +326,21 @@ def test_locks_in_a_process_patched_by_gevent(backend, server, name):
     assert f"b{name}" in warning  # the lost lock
 
 
-def test_garbage_collected_lock_is_not_renewed(server, name):
-    client = redislock.Client(server.url)
-    client.lock(name, lease=0.1).acquire()
-    assert client.lock(name).acquire(wait=10)
-    client.close()
+def test_exception_of_a_signal_handler_does_not_keep_the_client_alive(name):
+    clients = weakref.WeakSet()
+
+    def use(_):
+        with lock:
+            pass
+
+    client = redislock.Client("memory://")
+    clients.add(client)
+    lock = client.lock(name, on_lost=print)
+    use("first")
+    for _ in interrupt_each_call(use):
+        wait_until(lambda: not client.locks(name)[0].holders, 10)
+    client = lock = None
+    wait_until(lambda: (gc.collect(), not clients)[1], 10)
 
 
 @pytest.mark.filterwarnings("ignore:a blocking redislock call")

@@ -1,7 +1,9 @@
 """Leases: renewal and loss of locks."""
 
+import gc
 import sys
 import time
+import weakref
 
 import pytest
 from shared.clients.adapters import APIS_AND_BACKENDS, on_server
@@ -216,17 +218,16 @@ async def test_overwritten_lock_is_lost_at_the_next_renewal(rt, name, raw):
     assert raw.get(name) == "another token"
 
 
-async def test_lock_object_forgets_lost_locks_of_ended_owners(rt, name):
-    semaphore = rt.client.semaphore(name, 100, lease=0.05, auto_renew=False)
+async def test_lock_object_forgets_the_locks_of_ended_callers(rt, name):
+    semaphore = rt.client.semaphore(name, 100, **SHORT)
 
     async def acquire():
-        assert await rt.result(semaphore.acquire())
+        return weakref.ref(await rt.result(semaphore.acquire()))
 
-    for _ in range(4):
-        for _ in range(70):
-            await rt.join(await rt.spawn(acquire))
-        await rt.sleep(0.06)
-    assert len(semaphore._states) < 200
+    permits = [await rt.join(await rt.spawn(acquire)) for _ in range(20)]
+    await rt.sleep(0.01)  # the loop or hub drops the last caller
+    gc.collect()
+    await rt.wait_until(lambda: not any(each() for each in permits))
 
 
 @with_all_locks
@@ -282,7 +283,9 @@ async def test_loss_of_a_lock_without_renewal_is_logged_once(rt, make_lock, name
 THREADS = """
 import os, sys, redislock
 client = redislock.Client(sys.argv[1])
-with client.lock("a", auto_renew=False), client.lock("c", lease=None):
+with client.lock("a", auto_renew=False):
+    print(len(os.listdir("/proc/self/task")))
+with client.lock("c", lease=None):
     print(len(os.listdir("/proc/self/task")))
 with client.lock("a"), client.semaphore("b", 2):
     print(len(os.listdir("/proc/self/task")))
@@ -290,9 +293,9 @@ with client.lock("a"), client.semaphore("b", 2):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
-def test_only_renewed_locks_start_threads(server):
+def test_threads_are_started_only_if_a_lock_needs_them(server):
     counts = programs.run_python(THREADS, server.url).split()
-    assert counts == ["1", "3"]  # one thread renews leases, the other one logs losses
+    assert counts == ["1", "2", "3"]  # one thread logs lost and forgotten locks, the other one renews leases
 
 
 @with_all_locks

@@ -100,12 +100,11 @@ def test_closing_in_a_callback_of_a_gevent_hub(server, name):
     assert (done.stdout, done.stderr) == ("True\n", "")
 
 
-@pytest.mark.parametrize("thread_local", [True, False])
 @pytest.mark.parametrize("entered", ["lock", "held lock"])
-async def test_locks_of_a_running_block_are_kept_until_the_block_ends(rt, entered, thread_local, name):
+async def test_locks_of_a_running_block_are_kept_until_the_block_ends(rt, entered, name):
     async with contextlib.AsyncExitStack() as block:
         for number, make_lock in enumerate(ALL_LOCKS.values()):
-            lock = make_lock(rt.client, f"{name}-{number}", lease=RENEWED, thread_local=thread_local)
+            lock = make_lock(rt.client, f"{name}-{number}", lease=RENEWED)
             context = lock if entered == "lock" else await rt.result(lock.acquire())
             held = await block.enter_async_context(rt.holding(context))
         await close(rt, rt.client)
@@ -202,10 +201,10 @@ def test_forked_child_does_not_release_the_locks_of_its_parent(server, name):
     client.close()
 
 
-def test_closing_releases_a_reentrant_lock_after_an_inner_block(server, name, blocking_client):
+def test_closing_releases_a_permit_after_a_block_of_the_same_object(server, name, blocking_client):
     with redislock.Client(server.url) as client:
-        lock = client.lock(name, reentrant=True)
-        lock.acquire()
-        with lock:
+        semaphore = client.semaphore(name, 2)
+        semaphore.acquire()
+        with semaphore:
             pass
-    assert blocking_client.lock(name).acquire(wait=5)
+    assert blocking_client.semaphore(name, 1).acquire(wait=5)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -16,7 +17,6 @@ FIRST_AND_SECOND = {
     "write, read": (lambda c, n: c.rw_lock(n).write(), lambda c, n: c.rw_lock(n).read()),
     "lock, multi": (lambda c, n: c.lock(n), lambda c, n: c.multi_lock([f"{n}-b", n])),
     "multi, lock": (lambda c, n: c.multi_lock([f"{n}-b", n]), lambda c, n: c.lock(n)),
-    "plain, reentrant": (lambda c, n: c.lock(n), lambda c, n: c.lock(n, reentrant=True)),
     "no lease": (lambda c, n: c.lock(n, lease=None), lambda c, n: c.lock(n)),
     **{each: (make, make) for each, make in EXCLUSIVE_LOCKS.items()},
 }
@@ -26,9 +26,10 @@ async def expect_deadlock(rt, lock, name):
     with pytest.raises(redislock.DeadlockError, match="release it first") as caught:
         await rt.result(lock.acquire())
     assert repr(name) in str(caught.value)
+    assert "detect_deadlocks=False" in str(caught.value)
     assert caught.value.lock_name == lock.name
-    [(owner, waited_for, _)] = caught.value.parties
-    assert owner
+    [(caller, waited_for, _)] = caught.value.parties
+    assert caller
     assert waited_for == lock.name
 
 
@@ -40,6 +41,22 @@ async def test_waiting_for_an_own_lock_raises(rt, pair, name):
         await expect_deadlock(rt, make_second(rt.client, name), name)
     async with rt.holding(make_second(rt.client, name)):  # free again
         pass
+
+
+@pytest.mark.parametrize("lease", [30, None])
+async def test_waiting_for_an_own_lock_raises_after_its_objects_were_dropped(rt, lease, name, caplog):
+    assert await rt.result(rt.client.try_lock(name, lease=lease))
+    await rt.wait_until(lambda: name in caplog.text)  # the warning
+
+    async def end_a_wrong_wait():
+        await rt.wait_until(lambda: done or time.monotonic() > end)
+        await rt.result(rt.client.unlock(name))
+
+    done, end = [], time.monotonic() + 5
+    rescue = await rt.spawn(end_a_wrong_wait)
+    await expect_deadlock(rt, rt.client.lock(name), name)
+    done.append(1)
+    await rt.join(rescue)
 
 
 async def test_semaphore_raises_only_if_the_caller_holds_all_permits(rt, name):
@@ -79,14 +96,14 @@ async def test_wait_for_an_own_lock_that_ends_by_itself(rt, options, name):
     assert await rt.result(rt.client.lock(name).acquire())
 
 
-@pytest.mark.parametrize("shared", ["first", "second"])
-async def test_lock_that_is_not_thread_local_never_raises(rt, shared, name):
-    first = rt.client.lock(name, thread_local=shared != "first")
-    second = rt.client.lock(name, thread_local=shared != "second")
+@pytest.mark.parametrize("without", ["first", "second"])
+async def test_lock_can_be_handed_over_without_detection(rt, without, name):
+    first = rt.client.lock(name, detect_deadlocks=without != "first")
+    second = rt.client.lock(name, detect_deadlocks=without != "second")
     held = await rt.result(first.acquire())
 
     async def release():
-        await rt.sleep(0.1)
+        await rt.wait_for_waiters(name, 1)
         await rt.result(held.release())
 
     releasing = await rt.spawn(release)
@@ -108,17 +125,16 @@ async def test_recursive_decorated_function(rt, name):
         async def recurse():
             await recurse()
 
-    with pytest.raises(redislock.DeadlockError, match="reentrant=True"):
+    with pytest.raises(redislock.DeadlockError, match="release it first"):
         await rt.result(recurse())
 
 
-# ---- Who is the same owner
+# ---- Who is the same caller
 
 
-@pytest.mark.parametrize("reentrant", [False, True])
-def test_thread_does_not_take_the_lock_of_one_request_for_that_of_another(server, reentrant, name):
+def test_thread_does_not_take_the_lock_of_one_request_for_that_of_another(server, name):
     with redislock.Client(server.url) as client, ThreadPoolExecutor(1) as pool:
-        lock = client.lock(name, reentrant=reentrant)
+        lock = client.lock(name)
 
         def call_in_new_context(function):
             return pool.submit(contextvars.copy_context().run, function)
@@ -149,7 +165,7 @@ def test_threads_that_serve_several_requests_are_no_deadlock(server, name):
             each.result(10).release()
 
 
-async def test_child_task_is_another_owner(server, name):
+async def test_child_task_is_another_caller(server, name):
     async with redislock.asyncio.Client(server.url) as client:
         held = await client.lock(name).acquire()
         waiting = [asyncio.create_task(client.lock(name).acquire())]  # called by the holder
@@ -165,12 +181,10 @@ async def test_child_task_is_another_owner(server, name):
             await (await asyncio.wait_for(each, 10)).release()
 
 
-async def test_reentrant_lock_acquired_in_wait_for_is_held_by_the_caller(server, name):
+async def test_lock_acquired_in_wait_for_is_held_by_the_caller(server, name):
     async with redislock.asyncio.Client(server.url) as client:
-        lock = client.lock(name, reentrant=True)
+        lock = client.lock(name)
         await asyncio.wait_for(lock.acquire(), 5)
-        async with lock:
-            pass
         with pytest.raises(redislock.DeadlockError):
             await client.lock(name).acquire()
         await lock.release()
@@ -183,3 +197,24 @@ def test_thread_started_while_a_lock_is_held_waits(name, blocking_client):
         waiting.result(0.2)
     held.release()
     assert waiting.result(10)
+
+
+@pytest.mark.parametrize("wrap", [asyncio.shield, asyncio.ensure_future], ids=["shield", "task"])
+async def test_no_error_if_another_task_waits_for_the_caller(server, wrap, name):
+    async with redislock.asyncio.Client(server.url) as client:
+        lock = client.lock(name)
+        await lock.acquire()
+        waiting = wrap(lock.acquire())
+        while not (await client.locks(name))[0].waiting:
+            assert not waiting.done()
+        await lock.release()
+        held = await asyncio.wait_for(waiting, 10)
+        await lock.release()
+        assert held.remaining == 0.0
+
+
+def test_thread_can_release_in_another_context(blocking_client, name):
+    lock = blocking_client.lock(name)
+    contextvars.Context().run(lock.acquire)
+    contextvars.Context().run(lock.release)
+    assert not lock.locked()

@@ -13,7 +13,7 @@ import redislock
 HOUR = 3600
 LEASE = 600  # so long that nothing expires or is renewed during a test
 KEY = {"idempotency_key": "key"}
-LOCK_OPTIONS = {"lease": LEASE, "wait": 0, "thread_local": False}
+LOCK_OPTIONS = {"lease": LEASE, "wait": 0}
 
 
 class Call(NamedTuple):
@@ -177,7 +177,6 @@ for kind, make in LOCKS.items():
         functools.partial(acquired, make),
         {
             f"{kind}.locked": lambda _, lock: lock.locked(),
-            f"{kind}.owned": lambda _, lock: lock.owned(),
             f"{kind}.release": lambda _, lock: lock.release(),
         },
     )

@@ -91,9 +91,9 @@ def keys(name: bytes) -> list[bytes]:
     return [name, *(side_key(name, each) for each in SIDE_KEYS)]
 
 
-def make_token(party: str, number: int = 0) -> bytes:
-    """Return a token as the C++ code makes it: "host:pid:nonce:party/random"."""
-    return f"host:1:nonce:{party}/{number:032x}".encode()
+def make_token(caller: str, number: int = 0) -> bytes:
+    """Return a token as the C++ code makes it: "host:pid:nonce:caller/random"."""
+    return f"host:1:nonce:{caller}/{number:032x}".encode()
 
 
 def pack(names: Sequence[bytes]) -> bytes:
@@ -250,4 +250,4 @@ class LockScripts:
         self.client.zadd(side_key(name, b"alive"), {channel: refreshed}, xx=True)
 
 
-A, B, C, D, E = (make_token(each) for each in "abcde")  # tokens of five owners
+A, B, C, D, E = (make_token(each) for each in "abcde")  # tokens of five callers

@@ -35,7 +35,6 @@ KINDS: dict[str, tuple[str, str, Any]] = {
     "lock": ("a", "only", lambda client: client.lock("a")),
     "no-lease": ("a", "only", lambda client: client.lock("a", lease=None)),
     "unfair": ("b", "only", lambda client: client.lock("b", fair=False)),
-    "reentrant": ("b", "only", lambda client: client.lock("b", reentrant=True)),
     "not-renewed": ("a", "only", lambda client: client.lock("a", auto_renew=False)),
     "multi": ("ab", "only", lambda client: client.multi_lock(["a", "b"])),
     "semaphore": ("s", "permit", lambda client: client.semaphore("s", PERMITS)),

@@ -14,7 +14,7 @@ from redislock._base.waiters import BlockingWaiter
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-_owners = itertools.count(1)
+_callers = itertools.count(1)
 _all_lockers: weakref.WeakSet[Locker] = weakref.WeakSet()
 
 
@@ -26,9 +26,9 @@ def _after_fork_in_child() -> None:
 os.register_at_fork(after_in_child=_after_fork_in_child)
 
 
-def make_token(party: str | None = None) -> bytes:
-    """Return a token for the party, by default a new one."""
-    return _core.make_token(party or f"t{next(_owners)}")
+def make_token(caller: str | None = None) -> bytes:
+    """Return a token for the caller, by default a new one."""
+    return _core.make_token(caller or f"t{next(_callers)}")
 
 
 def queue_key(name: str) -> str:

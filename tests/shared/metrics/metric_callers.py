@@ -195,7 +195,7 @@ class Callers:
 
     async def cancelled_call(self, name):
         async def wait():
-            await self.runtime.result(self.client.lock(name, thread_local=False).acquire())
+            await self.runtime.result(self.client.lock(name, detect_deadlocks=False).acquire())
 
         held = await self.acquire(self.client.lock(name))
         if hasattr(self.runtime, "cancel"):

@@ -86,9 +86,9 @@ def calls_for_coordination(client: Any, name: str) -> Iterator[partial[Any]]:
         yield partial(entity.create, value)
         yield partial(entity.update, lambda _, new=value: new, retries=2)
         yield partial(entity.delete)
-        once = client.once(f"{name}:{codec}", ttl=0.05, codec=codec)
-        yield partial(once.peek)
-        yield partial(once.forget)
+    once = client.once(f"{name}:json", ttl=0.05)
+    yield partial(once.peek)
+    yield partial(once.forget)
     limit = client.rate_limit(name, 100, per=1)
     yield partial(limit.acquire, wait=WAIT)
     yield partial(limit.peek)
@@ -111,7 +111,7 @@ def use_lock(lock: Any) -> Steps:
     held = yield lock.acquire(wait=WAIT)
     if held is not None:
         use((held.fence, held.fences, held.remaining, held.lost.is_set()))
-        yield lock.owned()
+        yield lock.locked()
         yield held.extend(5)
         yield held.release()
 
@@ -135,7 +135,7 @@ def all_steps(client: Any, name: str) -> Iterator[Steps]:
         client.lock(name),
         client.lock(name, lease=None),
         client.lock(name, lease=0.05, on_lost=lambda _: None),
-        client.lock(name, reentrant=True, fair=False),
+        client.lock(name, fair=False),
         client.semaphore(f"{name}:s", 2),
         several.read(),
         several.write(),
