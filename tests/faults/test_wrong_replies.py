@@ -56,7 +56,7 @@ def test_deeply_nested_json_is_a_wrong_type(connect):
         client = connect(peer.url)
         with pytest.raises(WrongTypeError, match="JSON"):
             client.entity("a").get()
-        with pytest.raises(WrongTypeError, match="JSON"):
+        with pytest.raises(WrongTypeError):
             client.once("a", ttl=1).peek()
 
 

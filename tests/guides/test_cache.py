@@ -129,3 +129,11 @@ def test_query_without_redis(page, start_python, own_server):
     output = program.communicate("\n", timeout=30)[0]
     assert "lamp" in output
     assert program.returncode == 0, output
+
+
+def test_pydantic_codec(page, start_python, bank):
+    (code,) = (each for each in page("once.md")["python"] if each.startswith("# products.py\n"))
+    for cents in ("990", "5"):  # the second program gets the result of the first
+        program = start_python(code.replace("990", cents) + 'print(get_products("DE"))')
+        output = program.communicate(timeout=60)[0]
+        assert output.strip() == "[Product(name='lamp', cents=990)]"

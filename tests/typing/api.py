@@ -6,6 +6,8 @@ line, it reports the comment as unused.
 
 from __future__ import annotations
 
+import json
+import pickle
 from datetime import datetime, timedelta
 from typing import Any, assert_type
 from uuid import uuid4
@@ -302,11 +304,22 @@ async def coordination_in_a_loop(client: redislock.asyncio.Client) -> None:
         pass
 
 
+class NumberCodec:
+    def dumps(self, value: int) -> str:
+        return str(value)
+
+    def loads(self, stored: bytes) -> int:
+        return int(stored)
+
+
 def once(client: Client, order: int) -> int:
     assert_type(client.once("k", ttl=None, lease=10, wait=5).run(len, "abc"), redislock.OnceResult[int])
     client.once("k", ttl=None).run(len, 5)  # type: ignore[arg-type]
     assert_type(client.once("k", ttl=60).forget(), bool)
-    assert_type(client.once(b"k", ttl=60, codec="bytes").peek(), redislock.OnceResult[bytes] | None)
+    assert_type(client.once(b"k", ttl=60, codec=NumberCodec()).peek(), redislock.OnceResult[int] | None)
+    client.once("k", ttl=60, codec=json)
+    client.once("k", ttl=60, codec=pickle)
+    client.once("k", ttl=60, codec="bytes")  # type: ignore[call-overload]
 
     @client.once("charge:{order}", ttl=86400)
     def charge(order: int, *, amount: float = 1.5) -> int:

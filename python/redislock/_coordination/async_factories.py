@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from redislock._base.durations import Seconds
     from redislock._coordination.entity_base import Codec
+    from redislock._coordination.once_base import ResultCodec, T
 
 
 class CoordinationFactory(ClientParts):
@@ -46,7 +47,7 @@ class CoordinationFactory(ClientParts):
         key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
-        codec: Literal["json"] = "json",
+        codec: None = None,
         lease: Seconds = LEASE,
         wait: Seconds | None = None,
         max_hold: Seconds | None = None,
@@ -58,18 +59,18 @@ class CoordinationFactory(ClientParts):
         key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
-        codec: Literal["bytes"],
+        codec: ResultCodec[T],
         lease: Seconds = LEASE,
         wait: Seconds | None = None,
         max_hold: Seconds | None = None,
         stale: Seconds = 0,
-    ) -> Once[bytes]: ...
+    ) -> Once[T]: ...
     def once(
         self,
         key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
-        codec: Codec = "json",
+        codec: ResultCodec[Any] | None = None,
         lease: Seconds = LEASE,
         wait: Seconds | None = None,
         max_hold: Seconds | None = None,
@@ -81,7 +82,8 @@ class CoordinationFactory(ClientParts):
             key: the name of the work. For a decorator it can contain arguments: ``"charge:{order_id}"``.
                 A call raises `ValueError` if a str contains the text between its placeholder and the next.
             ttl: how many seconds the result is stored. None: until `Once.forget`.
-            codec: how the result is stored: "json" or "bytes".
+            codec: an object whose ``dumps(value)`` returns bytes or a str, and whose ``loads(bytes)`` returns
+                the value. Other objects raise `TypeError`. Default: only plain values are stored; see `Once`.
             lease: if the process that does the work dies, another one can start it again after this time. The
                 lease is renewed while the process lives. Default: 30 seconds.
             wait: how many seconds a caller waits for the result of another caller before it raises

@@ -46,11 +46,10 @@ class Once(BaseOnce[T]):
     result was stored. If that does harm, as when a card is charged, pass an idempotency key, such as `key`,
     to the service that does the work.
 
-    Results are stored as JSON. Dates, times, `Decimal`, `UUID`, bytes, tuples and sets keep their type.
-    Dataclasses, Pydantic models, enums and named tuples are restored from the return annotation of the
-    function. If the annotation names a type that cannot be stored, the call raises `TypeError` before the
-    work. If a result still cannot be stored, the first caller gets it and the log a warning. Later callers
-    get `TypeError`, and the work is not done again. With ``codec="bytes"``, the result must be bytes.
+    Without a `codec`, a result must consist of plain values: JSON's types, bytes, tuples, sets, frozensets,
+    `date`, `time`, `datetime`, `timedelta`, `Decimal` and `UUID`. Their subclasses, such as named tuples, are
+    refused. If a result cannot be stored, all callers get `TypeError`, and the work is not done again. The
+    first caller's error has the value in `result`.
 
     With asyncio, `run` and the decorator run the work in a task of its own, which continues if the caller is
     cancelled. So the work should not use objects that end with a request, such as a database session. Closing
@@ -79,10 +78,13 @@ class Once(BaseOnce[T]):
                 cancelled after `max_hold` seconds.
             LockLostError: the lock was lost while `fn` was running, and the result was not stored.
                 This error, and all others that are raised after `fn` has ended, have its result in `result`.
+            TypeError: the work has run, but its result cannot be stored. Return plain values, or pass a
+                `codec` to `once`.
+            WrongTypeError: the codec cannot restore the stored result.
             RuntimeError: the caller already runs this work, and would wait for itself.
             DeadlockError: the blocking client would wait for another task of the event loop that it stops.
         """
-        turn: OnceTurn[T] = OnceTurn(self._hint_of(fn))
+        turn: OnceTurn[T] = OnceTurn()
         try:
             self._start_turn(turn)
             if turn.mine:
@@ -116,10 +118,12 @@ class Once(BaseOnce[T]):
     def peek(self, *, timeout: Seconds | None = None) -> OnceResult[T] | None:
         """Return the stored result, or None if there is none. Does not wait for work in progress.
 
-        Dataclasses and Pydantic models are returned as dicts.
+        Raises:
+            TypeError: the work has run, but its result could not be stored.
+            WrongTypeError: the codec cannot restore the stored result.
         """
         found = self._run(self._core.once_get(self._key, timeout=timeout))
-        return None if found is None else OnceResult(self._decode(found[0], Any), ran=False)
+        return None if found is None else OnceResult(self._decode(found[0]), ran=False)
 
     def forget(self, *, timeout: Seconds | None = None) -> bool:
         """Delete the stored result, so that the next caller runs the work. Return whether it existed.
@@ -145,7 +149,7 @@ class Once(BaseOnce[T]):
         return run
 
     def __enter__(self) -> OnceTurn[T]:
-        turn: OnceTurn[T] = OnceTurn(Any)
+        turn: OnceTurn[T] = OnceTurn()
         try:
             self._start_turn(turn)
             self._remember(turn)
@@ -176,6 +180,8 @@ class Once(BaseOnce[T]):
         elif not issubclass(kind, Exception):  # the caller was interrupted, and must not wait
             self._abandon(turn)
         self._release(lock)
+        if kind is None and turn._unstorable is not None:
+            raise turn._unstorable
 
     def _store(self, turn: OnceTurn[T], lock: _core.HeldLock) -> None:
         try:
@@ -236,13 +242,13 @@ class Once(BaseOnce[T]):
         self._check_not_running_here()
         found = self._run(self._core.once_get(self._key, self._stale))
         if found is not None and not found[1]:
-            turn.result = self._decode(found[0], turn._hint)
+            turn.result = self._decode(found[0])
             return
         remaining = self._start_timer()
         if self._acquire_turn(turn, "w", lambda: 0):
             return
         if found is not None:  # another caller refreshes the result
-            turn.result = self._decode(found[0], turn._hint)
+            turn.result = self._decode(found[0])
             return
         # Another caller runs the work; all waiters get the read lock together.
         self._check_other_tasks()
@@ -264,11 +270,12 @@ class Once(BaseOnce[T]):
             turn._began = time.monotonic()
             if kind == "w":
                 log_losses()
+                # Without the client: the caller keeps it, and it would keep the tasks of a closed loop alive.
                 add_hold(lock, None, None)
             found = self._run(self._core.once_get(self._key, self._stale).continuing())
             if found is not None and not found[1]:
                 self._give_up_lock(turn)
-                turn.result = self._decode(found[0], turn._hint)
+                turn.result = self._decode(found[0])
                 return True
             if not lock.lost:
                 turn.mine = True

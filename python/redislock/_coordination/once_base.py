@@ -6,7 +6,7 @@ import copy
 import functools
 import os
 import time
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from redislock import _core
 from redislock._base.durations import to_seconds
@@ -22,28 +22,35 @@ from redislock._base.import_lock import import_lock
 from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._base.text import uuid_as_text
-from redislock._coordination.entity_base import check_codec, encode
 from redislock._locks.holds import remove_hold
 from redislock._locks.naming import check_function, has_run, make_selector
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from types import ModuleType
     from typing import Self
     from uuid import UUID
 
     from redislock._base.client_parts import ClientParts
     from redislock._base.durations import Seconds
     from redislock._base.guard import GuardedCall
-    from redislock._coordination.entity_base import Codec
 
 T = TypeVar("T")
 
 _DAY = 86_400.0  # seconds; the server stores no fencing token for longer
 
 
+class ResultCodec(Protocol[T]):
+    """Converts the results of `once`. A method that raises is called again, so it must change nothing."""
+
+    def dumps(self, value: T, /) -> bytes | str:
+        """Return what is stored. A str is stored as UTF-8."""
+
+    def loads(self, stored: bytes, /) -> T:
+        """Return the value that `dumps` was given."""
+
+
 @functools.cache
-def _result_codec() -> ModuleType:
+def _default_codec() -> ResultCodec[Any]:
     """Import `result_codec` at its first use, because the import is slow."""
     notice_fork()
     with import_lock:
@@ -51,13 +58,25 @@ def _result_codec() -> ModuleType:
     return result_codec
 
 
-def _succeeds(convert: Callable[..., object], *arguments: object) -> bool:
-    """Repeat a conversion that has failed. If it works now, the exception was that of a signal handler."""
-    try:
-        convert(*arguments)
-    except Exception:  # noqa: BLE001 - the user's classes may raise any exception
-        return False
-    return True
+def _raise_if_interrupted(error: Exception, convert: Callable[[Any], object], value: object) -> None:
+    """Repeat a conversion that has raised `error`. Raise an exception that occurs only once.
+
+    Such an exception comes from a signal handler, and says nothing about the value.
+    """
+
+    def repeat() -> Exception | None:
+        try:
+            convert(value)
+        except Exception as again:  # noqa: BLE001 - a codec may raise any exception
+            return again
+        return None
+
+    second = repeat()
+    if type(second) is type(error):
+        return
+    if second is not None and type(repeat()) is type(error):  # the handler has interrupted the repetition
+        raise second
+    raise error
 
 
 class OnceResult(NamedTuple, Generic[T]):
@@ -79,9 +98,9 @@ class OnceTurn(NotPicklable, Generic[T]):
         "_caller_id",
         "_has_new_result",
         "_has_own_task",
-        "_hint",
         "_lock",
         "_process",
+        "_unstorable",
         "mine",
         "result",
     )
@@ -90,11 +109,11 @@ class OnceTurn(NotPicklable, Generic[T]):
 
     result: T
 
-    def __init__(self, hint: Any) -> None:
+    def __init__(self) -> None:
         self._began = 0.0  # when the lock was acquired; `max_hold` counts from here
         self._has_new_result = False  # from the end of the work until the server has answered `once_put`
         self._has_own_task = False  # see `run_in_own_task`
-        self._hint = hint  # the return annotation of the function that does the work
+        self._unstorable: TypeError | None = None  # raised after the work is marked as done
         self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
         self._caller_id = ""
@@ -127,15 +146,17 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         key: str | bytes | UUID,
         *,
         ttl: Seconds | None,
-        codec: Codec,
+        codec: ResultCodec[T] | None,
         lease: Seconds,
         wait: Seconds | None,
         max_hold: Seconds | None,
         stale: Seconds,
     ) -> None:
         self._key: str | bytes = uuid_as_text(key)
-        check_codec(codec)
-        _result_codec()  # now, and not when a result must be stored
+        if codec is None:
+            codec = _default_codec()
+        elif not all(callable(getattr(codec, name, None)) for name in ("dumps", "loads")):
+            raise TypeError("codec must have the methods dumps and loads; omit it for plain values and bytes")
         self._client = client
         self._core = client._coordination
         self._locks = client._locks
@@ -172,12 +193,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _make_selector(self, function: Callable[..., Any], *, awaits: bool) -> Callable[..., Self]:
         """Return a function that returns the `Once` for the arguments of a call."""
         check_function(function, "once('key', ttl=60)", awaits=awaits)
-        self._hint_of(function)  # only checks the annotation
         return make_selector(function, self, checks_separators=True)
-
-    def _hint_of(self, function: Callable[..., Any]) -> Any:
-        """Return the function's return annotation. Raise TypeError if such a result cannot be stored."""
-        return _result_codec().return_hint(function, self._codec)
 
     def _acquire_operation(self, caller_id: str, kind: str, wait: float | None) -> _core.Operation:
         """Return the operation that acquires the write lock ("w") or the read lock ("r")."""
@@ -255,45 +271,44 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _name(self) -> str:
         return self._key if isinstance(self._key, str) else self._key.decode(errors="replace")
 
-    def _decode(self, stored: bytes | None, hint: Any) -> Any:
-        """Return the stored result. `hint` is from `_hint_of`."""
+    def _decode(self, stored: bytes | None) -> T:
         if stored is None:
-            raise TypeError(
-                f"once {self._key!r} has run, but its result could not be stored; the log of the first "
-                "caller says why. To run it again, call forget()"
-            )
-        if self._codec == "bytes":
-            return stored
+            raise self._unstorable_error("the first caller's error says why", None)
         try:
-            return _result_codec().decode(stored, hint)
-        except _result_codec().CONVERSION_ERRORS as error:
-            if _succeeds(_result_codec().decode, stored, hint):
-                raise
+            return self._codec.loads(stored)
+        except Exception as error:
+            _raise_if_interrupted(error, self._codec.loads, stored)
             raise WrongTypeError(
-                f"once {self._key!r} holds a result that cannot be restored ({error}). If it was stored with "
-                "codec='bytes', read it in the same way; if a class has changed since, call forget()"
+                f"once {self._key!r} holds a result that cannot be restored ({type(error).__name__}). Pass "
+                "the codec= that has stored it, or call forget() to run the work again"
             ) from error
 
     def _encode_result(self, turn: OnceTurn[T]) -> bytes | None:
         """Return the result as it is stored. None if it cannot be: the work is then only marked as done."""
         try:
-            return self._encode(turn)
-        except Exception as error:
-            if _succeeds(self._encode, turn):
-                raise
-            reason = str(error) if type(error) is TypeError else type(error).__name__  # without values
-            logger.warning(
-                "once %r has run, but its result cannot be stored: %s. Later callers get TypeError",
-                self._name(),
-                reason,
-            )
+            return self._encode(turn.result)
+        except Exception as error:  # noqa: BLE001 - a codec may raise any exception
+            _raise_if_interrupted(error, self._encode, turn.result)
+            is_ours = self._codec is _default_codec() and type(error) is TypeError  # others can show values
+            reason = str(error) if is_ours else f"{type(error).__name__} from the codec"
+            turn._unstorable = self._unstorable_error(reason, turn.result)
+            turn._unstorable.__cause__ = error
+            logger.warning("%s", str(turn._unstorable))  # an interrupted caller gets another exception
             return None
 
-    def _encode(self, turn: OnceTurn[T]) -> bytes:
-        if self._codec == "bytes":
-            return encode(turn.result, "bytes")
-        encoded: bytes = _result_codec().encode(turn.result, turn._hint)
-        return encoded
+    def _encode(self, result: T) -> bytes:
+        stored = self._codec.dumps(result)
+        if not isinstance(stored, (bytes, str)):
+            raise TypeError(f"codec.dumps must return bytes or str, not {type(stored).__name__}")
+        return stored.encode() if isinstance(stored, str) else stored
+
+    def _unstorable_error(self, reason: str, result: T | None) -> TypeError:
+        error = TypeError(
+            f"once {self._key!r} has run, but its result could not be stored ({reason}). Return plain "
+            "values, or pass a codec= that can store the result. To run the work again, call forget()"
+        )
+        error.result = result  # type: ignore[attr-defined]
+        return error
 
     def _store_operation(self, turn: OnceTurn[T]) -> _core.Operation:
         """Return the operation that stores the result. Its reply is for `_check_stored`."""

@@ -2,6 +2,7 @@
 
 import enum
 import time
+from types import SimpleNamespace
 
 import pytest
 from shared.clients.adapters import call, on_server
@@ -188,36 +189,9 @@ def test_json_results(client, once, value):
     assert once.peek() == (value, False)
 
 
-def test_bytes_results(client, user):
-    once = client.make("once", user.encode(), ttl=None, codec="bytes")
-    assert once.run(adapt(client, lambda: b"\x00 v\xff")) == (b"\x00 v\xff", True)
-    assert once.peek() == (b"\x00 v\xff", False)
-    with pytest.raises(WrongTypeError, match="codec='bytes'"):
-        client.make("once", user, ttl=None).peek()
-
-
-def nest_lists():
-    """Return lists that are nested too deeply for JSON."""
-    lists = []
-    for _ in range(100_000):
-        lists = [lists]
-    return lists
-
-
-INVALID_RESULTS = {"object": object(), "nested too deeply": nest_lists()}
-
-
-@pytest.mark.parametrize("result", INVALID_RESULTS.values(), ids=INVALID_RESULTS)
-def test_only_the_first_caller_gets_a_result_that_cannot_be_stored(client, once, result, caplog):
-    calls = []
-    work = adapt(client, lambda: calls.append(1) or result)
-    assert once.run(work).value is result
-    assert "cannot be stored" in caplog.text
-    for _ in range(2):
-        with pytest.raises(TypeError, match="not be stored"):
-            once.run(work)
-    assert calls == [1]
-    assert once.forget()
+def test_key_can_be_bytes(client, once, user):
+    assert client.make("once", user.encode(), ttl=None).run(adapt(client, lambda: 1)) == (1, True)
+    assert once.peek() == (1, False)
 
 
 # ---- Invalid arguments and keys
@@ -235,7 +209,8 @@ def invalid_calls(client):
     yield "ttl", ValueError, lambda: make("k", ttl=1e8, stale=1e8)
     yield "stale needs a ttl", ValueError, lambda: make("k", ttl=None, stale=1)
     yield "max_hold", ValueError, lambda: make("k", ttl=1, max_hold=0)
-    yield "codec", ValueError, lambda: make("k", ttl=1, codec="pickle")
+    for codec in ("bytes", "json", SimpleNamespace(dumps=str), SimpleNamespace(dumps=None, loads=str)):
+        yield "codec", TypeError, lambda codec=codec: make("k", ttl=1, codec=codec)
     yield "lease", ValueError, lambda: make("k", ttl=1, lease=0)
     yield "wait", ValueError, lambda: make("k", ttl=1, wait=-1)
     yield "function", TypeError, lambda: make("k", ttl=1)(5)

@@ -95,9 +95,7 @@ def test_result_is_stored_if_the_signal_arrives_during_the_last_operation_of_the
     assert run_python(LAST_OPERATION).strip() == "True"
 
 
-@pytest.mark.parametrize(
-    "place", ["with_time_limit", "run_in_own_task", "start_task", "use_in_task", "_work"]
-)
+@pytest.mark.parametrize("place", ["with_time_limit", "run_in_own_task", "start_task", "start", "_work"])
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
     def interrupt(frame, event, _):
@@ -118,7 +116,7 @@ def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
     gc.collect()  # of the coroutine that has not started
 
 
-@pytest.mark.parametrize("step", ["encode", "decode"])
+@pytest.mark.parametrize("step", ["dumps", "loads"])
 def test_exception_of_a_handler_is_not_taken_for_an_error_of_the_result(step):
     def interrupt(frame, event, _):
         if event == "call" and frame.f_code.co_name == step:
@@ -126,7 +124,7 @@ def test_exception_of_a_handler_is_not_taken_for_an_error_of_the_result(step):
 
     with redislock.Client("memory://") as client:
         once = client.once("job", ttl=60)
-        if step == "decode":
+        if step == "loads":
             once.run(lambda: 1)
         sys.setprofile(interrupt)
         with pytest.raises(ValueError, match="time limit"):

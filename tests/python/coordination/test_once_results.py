@@ -1,33 +1,25 @@
 """`once` returns its results with their types, whichever caller ran the function."""
 
-from __future__ import annotations
-
-import collections.abc
+import collections
 import dataclasses
 import datetime as dt
 import decimal
 import enum
-import functools
 import itertools
+import json
 import math
-import pathlib
+import pickle
 import typing
 import uuid
-import zoneinfo
+from types import SimpleNamespace
 
 import pytest
+from shared.clients.adapters import call
+from shared.clients.once_functions import adapt, is_async
 
-import redislock
-import redislock.asyncio
 from redislock import WrongTypeError
 
-pydantic = pytest.importorskip("pydantic")
-
 BERLIN = dt.timezone(dt.timedelta(hours=1))
-
-
-class Currency(enum.Enum):
-    EUR = "eur"
 
 
 class State(enum.StrEnum):
@@ -36,100 +28,40 @@ class State(enum.StrEnum):
 
 class Place(typing.NamedTuple):
     shelf: int
-    state: State
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass
 class Item:
     name: str
-    price: decimal.Decimal
 
 
-@dataclasses.dataclass
-class Receipt:
-    items: list[Item]
-    paid_at: dt.datetime
-    total: int = dataclasses.field(init=False, default=0)
-    next: Receipt | None = None
+def use_run(client, once, work):
+    return client.run(call(once.run, adapt(client, work))).value
 
 
-@dataclasses.dataclass(slots=True)
-class Refusal:
-    reason: str
+def use_decorator(client, once, work):
+    return client.run(call(once(adapt(client, work))))
 
 
-@dataclasses.dataclass
-class Approved:
-    id: int
+def use_block(client, once, work):
+    def block():
+        with once as turn:
+            if turn.mine:
+                turn.result = work()
+        return turn.result
+
+    async def async_block():
+        async with once as turn:
+            if turn.mine:
+                turn.result = work()
+        return turn.result
+
+    return client.run(call(async_block if is_async(client) else block))
 
 
-@dataclasses.dataclass
-class Declined:
-    id: int
+each_use = pytest.mark.parametrize("use", [use_run, use_decorator, use_block])
 
-
-@dataclasses.dataclass
-class Cat:
-    name: str
-    kind: typing.Literal["cat"] = "cat"
-
-
-@dataclasses.dataclass
-class Dog:
-    name: str
-    kind: typing.Literal["dog"] = "dog"
-
-
-class Card(pydantic.BaseModel):
-    model_config = pydantic.ConfigDict(strict=True)
-
-    number: str = pydantic.Field(validation_alias="cardNumber")
-    currency: Currency = Currency.EUR
-    picture: bytes = b"\xff"
-    url: pydantic.HttpUrl | None = None
-
-
-class Cards(pydantic.RootModel[list[Card]]):
-    pass
-
-
-@dataclasses.dataclass
-class Done:
-    pass
-
-
-T = typing.TypeVar("T")
-
-
-@dataclasses.dataclass
-class Page(typing.Generic[T]):
-    items: list[T]
-    next: Page[T] | None = None
-
-
-class Payment(typing.TypedDict):
-    receipt: Receipt
-
-
-CARD = Card(cardNumber="17", url=pydantic.HttpUrl("https://example.com/"))
-RECEIPT = Receipt([Item("tee", decimal.Decimal("9.90"))], dt.datetime(2026, 11, 25, tzinfo=BERLIN))
-RECEIPT.total = 990
-
-
-def returning(client, value, hint=None):
-    """Return a function with this return annotation, or a coroutine function."""
-
-    def function():
-        return value
-
-    async def async_function():
-        return value
-
-    made = async_function if isinstance(client.client, redislock.asyncio.Client) else function
-    if hint is not None:
-        made.__annotations__["return"] = hint
-    return made
-
+# ---- Plain values
 
 PLAIN = [
     dt.date(2026, 11, 25),
@@ -152,306 +84,157 @@ PLAIN = [
 
 
 @pytest.mark.parametrize("value", PLAIN, ids=repr)
-def test_types_without_annotation(client, once, value):
-    assert once.run(returning(client, value)) == (value, True)
-    found = once.run(returning(client, None)).value
+def test_plain_values_keep_their_types(client, once, value):
+    assert once.run(adapt(client, lambda: value)) == (value, True)
+    found = once.run(adapt(client, lambda: None)).value
     assert found == value
     assert repr(found) == repr(value)  # the same types, also inside
     assert repr(once.peek().value) == repr(value)
 
 
-def test_equal_values_are_returned_without_annotation(client, once):
-    value = {"state": State.PAID, State.PAID: Place(1, State.PAID), "order": collections.OrderedDict(a=1)}
-    once.run(returning(client, value, dict))
-    found = once.run(returning(client, value, dict)).value
-    assert found == value
-    assert repr(found) == "{'state': 'paid', 'paid': (1, 'paid'), 'order': {'a': 1}}"
-
-
 def test_nan(client, once):
-    once.run(returning(client, math.nan))
+    once.run(adapt(client, lambda: math.nan))
     assert math.isnan(once.peek().value)
 
 
-ANNOTATED = [
-    (RECEIPT, "Receipt"),
-    (Receipt([], RECEIPT.paid_at, RECEIPT), "Receipt"),
-    (RECEIPT, "Refusal | Receipt | None"),
-    (Refusal("closed"), "typing.Union[Receipt, dict, Refusal]"),
-    ({"reason": "closed"}, "Refusal | dict[str, str]"),
-    (None, "Receipt | None"),
-    ([RECEIPT], "list[Receipt]"),
-    (Dog("Rex"), "Cat | Dog"),
-    ((RECEIPT, 5), "tuple[Receipt, int]"),
-    ((RECEIPT, RECEIPT), "tuple[Receipt, ...]"),
-    ({5: RECEIPT}, collections.abc.Mapping[int, Receipt]),
-    ({Item("tee", decimal.Decimal(1))}, "set[Item]"),
-    ({"receipt": RECEIPT}, "Payment"),
-    (Currency.EUR, "Currency"),
-    (State.PAID, "State | None"),
-    ("unknown", "State"),
-    ((1, 2, 3), "Place"),
-    (Done(), "Done | None"),
-    (Place(1, State.PAID), "Place"),
-    (CARD, "Card"),
-    ([CARD, None], "typing.Annotated[list[Card | None], 'cards']"),
-    (Cards([CARD]), "Cards"),
-    (Page([RECEIPT], Page([])), "Page[Receipt] | None"),
-    (RECEIPT, Receipt),
-    ([RECEIPT], list[Receipt]),
-]
-
-
-@pytest.mark.parametrize(("value", "hint"), ANNOTATED, ids=[str(each[1]) for each in ANNOTATED])
-def test_objects_are_restored_from_the_return_annotation(client, once, raw_value, value, hint):
-    work = returning(client, value, hint)
-    assert once.run(work) == (value, True)
-    found = once.run(work)
-    assert found == (value, False)
-    assert repr(found.value) == repr(value)
-    assert b"Receipt" not in raw_value()
-    assert b"Card" not in raw_value()
-
-
-@pytest.fixture
-def raw_value(client, user):
-    """A function that returns the stored result as bytes."""
-
-    def read():
-        stored, _ = client.run(
-            (lambda: client.client._run(client.client._coordination.once_get(user)), (), {})
-        )
-        return stored
-
-    return read
-
-
-def test_decorator_and_partial_use_the_annotation(client, user):
-    work = returning(client, RECEIPT, "Receipt")
-    charged = client.client.once(user, ttl=60)(work)
-    assert [client.run((charged, (), {})) for _ in range(2)] == [RECEIPT] * 2
-    partial = functools.partial(work)
-    assert client.make("once", user, ttl=60).run(partial) == (RECEIPT, False)
-
-
-def test_local_class_is_found(client, user):
-    @dataclasses.dataclass
-    class Local:
-        number: int
-
-    def work() -> Local:
-        return Local(17)
-
-    async def work_async() -> Local:
-        return Local(17)
-
-    once = client.make("once", user, ttl=60)
-    is_async = isinstance(client.client, redislock.asyncio.Client)
-    for ran in (True, False):
-        assert once.run(work_async if is_async else work) == (Local(17), ran)
-
-
-def test_without_annotation_peek_returns_fields(client, once):
-    once.run(returning(client, Refusal("closed"), "Refusal"))
-    assert once.peek().value == {"reason": "closed"}
-
-
-class Token(pydantic.BaseModel):
-    text: pydantic.SecretStr
-
-
-class Longer(Item):
-    pass
-
-
-class Event(pydantic.BaseModel):
-    pass
-
-
-class Paid(Event):
-    amount: int
-
-
-class Log(pydantic.BaseModel):
-    last: Event
-    details: typing.Any = None
-
-
-class AlreadyPaidError(Exception):
-    pass
-
-
-@dataclasses.dataclass
-class Order:
-    state: str = "new"
-
-    def __post_init__(self):
-        if self.state != "new":
-            raise AlreadyPaidError
-
-
-PAID_ORDER = Order()
-PAID_ORDER.state = "paid"
-
-UNSUITABLE = [
-    (Refusal("closed"), None),
-    (Currency.EUR, None),
-    ({"state": Currency.EUR}, "dict[str, typing.Any]"),
-    (Refusal("closed"), "Receipt"),
-    (Longer("tee", decimal.Decimal(1)), "Item"),
-    (Token(text="secret"), "Token"),
-    (Log(last=Paid(amount=5)), "Log"),
-    (Log(last=Event(), details=[Paid(amount=5)]), "Log"),
-    (PAID_ORDER, "Order"),
-    (RECEIPT, "Nowhere"),
-    (RECEIPT, "a receipt"),
-]
-
-
-@pytest.mark.parametrize(("value", "hint"), UNSUITABLE, ids=[f"{each[0]!r:.20}" for each in UNSUITABLE])
-def test_result_that_could_not_be_restored_is_not_stored(client, once, value, hint, caplog):
-    work = returning(client, value, hint)
-    assert once.run(work) == (value, True)
-    assert "cannot be stored" in caplog.text
-    assert "secret" not in caplog.text
-    with pytest.raises(TypeError, match="could not be stored"):
-        once.run(work)
-
-
-class Price(pydantic.BaseModel):
-    cents: typing.Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)]
-
-
-class Fee(pydantic.BaseModel, extra="allow"):
-    excluded: int = pydantic.Field(default=0, exclude=True)
-    rounded: typing.Annotated[int, pydantic.PlainSerializer(lambda cents: cents // 10_000 * 10_000)] = 0
-    price: Price | None = None
-    _private: int = 0
-
-
-PRIVATE_FEE = Fee()
-PRIVATE_FEE._private = 5000
-
-CHANGED = {
-    "validator": (Price(cents=50), "Price"),
-    "in a dict": ({"tee": (Price(cents=50),)}, "dict[str, tuple[Price]]"),
-    "in a dataclass": (Page([Price(cents=50)]), "Page[Price]"),
-    "in a model": (Fee(price=Price(cents=50)), "Fee"),
-    "excluded": (Fee(excluded=5000), "Fee"),
-    "serializer": (Fee(rounded=5000), "Fee"),
-    "extra": (Fee(file=pathlib.Path("5000")), "Fee"),
-    "private": (PRIVATE_FEE, "Fee"),
-}
-
-
-@pytest.mark.parametrize(("value", "hint"), CHANGED.values(), ids=CHANGED)
-def test_model_that_would_be_restored_with_other_values_is_not_stored(client, once, value, hint, caplog):
-    assert once.run(returning(client, value, hint)) == (value, True)
-    reason = caplog.text.partition("cannot be stored")[2]
-    assert "validator" in reason
-    assert "5000" not in reason
-    with pytest.raises(TypeError, match="could not be stored"):
-        once.run(returning(client, "a second run", hint))
-
-
-@dataclasses.dataclass(eq=False)
-class Sensor:
-    number: int
-
-
-class Reading(pydantic.BaseModel):
-    unit: typing.Annotated[str, pydantic.AfterValidator(lambda text: text.upper())]
-    value: float
-    at: dt.datetime
-    sensor: Sensor
-
-
-def test_model_with_the_same_values_is_stored_even_if_it_is_not_equal(client, once):
-    repeated_hour = dt.datetime(2026, 10, 25, 2, 30, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
-    reading = Reading(unit="k", value=math.nan, at=repeated_hour, sensor=Sensor(1))
-    work = returning(client, reading, "Reading")
-    assert once.run(work).ran
-    found = once.run(work)
-    assert (found.value.model_dump_json(), found.ran) == (reading.model_dump_json(), False)
-
-
-@dataclasses.dataclass
-class Interrupted:
-    made: typing.ClassVar = itertools.count()
-
-    def __post_init__(self):
-        if next(self.made) % 2:
-            raise InterruptedByHandlerError
-
-
-class InterruptedByHandlerError(Exception):
-    pass
-
-
-def test_exception_of_a_signal_handler_is_not_swallowed(client, once):
-    """It can be raised at any time, also while the result is converted."""
-    with pytest.raises(InterruptedByHandlerError):
-        once.run(returning(client, Interrupted(), "Interrupted"))
-    assert once.run(returning(client, 5)) == (5, True)
-
-
-@dataclasses.dataclass
-class InterruptedOnce:
-    made: typing.ClassVar[itertools.count]
-
-    def __post_init__(self):
-        if next(self.made) == 1:
-            raise InterruptedByHandlerError
-
-
-def test_result_is_stored_if_a_signal_handler_interrupts_its_conversion(client, once):
-    InterruptedOnce.made = itertools.count()
-    work = returning(client, InterruptedOnce(), "InterruptedOnce")
-    with pytest.raises(InterruptedByHandlerError):
-        once.run(work)
-    assert once.run(work) == (InterruptedOnce(), False)
-
-
-class Connection:
-    pass
-
-
-@dataclasses.dataclass
-class Session:
-    connection: Connection
+def subclass_of(base, *arguments):
+    return type(f"My{base.__name__}", (base,), {})(*arguments)
 
 
 REFUSED = [
-    ("Connection", "Connection"),
-    ("Connection | None", "Connection"),
-    ("dict[str, list[Connection]]", "Connection"),
-    ("Session", "Connection"),
-    (pathlib.Path, "Path"),
-    (collections.abc.Iterator[int], "Iterator"),
-    ("Approved | Declined", "the same fields"),
+    State.PAID,
+    Place(1),
+    Item("tea"),
+    collections.OrderedDict(a=1),
+    *map(subclass_of, (str, int, float, bytes, list, dict, tuple, set, frozenset)),
+    *map(subclass_of, (dt.time, dt.timedelta, decimal.Decimal)),
+    subclass_of(dt.date, 2026, 11, 25),
+    subclass_of(dt.datetime, 2026, 11, 25),
+    subclass_of(uuid.UUID, "0" * 32),
 ]
 
 
-@pytest.mark.parametrize(("hint", "named"), REFUSED)
-def test_annotated_type_that_cannot_be_stored_is_refused_before_the_work(client, once, hint, named):
-    work = returning(client, None, hint)
-    with pytest.raises(TypeError, match=named):
-        once.run(work)
-    with pytest.raises(TypeError, match=named):
-        once.wrapped(work)
-    assert once.peek() is None
+@pytest.mark.parametrize("value", REFUSED, ids=lambda value: type(value).__name__)
+def test_subclasses_and_other_types_are_refused_at_any_depth(blocking_client, user, value):
+    results = [value, [value], {"a": (1, {2: value})}]
+    if isinstance(value, typing.Hashable):
+        results += [{value: 1}, {"a": 1, value: 2}, {value}, frozenset({value})]
+    once = blocking_client.once(user, ttl=60)
+    for result in results:
+        with pytest.raises(TypeError, match=type(value).__name__) as caught:
+            once.run(lambda it: it, result)
+        assert caught.value.result is result
+        assert once.forget()
 
 
-def test_bytes_codec_refuses_other_annotations(client, user):
-    once = client.make("once", user, ttl=60, codec="bytes")
-    for hint in ("str", "Receipt", "None"):
-        with pytest.raises(TypeError, match="codec='bytes'"):
-            once.run(returning(client, None, hint))
-    assert once.run(returning(client, b"x", "bytes")) == (b"x", True)
+# ---- Codecs
 
 
-def test_changed_class_raises_an_error(client, user):
-    once = client.make("once", user, ttl=60)
-    once.run(returning(client, Refusal("closed"), "Refusal"))
-    with pytest.raises(WrongTypeError, match="forget"):
-        once.run(returning(client, None, "Approved"))
+@each_use
+def test_codec_stores_other_types(client, user, use):
+    once = client.client.once(user, ttl=60, codec=pickle)
+    assert use(client, once, lambda: Item("tea")) == Item("tea")
+    assert use(client, once, lambda: Item("again")) == Item("tea")
+    assert client.run(call(once.peek)) == (Item("tea"), False)
+
+
+@pytest.mark.parametrize(("dumped", "stored"), [(b"", b""), (b"\0 v\xff", b"\0 v\xff"), ("ü", b"\xc3\xbc")])
+def test_loads_gets_the_bytes_of_dumps(client, user, dumped, stored):
+    once = client.make("once", user, ttl=60, codec=SimpleNamespace(dumps=lambda it: it, loads=lambda it: it))
+    once.run(adapt(client, lambda: dumped))
+    assert once.peek() == (stored, False)
+
+
+def refuse(value):
+    raise TypeError(f"cannot convert {value}")
+
+
+def nest_lists():
+    lists = []
+    for _ in range(100_000):
+        lists = [lists]
+    return lists
+
+
+UNSTORABLE = {
+    "object": (None, Item("secret")),
+    "nested too deeply": (None, nest_lists()),
+    "dumps raises": (SimpleNamespace(dumps=refuse, loads=bytes), "secret"),
+    "dumps returns a number": (SimpleNamespace(dumps=len, loads=bytes), "secret"),
+}
+
+
+@each_use
+@pytest.mark.parametrize("case", UNSTORABLE)
+def test_all_callers_get_an_error_if_the_result_cannot_be_stored(client, user, use, case, caplog):
+    codec, result = UNSTORABLE[case]
+    once = client.client.once(user, ttl=60, codec=codec, wait=0)
+    calls = []
+    for expected in (result, None, None):
+        with pytest.raises(TypeError, match="codec=") as caught:
+            use(client, once, lambda: calls.append(1) or result)
+        assert caught.value.result is expected
+        assert (caught.value.__cause__ is None) == (expected is None)
+        assert "secret" not in str(caught.value) + caplog.text
+    assert calls == [1]
+    with pytest.raises(TypeError):
+        client.run(call(once.peek))
+    assert client.run(call(once.forget))
+    assert client.make("once", user, ttl=60, wait=0).run(adapt(client, lambda: 1)).ran  # the lock is free
+
+
+@pytest.mark.parametrize("codec", [None, SimpleNamespace(dumps=str, loads=refuse)], ids=["default", "own"])
+def test_result_of_another_codec_raises_an_error(client, user, codec):
+    client.make("once", user, ttl=60, codec=pickle).run(adapt(client, lambda: "secret"))
+    once = client.make("once", user, ttl=60, codec=codec)
+    for read in (once.peek, lambda: once.run(adapt(client, lambda: "again"))):
+        with pytest.raises(WrongTypeError) as caught:
+            read()
+        assert "secret" not in str(caught.value)
+
+
+# ---- Signal handlers
+
+
+class HandlerError(Exception):
+    pass
+
+
+def interrupted(convert, *numbers):
+    """Return a function like `convert`, whose calls with these numbers raise as a signal handler would."""
+    calls = itertools.count(1)
+
+    def run(value):
+        if next(calls) in numbers:
+            raise HandlerError
+        return convert(value)
+
+    return run
+
+
+@each_use
+def test_result_is_stored_and_read_although_a_handler_interrupts_the_codec(client, user, use):
+    codec = SimpleNamespace(dumps=interrupted(json.dumps, 1), loads=interrupted(json.loads, 1))
+    once = client.client.once(user, ttl=60, codec=codec)
+    for _ in ("dumps", "loads"):
+        with pytest.raises(HandlerError):
+            use(client, once, lambda: "first")
+    assert use(client, once, lambda: "second") == "first"
+
+
+def test_lock_is_released_if_a_handler_interrupts_the_codec_again(client, user):
+    once = client.make("once", user, ttl=60, codec=SimpleNamespace(dumps=interrupted(str, 1, 3), loads=int))
+    with pytest.raises(HandlerError):
+        once.run(adapt(client, lambda: 1))
+    assert once.run(adapt(client, lambda: 5)) == (5, True)
+
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_exception_of_a_handler_is_raised_even_if_the_result_cannot_be_stored(client, user, number):
+    codec = SimpleNamespace(dumps=interrupted(refuse, number), loads=bytes)
+    once = client.make("once", user, ttl=60, codec=codec)
+    with pytest.raises(HandlerError):
+        once.run(adapt(client, lambda: 1))
+    with pytest.raises(TypeError) as caught:
+        once.run(adapt(client, lambda: 2))
+    assert caught.value.result is None  # the work has not run again
