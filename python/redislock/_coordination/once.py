@@ -9,6 +9,7 @@ lost the write lock cannot store its result, because its fencing token is outdat
 from __future__ import annotations
 
 import functools
+import sys
 import time
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
@@ -17,6 +18,7 @@ from redislock._base.errors import Error, PermissionDeniedError, WrongTypeError
 from redislock._base.guard import guarded
 from redislock._base.waiters import check_may_wait
 from redislock._coordination.once_base import BaseOnce, OnceResult, OnceTurn, T
+from redislock._locks.blocks import Block
 from redislock._locks.callbacks import log_losses
 from redislock._locks.caller import deadlock_caller, find_caller, stopped_loop
 from redislock._locks.holds import add_hold, find_blocking, find_hold, remove_hold
@@ -150,11 +152,12 @@ class Once(BaseOnce[T]):
 
     def __enter__(self) -> OnceTurn[T]:
         turn: OnceTurn[T] = OnceTurn()
+        block = Block(sys._getframe().f_back, find_caller(False).id)
+        block.held = turn
         try:
             self._start_turn(turn)
             self._remember(turn)
-            turn._caller_id = find_caller(False).id
-            self._open += [turn]  # rule "store last" in architecture.md
+            self._open += [block]  # rule "store last" in architecture.md
         except BaseException:
             self._abandon(turn)
             raise

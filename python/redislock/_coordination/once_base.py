@@ -22,6 +22,7 @@ from redislock._base.import_lock import import_lock
 from redislock._base.log import logger
 from redislock._base.pickling import NotPicklable, OnlyCopyable
 from redislock._base.text import uuid_as_text
+from redislock._locks.blocks import Block, find_block
 from redislock._locks.holds import remove_hold
 from redislock._locks.naming import check_function, has_run, make_selector
 
@@ -95,7 +96,6 @@ class OnceTurn(NotPicklable, Generic[T]):
 
     __slots__ = (
         "_began",
-        "_caller_id",
         "_has_new_result",
         "_has_own_task",
         "_lock",
@@ -116,7 +116,6 @@ class OnceTurn(NotPicklable, Generic[T]):
         self._unstorable: TypeError | None = None  # raised after the work is marked as done
         self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
-        self._caller_id = ""
         self.mine = False
         self.result = None  # type: ignore[assignment]  # until there is one
 
@@ -172,7 +171,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         self._wait = to_seconds("wait", wait)
         self._max_hold = to_seconds("max_hold", max_hold)
         self._lock_key = self._core.once_lock_name(self._key)
-        self._open: list[OnceTurn[T]] = []  # the turns of `with` blocks that have not ended
+        self._open: list[Block] = []  # the `with` blocks that have not ended
         _core.check_lock_durations(lease, self._wait, self._max_hold)
 
     @property
@@ -224,18 +223,15 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _leave_block(
         self, caller_id: str, call: GuardedCall, kind: type[BaseException] | None
     ) -> OnceTurn[T]:
-        """Return the turn that this call of `__exit__` ends; the same one if this is repeated.
-
-        It is the caller's innermost turn, or the latest if another caller closes a generator.
-        """
+        """Return the turn that this call of `__exit__` ends; the same one if this is repeated."""
         if not call.has_subject:
-            turns = self._open.copy()  # if another thread removed its turn meanwhile, the loop would skip one
-            found = ([turn for turn in turns if turn._caller_id == caller_id] or turns)[-1]
-            found._has_new_result = kind is None
-            call.subject, call.has_subject = found, True
-        ending: OnceTurn[T] = call.subject
-        if ending in self._open:
-            self._open.remove(ending)
+            block = find_block(self._open.copy(), call.frame, caller_id)  # other threads change the list
+            assert block is not None  # noqa: S101  # `__enter__` has added one
+            block.held._has_new_result = kind is None
+            call.subject, call.has_subject = block, True
+        if call.subject in self._open:
+            self._open.remove(call.subject)
+        ending: OnceTurn[T] = call.subject.held
         return ending
 
     def _lock_to_release(self, turn: OnceTurn[T], kind: type[BaseException] | None) -> _core.HeldLock | None:

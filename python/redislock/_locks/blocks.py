@@ -23,7 +23,7 @@ def _place_of(frame: FrameType | None) -> tuple[int, int]:
 
 
 class Block:
-    """A `with` block in this frame. `held` is the `HeldLock` that it has acquired."""
+    """A `with` block in this frame. `held` is what it has acquired: a `HeldLock` or an `OnceTurn`."""
 
     __slots__ = ("caller_id", "held", "place")
 
@@ -39,7 +39,7 @@ def leave_block(blocks: dict[Block, None], caller_id: str, call: GuardedCall) ->
     The result is the same if this is repeated for the same call, also after an exception.
     """
     while not call.has_subject:
-        block = _find_block(list(blocks), _place_of(call.frame), caller_id)  # other threads change `blocks`
+        block = find_block(list(blocks), call.frame, caller_id)  # other threads change `blocks`
         held = block and block.held
         try:
             if block is not None:
@@ -50,11 +50,12 @@ def leave_block(blocks: dict[Block, None], caller_id: str, call: GuardedCall) ->
     return call.subject
 
 
-def _find_block(blocks: list[Block], place: tuple[int, int], caller_id: str) -> Block | None:
+def find_block(blocks: list[Block], frame: FrameType | None, caller_id: str) -> Block | None:
     """Return the latest block of this frame, if possible one that this caller has entered.
 
     With an `ExitStack`, or if `__exit__` is called directly, the frame has no block. Then all blocks count.
     """
+    place = _place_of(frame)
     in_frame = [block for block in blocks if block.place == place] or blocks
     if len(in_frame) > 1:
         in_frame = [block for block in in_frame if block.caller_id == caller_id] or in_frame

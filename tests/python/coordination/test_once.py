@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from shared.clients.adapters import call, on_server
 from shared.clients.once_functions import adapt, is_async, start_run
-from shared.timing.waiting import wait_until
+from shared.timing.waiting import in_background, wait_until
 
 import redislock
 import redislock.asyncio
@@ -291,3 +291,24 @@ def test_error_for_a_lock_that_redis_has_lost_says_only_what_is_known(blocking_c
 
     with pytest.raises(redislock.LockLostError, match=r"lock was lost.*another caller may"):
         lose_lock()
+
+
+def test_generator_that_is_closed_in_the_block_of_another_caller_ends_its_own_turn():
+    with redislock.Client("memory://") as client:
+        once = client.once("report", ttl=60, wait=0)
+        once.run(lambda: 1)
+
+        def read():
+            with once as turn:
+                yield turn.result
+
+        reading = read()
+        assert in_background(lambda: next(reading)).result() == 1
+        once.forget()
+        with once as turn:
+            assert turn.mine
+            reading.close()
+            with pytest.raises(redislock.TimeoutError):  # this block still holds the lock
+                once.run(lambda: 3)
+            turn.result = 2
+        assert once.peek().value == 2
