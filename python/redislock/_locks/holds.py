@@ -44,6 +44,10 @@ class Hold:
         self.caller_id = ""  # see `belongs_to`
         self.names: list[tuple[bytes, str]] = []  # its keys in `_by_name`
 
+    def has_loop_ended(self) -> bool:
+        """Return whether the lock has an event loop, and this one is closed or deleted."""
+        return self.loop is not None and ((loop := self.loop()) is None or loop.is_closed())
+
     def belongs_to(self, caller: Caller, keys: Iterable[bytes], kind: str) -> None:
         """Note that only a release by `caller` frees this lock, for `find_blocking`."""
         self.caller_id = caller.id
@@ -127,8 +131,10 @@ def move_to_loop(native: _core.HeldLock, loop: Any) -> None:
 def _pause_renewals() -> None:
     """Stop renewing the locks of event loops that have ended."""
     for hold in _by_token.copy().values():
-        if hold.loop is not None and ((loop := hold.loop()) is None or loop.is_closed()):
+        if hold.has_loop_ended():
             hold.native.is_renewal_paused = True
+            if not hold.has_loop_ended():  # another thread has just called `move_to_loop`
+                hold.native.is_renewal_paused = False
 
 
 def clear_holds() -> None:
