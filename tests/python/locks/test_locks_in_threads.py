@@ -157,7 +157,7 @@ def test_threads_end_their_own_turns_of_a_shared_once(client, name):
         once.__enter__()
         last = in_thread(once.__enter__)
         race(lambda: once.__exit__(None), lambda: once._open.pop(0))  # the first thread ends its block
-        assert once._open.pop() is last
+        assert once._open.pop().held is last
 
 
 def test_only_one_thread_for_lost_locks_is_started(monkeypatch):
