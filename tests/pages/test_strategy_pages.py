@@ -57,8 +57,8 @@ def test_statements_about_strategies_match_the_results(measured, is_faster):
     assert 0.5 < measured("naive", "naive", "lost") < 1
     # With many accounts, they only "come closer to lua"
     assert all(is_faster(("accounts", "lua"), ("accounts", name)) for name in others)
-    # lua is "the fastest with a busy account or a distant server"
-    for row in ("users-64", "accounts-rtt-0.5", "accounts-rtt-2"):
+    # lua is "the fastest with a busy account, or with a server that is 2 ms away"
+    for row in ("users-64", "rtt-0.5", "rtt-2", "accounts-rtt-2"):
         assert all(is_faster((row, "lua"), (row, name)) for name in others)
     # Storing the result for an idempotency key "takes time"
     assert measured("server-key", "redislock", "server_cpu") > measured("server", "redislock", "server_cpu")
