@@ -50,6 +50,7 @@ jobs:
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
           python-version: ${{ matrix.python }}
+      # Without constraints.txt, to find the releases of other packages that break something.
       - run: tools/install-servers redis postgresql && pip install '.[test]' && pytest
 
   compose:

@@ -81,8 +81,6 @@ def _call_for(run: Run, method: Callable[[], None], environment: Environment, **
 def _on_init(environment: Environment, **_: object) -> None:
     if not checked_classes(environment):
         return
-    # gevent's clock is outdated after the imports, and Locust uses it for --run-time.
-    gevent.get_hub().loop.update_now()
     if message := find_error(environment):
         sys.stderr.write(f"redislock: {message}\n")
         if isinstance(environment.runner, WorkerRunner):  # the master already counts on it

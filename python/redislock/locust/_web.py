@@ -82,11 +82,9 @@ def _wait_for_check(run: Run) -> None:
 
 
 def _refuse_other_sites() -> flask.Response | None:
-    """Refuse what a browser sends for another site. It could start a run that sets any balance."""
+    """Refuse what a browser sends for another site. Locust itself refuses only writes, not GET."""
     request = flask.request
     if "Origin" not in request.headers or urlsplit(request.origin).netloc == request.host:
-        return None
-    if request.headers.get("Sec-Fetch-Site") == "same-origin":  # a proxy has changed the header Host
         return None
     message = "Requests from other sites are refused. A proxy must pass on the header Host.\n"
     return flask.Response(message, HTTPStatus.FORBIDDEN, mimetype="text/plain")

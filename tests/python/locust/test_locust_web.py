@@ -300,6 +300,7 @@ def test_requests_from_other_sites_are_refused(start, blocking_client, user):
             assert status(path, {"Origin": origin}) == 403
         assert status("/", {"Origin": origin}, None) == 403
     assert blocking_client.balance(user) is None
-    assert status("/stats/reset", {"Origin": "https://proxy.example", "Sec-Fetch-Site": "same-origin"}) == 200
+    behind_proxy = {"Origin": "https://proxy.example", "Sec-Fetch-Site": "same-origin"}
+    assert status("/stats/reset", behind_proxy) == status("/", behind_proxy, None) == 403
     assert status("/swarm", {"Origin": site.url}) == 200
     wait_until(lambda: blocking_client.balance(user) == 1)
