@@ -51,6 +51,7 @@ public:
     std::unique_ptr<engine::subscription> subscribe(std::string channel,
                                                     engine::subscriber& subscriber) override;
     std::uint32_t max_exclusive() const noexcept override { return max_exclusive_; }
+    bool is_in_memory() const noexcept override { return true; }
     std::string name() const override { return name_; }
 
 private:

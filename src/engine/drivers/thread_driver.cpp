@@ -214,14 +214,16 @@ void thread_driver::lead(std::unique_lock<std::mutex>& lock, const operation& op
     const nanos remaining = until == never ? never : std::max<nanos>(0, until - monotonic_now());
     const nanos timeout = changed ? 0 : remaining;
     const bool alone = sleepers_.empty();
+    // On memory:// there is always work. If threads did not yield, each would finish its operation before
+    // another one starts, and concurrent operations would never conflict. With a real server, a yield would
+    // only delay the call: on a busy machine, another process gets the core for a whole time slice.
+    const bool yields = timeout == 0 && reactor_->server().is_in_memory();
     polling_ = true;
     lock.unlock();
     to_wake.wake_all();
     const bool replied = timeout > 0 && alone && spin_for_reply(timeout);
     if (!replied) reactor_->loop().poller().wait(timeout);
-    // On memory:// there is always work. If threads did not yield, each would finish its operation before
-    // another one starts, and concurrent operations would never conflict.
-    if (timeout == 0) std::this_thread::yield();
+    if (yields) std::this_thread::yield();
     lock.lock();
     polling_ = false;
     reactor_->turn();

@@ -83,6 +83,8 @@ public:
     virtual std::vector<backend*> replicas() { return {}; }
     /// Whether keys are distributed by hash slot, so that a script can only use keys of one slot.
     virtual bool has_slots() const noexcept { return false; }
+    /// Whether the server is memory://, which replies as soon as a request is flushed.
+    virtual bool is_in_memory() const noexcept { return false; }
     /// How often a replica has replaced a master since the start.
     virtual std::uint32_t failovers() const noexcept { return 0; }
     /// A channel for one operation at a time, for WATCH. It reaches the server that has `key`.
