@@ -7,6 +7,8 @@ import importlib.util
 import sys
 from typing import Any, Final
 
+from bench import busy
+
 RECOMMENDED: Final = "`appendfsync always`, a replica, `acks=1`"
 """The name of the client with the settings that docs/production.md recommends."""
 _MODULES: Final = {
@@ -37,6 +39,8 @@ class Client:
     """The interpreter of the environment that contains the client."""
     hardened: bool = True
     """If false, the interpreter is that of the option `--without-hardening`."""
+    busy: bool = False
+    """Whether other processes compute on its core, and its requests are delayed."""
 
     def is_installed(self) -> bool:
         """Return whether all modules are installed."""
@@ -83,6 +87,11 @@ def _with_idempotency_keys() -> dict[str, Row]:
         "keys-sync": Row("1 thread", _clients("sync", options=with_key), users=1),
         "keys": Row("64 asyncio tasks", (ours, redis_py, batching, glide)),
     }
+
+
+def _busy(kind: str, title: str, users: int) -> Row:
+    title = f"{title}, {busy.PROCESSES} computing processes, +{busy.DELAY * 1000:g} ms"
+    return Row(title, _clients(kind, "redislock", "redis-py", busy=True), users)
 
 
 def _locust(title: str, clients: dict[str, str]) -> Row:
@@ -260,6 +269,10 @@ _STRATEGIES: Final = {
 GROUPS: Final = {
     "clients": _CLIENTS,
     "keys": _with_idempotency_keys(),
+    "busy": {
+        "busy-sync": _busy("sync", "1 thread", 1),
+        "busy-threads": _busy("threads", "16 threads", 16),
+    },
     "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
     "stream": {
         "server-stream": _batches(

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from bench import machine, work
+from bench.busy import busy_machine
 from bench.job import Job, Sample
 from redislock._servers.group import ServerGroup
 from redislock._servers.postgres import isolated_url
@@ -111,6 +112,8 @@ def _run(row: Row, client: Client, server: Any, options: argparse.Namespace) -> 
     )
     with contextlib.ExitStack() as stack:
         checked = stack.enter_context(work.checked_accounts(job)) if row.check_balance else {}
+        if client.busy:
+            job = stack.enter_context(busy_machine(job, server_core))
         python = client.python if client.hardened else options.without_hardening
         command = [python, "-m", "bench.worker", json.dumps(dataclasses.asdict(job))]
         timeout = job.warmup + job.duration + TIMEOUT

@@ -35,6 +35,7 @@ CLOSED_LOOPS = [
     "threads",
     "keys-sync",
     "keys",
+    "busy-threads",
     "http",
     "gevent",
     "server-reserve",

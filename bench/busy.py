@@ -1,0 +1,73 @@
+"""A busy machine: other processes compute on the client's core, and the server is a short distance away."""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import dataclasses
+import os
+import select
+import socket
+import subprocess
+import sys
+import time
+from typing import TYPE_CHECKING, Final
+
+from redislock._servers.proxy import Proxy
+from redislock._servers.redis import HOST
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from bench.job import Job
+    from redislock._servers.resp import Stream
+
+PROCESSES: Final = 2
+DELAY: Final = 0.0002
+"""The seconds that are at least added to each round trip."""
+
+
+class _DelayingProxy(Proxy):
+    """Delays the requests of any client. The load generator's option `rtt` delays only its own."""
+
+    def __init__(self, port: int, core: int | None) -> None:
+        self._core = core
+        super().__init__((HOST, port))
+
+    def read_requests(self, client: Stream, server: Stream) -> None:
+        """Forward the bytes of one connection. As in a network, the delays of its requests overlap."""
+        _pin(0, self._core)
+        server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        delayed: collections.deque[tuple[float, bytes]] = collections.deque()
+        while True:
+            timeout = max(0, delayed[0][0] - time.monotonic()) if delayed else None
+            # poll and epoll would round the timeout up to a millisecond.
+            for source in select.select([client.socket, server.socket], [], [], timeout)[0]:
+                if not (data := source.recv(65536)):
+                    return
+                if source is client.socket:
+                    delayed.append((time.monotonic() + DELAY, data))
+                else:
+                    client.socket.sendall(data)
+            while delayed and delayed[0][0] <= time.monotonic():
+                server.socket.sendall(delayed.popleft()[1])
+
+
+def _pin(pid: int, core: int | None) -> None:
+    """Keep a process on one core. The pid 0 means the calling thread."""
+    if core is not None:
+        os.sched_setaffinity(pid, {core})
+
+
+@contextlib.contextmanager
+def busy_machine(job: Job, server_core: int | None) -> Iterator[Job]:
+    """Start the computing processes and the proxy. Return the same job with the URL of the proxy."""
+    assert job.port is not None
+    compute = f"import os\nwhile os.getppid() == {os.getpid()}: sum(range(100_000))"  # ends with the runner
+    with _DelayingProxy(job.port, server_core) as proxy, contextlib.ExitStack() as stack:
+        for _ in range(PROCESSES):
+            # It stays in the client's session, because Linux may divide a core among sessions first.
+            process = stack.enter_context(subprocess.Popen([sys.executable, "-c", compute]))
+            stack.callback(process.kill)
+            _pin(process.pid, job.core)
+        yield dataclasses.replace(job, url=job.url.replace(f":{job.port}", f":{proxy.port}"))
