@@ -5,7 +5,11 @@ Only one process does this: the master, or the only process if there is no maste
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol
+from functools import partial
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypeVar
+
+from gevent.pool import Pool
+from gevent.util import wrap_errors
 
 import redislock
 from redislock import Client, CorruptBalanceError, WrongTypeError
@@ -14,13 +18,16 @@ from redislock.load._consistency import AccountRecord, Consistency, check_accoun
 from redislock.locust._workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Iterable, Mapping
     from contextlib import AbstractContextManager
 
     from locust.env import Environment
 
     from redislock.locust._records import Records
 
+R = TypeVar("R")
+
+_POOL_SIZE: Final = 64  # accounts that are created or read at the same time
 _MAX_READS: Final = 20  # of an account whose reservations expire meanwhile
 _PAGE: Final = 1000  # see `Client.reservations`
 
@@ -105,22 +112,26 @@ class Accounts:
         if declared and (difference := different_locations(environment)):
             raise ConsistencyError(f"{difference}; give all user classes the same host and prefix")
         for user_class, accounts in declared:
+            balances = {str(enum_value(user)): balance for user, balance in accounts.items()}
+            new = [user for user in balances if user not in self]
             with user_class._connect(environment) as client:
-                for user, balance in accounts.items():
-                    self._create(client, str(enum_value(user)), balance)
+                totals = _map_in_pool(partial(self._create, client), new, map(balances.get, new))
+            self._starts.update(zip(new, totals, strict=True))
 
     def __bool__(self) -> bool:
         return bool(self._starts)
 
-    def _create(self, client: Balances, user: str, balance: int | None) -> None:
-        if user in self._starts:
-            return
+    def __contains__(self, user: str) -> bool:
+        return user in self._starts
+
+    def _create(self, client: Balances, user: str, balance: int | None) -> int:
+        """Return the total of the new account."""
         try:
             if balance is None:
                 client.create(user, DEFAULT_BALANCE)
             else:
                 client.init(user, balance)
-            self._starts[user] = _read_total(client, user) or 0
+            return _read_total(client, user) or 0
         except redislock.Error as error:
             raise ConsistencyError(f"could not create the account {user}: {error}") from None
 
@@ -137,7 +148,7 @@ class Accounts:
         floor = min(records.floor, *(each.client_options.get("floor") or 0 for each in self._classes))
         try:
             with self._classes[0]._connect(self._environment) as client:
-                accounts = [self._read(client, user, records, floor) for user in self._starts]
+                accounts = _map_in_pool(lambda user: self._read(client, user, records, floor), self._starts)
         except redislock.Error as error:
             raise ConsistencyError(f"the balances cannot be read: {error}") from None
         return combine(map(check_account, accounts))
@@ -159,6 +170,21 @@ class Accounts:
             unknown_count=change.unknown,
             floor=min(floor, start),  # a debt may be older than the run
         )
+
+
+def _map_in_pool(function: Callable[..., R], *arguments: Iterable[Any]) -> list[R]:
+    """Like `map`, with concurrent calls. Locust counts the time for the accounts as a part of the run."""
+    pool, results = Pool(_POOL_SIZE), []
+    calls = pool.imap(wrap_errors(Exception, function), *arguments)  # gevent would print each exception
+    try:
+        for result in calls:
+            if isinstance(result, Exception):
+                raise result
+            results.append(result)
+    finally:
+        calls.kill()
+        pool.kill()
+    return results
 
 
 def _read_total(client: Balances, user: str) -> int | None:

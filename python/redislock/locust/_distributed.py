@@ -84,7 +84,7 @@ class MasterRun(Run):
         if refusal := self._refusal:
             self._refusal = ""
             self.abort(refusal)
-        if self.accepts_changes:
+        if not self.is_stopping:
             servers = {each.__name__: self._server_of(each) for each in checked_classes(self.environment)}
             self._set_argument(json.dumps({"id": self.id, "servers": servers}))
 
@@ -104,7 +104,7 @@ class MasterRun(Run):
         self._set_argument("")
         if is_first:
             self._awaited.update(self.runner.clients)
-            self.runner.send_message(_STOP, self.id)
+            self.runner.send_message(_STOP, {"id": self.id, "aborted": bool(self.conclusion)})
 
     def _stop_again(self, **_: object) -> None:
         """Locust continues the ramp-up of --autostart after a stop. It then believes that a run goes on."""
@@ -166,7 +166,7 @@ class WorkerRun(Run):
     def admits(self, user_class: type[CheckedUser]) -> bool:
         """Return whether a new user may run."""
         del user_class
-        return self._follow_master() and self.accepts_changes
+        return self._follow_master() and not self.is_stopping
 
     def admit_listener(self) -> None:
         """Join the master's run, so that the changes count. Raise ConfigurationError after a refusal."""
@@ -216,8 +216,10 @@ class WorkerRun(Run):
         report_refusal(self.runner, reason)
 
     def _on_stop(self, msg: Message, **_: object) -> None:
-        if msg.data != self.id:  # no user has joined this run, and none may do so later
-            self._begin(msg.data)
+        if msg.data["id"] != self.id:  # no user has joined this run, and none may do so later
+            self._begin(msg.data["id"])
+        if msg.data["aborted"]:
+            self._refuse_changes_after(0)
         if not self.results.stopped_at:  # otherwise, another greenlet stops the run
             self.note_stop()
             gevent.sleep(0)  # Locust ignores a stop until it has begun to start the users of this run
@@ -233,6 +235,9 @@ class WorkerRun(Run):
         self.environment.events.report_to_master.fire(client_id=self.runner.client_id, data=report)  # type: ignore[no-untyped-call]
         message = {"id": self.id, "records": self.records.to_json(), "report": report}
         self.runner.send_message(_RECORDS, message)
+        # Locust would pause this worker for so long, and its web UI would then keep "Start" disabled. The
+        # master sends the timeout again with the next run.
+        self.environment.stop_timeout = 0
 
     def _print_results(self) -> None:
         """Do nothing: the master prints the results."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
 import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -11,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 import gevent
 import locust
 import locust.stats
-from locust.exception import StopUser
 from locust.runners import MasterRunner, WorkerRunner
 
 from redislock.locust import _web
@@ -28,7 +26,7 @@ if TYPE_CHECKING:
 
     from redislock.load._consistency import Consistency
 
-_STOP_TIMEOUT: Final = 6  # seconds; by default, a call ends after 5
+_STOP_TIMEOUT: Final = 6  # seconds; tasks have one to finish, and their last calls five
 
 runs: dict[Environment, Run] = {}
 """The run of each environment, the newest last."""
@@ -41,6 +39,7 @@ def listen() -> None:
     events.init.add_listener(_on_init)
     events.test_start.add_listener(_start_without_init)
     events.test_stopping.add_listener(_on_stopping)
+    events.quitting.add_listener(_on_quitting)
     if locust.stats.bucket_response_time.__module__ == "locust.stats":  # a locustfile may have its own
         locust.stats.bucket_response_time = partial(_keep_two_digits, locust.stats.bucket_response_time)
 
@@ -107,6 +106,11 @@ def _on_stopping(environment: Environment, **_: object) -> None:
         runs[environment].note_stop()
 
 
+def _on_quitting(environment: Environment, **_: object) -> None:
+    if environment in runs:
+        runs[environment].set_exit_code()
+
+
 def guard_user(user: Any, greenlet_locals: dict[str, object]) -> None:
     """Let a new user run only if the run admits it. Its greenlet, and their descendants, get these locals.
 
@@ -120,19 +124,15 @@ def guard_user(user: Any, greenlet_locals: dict[str, object]) -> None:
         for name in {"host", "client_options"} & vars(user).keys():
             if getattr(user, name) != getattr(type(user), name):
                 run.abort(f"{type(user).__name__} sets self.{name}; make it a class attribute")
-        is_admitted = is_admitted and run.accepts_changes
+        is_admitted = is_admitted and not run.is_stopping
         if not is_admitted:
             raise gevent.GreenletExit  # unlike StopUser, Locust does not log it here
         gevent.getcurrent().spawn_tree_locals = greenlet_locals
-        try:
-            on_start()
-        except StopUser:  # from a new change
-            raise gevent.GreenletExit from None
+        on_start()
 
     def stop() -> None:
         if is_admitted:
-            with contextlib.suppress(StopUser):  # from a new change
-                on_stop()
+            on_stop()
 
     user.on_start, user.on_stop = start, stop
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from redislock import ConfigurationError
@@ -17,6 +18,11 @@ def has_password(host: object) -> bool:
     """Return whether a URL may contain a password. It need not be a valid one."""
     address = str(host or "").split("://", 1)[-1]
     return "password=" in address or ("@" in address and not address.startswith("/"))
+
+
+def without_credentials(url: str) -> str:
+    """Return the URL of a client without its user name and password."""
+    return re.sub("//[^/]*@", "//", url)
 
 
 def check_redis_host(host: str | None) -> None:

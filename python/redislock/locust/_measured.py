@@ -71,8 +71,9 @@ class MeasuredClient:
     ``withdraw_watch (conflict)``. A `redislock.Error` is reported as the request's exception, and the method
     returns None. Invalid arguments are bugs of the locustfile, and raise an exception.
 
-    Once the run is being stopped, a new change or acquisition of a lock raises Locust's `StopUser`. Reads,
-    releases, `confirm`, `cancel` and `extend` are still sent.
+    After the stop of a run, tasks can continue until five seconds before ``--stop-timeout``. Then a new
+    change or acquisition of a lock ends the user with `gevent.GreenletExit`. Reads, releases, `confirm`,
+    `cancel` and `extend` are still sent.
     """
 
     def __init__(self, client: Client, meter: Meter) -> None:

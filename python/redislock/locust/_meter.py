@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from functools import partial
-from time import perf_counter
+from time import perf_counter, time
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 import gevent
-from locust.exception import StopUser
 
 import redislock
 from redislock import Error, Result
 from redislock._base.limits import is_integer
+from redislock.locust._hosts import without_credentials
 from redislock.locust._records import SUCCESSFUL, by_account
 from redislock.locust._results import ERROR, REQUEST_TYPE, TIMEOUT, UNKNOWN, row_name
 
@@ -35,10 +35,27 @@ class RefusedError(Exception):
     """Marks a request as failed. The argument is its status."""
 
 
-def stop_user() -> NoReturn:
+def _stop_user() -> NoReturn:
     """End the current user, because its run is being stopped."""
     gevent.sleep(0)  # a loop that ignores all exceptions must not block the process
-    raise StopUser
+    raise gevent.GreenletExit  # unlike Locust's StopUser, `except Exception` does not catch it
+
+
+def _receive_pending_kill() -> None:
+    """Yield once, so that a kill does not interrupt the next call.
+
+    Locust kills a waiting user through a callback. If the wait ends before this callback runs, the user
+    begins its next task, and is killed when it next yields.
+    """
+    gevent.sleep(0)
+
+
+def admit_change(run: Run) -> None:
+    """End the current user if Locust could kill it before a new change has its result."""
+    if run.is_stopping:
+        _receive_pending_kill()
+        if not run.accepts_changes:
+            _stop_user()
 
 
 class Meter:
@@ -47,9 +64,10 @@ class Meter:
     Each method returns the result of `request`. After a `redislock.Error`, it returns None, unless `raises`.
     """
 
-    def __init__(self, run: Run, user: Any, *, raises: bool) -> None:
+    def __init__(self, run: Run, user: Any, url: str, *, raises: bool) -> None:
         self._run = run
         self._user = user
+        self._url = without_credentials(url)
         self._raises = raises
         self._fire: Callable[..., None] = run.environment.events.request.fire
 
@@ -58,7 +76,7 @@ class Meter:
         if self._user is None:
             return request()
         if self._run.users_have_stopped:
-            stop_user()  # a greenlet has outlived its user
+            _stop_user()  # a greenlet has outlived its user
         begin = perf_counter()
         try:
             result = request()
@@ -74,12 +92,12 @@ class Meter:
 
     def write(self, name: str, request: Callable[[], R]) -> R | None:
         """Make a request that changes something, but not the total of an account."""
-        self._stop_user_at_end()
+        self._admit_change()
         return self.call(name, request)
 
     def reset(self, name: str, request: Callable[[], R], user: Any) -> R | None:
         """Make a request that sets or deletes an account."""
-        self._stop_user_at_end()
+        self._admit_change()
         self._run.records.reset.update(by_account({user: 0}))
         return self.call(name, request)
 
@@ -92,7 +110,7 @@ class Meter:
         options: Mapping[str, Any],
     ) -> Result | None:
         """Make a request that changes each budget in `signs` by `amount` times its sign."""
-        self._stop_user_at_end()
+        self._admit_change()
         amounts = by_account(signs, int(amount)) if is_integer(amount) else {}  # otherwise `request` raises
         key = options.get("idempotency_key")
         send = partial(self._run.records.send, request, amounts, None if key is None else str(key))
@@ -102,8 +120,9 @@ class Meter:
         self, name: str, request: Callable[[], Result], key: object, options: Mapping[str, Any]
     ) -> Result | None:
         """Make a request whose amounts only its result shows. A repetition has the same `key`."""
+        _receive_pending_kill()  # also in a ramp-down, because one missing result prevents the check
         if name != "confirm":  # which ends an open reservation
-            self._stop_user_at_end()
+            self._admit_change()
         sign = -1 if name == "confirm" else 1
         send = self._run.records.send_without_amounts
         return self._move_money(
@@ -121,9 +140,9 @@ class Meter:
                 records.withdrawals.add(result is not None and result.status in SUCCESSFUL)
         return result
 
-    def _stop_user_at_end(self) -> None:
-        if not self._run.accepts_changes and self._user is not None:
-            stop_user()
+    def _admit_change(self) -> None:
+        if self._user is not None:
+            admit_change(self._run)
 
     def _report_result(self, name: str, seconds: float, response: object) -> None:
         result = getattr(response, "result", response)  # of a reservation
@@ -143,6 +162,8 @@ class Meter:
         self._fire(
             request_type=REQUEST_TYPE,
             name=row_name(name, status),
+            url=self._url,
+            start_time=time() - seconds,
             response_time=seconds * 1000,
             response_length=0,
             response=result,

@@ -24,7 +24,7 @@ CHECK: Final = "consistency check"
 """The name of the check in Locust's statistics."""
 NOTE: Final = (
     "rate: successful requests per second. If strategies take turns, each counts only its own seconds.\n"
-    "mean, p99, max: latencies of successes, in milliseconds. gave up: after conflicts, or without a reply."
+    "mean, p99: latencies of successes, in milliseconds. gave up: after conflicts, or without a reply."
 )
 
 # A request ends with a status of redislock, or with one of these.
@@ -69,37 +69,46 @@ class Results:
         return max(self._started_at, self._environment.stats.total.start_time)
 
     def _entries(self) -> Iterator[tuple[str, str, StatsEntry]]:
-        """Yield name, status and entry of each row of `RedisLockUser` and `ServiceUser`."""
+        """Yield name, status and entry of each row of a `RedisLockUser`, and of each POST request."""
         for (name, method), entry in sorted(self._environment.stats.entries.items()):
             if entry.num_requests and method in (REQUEST_TYPE, "POST") and name != CHECK:
                 match = _NAME_AND_STATUS.fullmatch(name)
                 yield (match[1], match[2], entry) if match else (name, "ok", entry)
 
     def _successes(self) -> dict[str, StatsEntry]:
-        return {name: entry for name, status, entry in self._entries() if status == "ok"}
+        """Return the rows that have only successes. The row of an `HttpUser` also contains its failures."""
+        return {
+            name: entry
+            for name, status, entry in self._entries()
+            if status == "ok" and not entry.num_failures
+        }
 
     def table(self) -> list[tuple[str, ...]]:
         """Return the rows as text, after a header. Most columns are omitted if they contain only zeros."""
         counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         for name, status, entry in self._entries():
-            counts[name][status] = entry.num_requests
+            errors = entry.num_failures if status == "ok" else 0
+            counts[name][status] += entry.num_requests - errors
+            counts[name][ERROR] += errors
         if not counts:
             return []
         successes = self._successes()
-        lines = [["request", *_STATUSES, "gave up", "rate", "mean", "p99", "max"]]
+        lines = [["request", *_STATUSES, "gave up", "rate", "mean", "p99"]]
         for name, count in counts.items():
             numbers = [f"{count[status]:,}" for status in _STATUSES]
             gave_up = sum(count[status] for status in _GAVE_UP) / count.total()
-            seconds = self._seconds(name)
+            success = successes.get(name)
+            seconds = self._seconds(name, (success and success.last_request_timestamp) or 0)
             rate = f"{count['ok'] / seconds:,.0f}" if seconds > 0 else "-"
-            lines.append([name, *numbers, f"{gave_up:.1%}", rate, *_latencies(successes.get(name))])
+            lines.append([name, *numbers, f"{gave_up:.1%}", rate, *_latencies(success)])
         columns = zip(*lines, strict=True)
         shown = [column for column in columns if column[0] in _ALWAYS_SHOWN or {*column[1:]} - {"0", "-"}]
         return list(zip(*shown, strict=True))
 
-    def _seconds(self, name: str) -> float:
+    def _seconds(self, name: str, last_success: float) -> float:
         """Return how long a request was sent: during the whole run, or only during its turns."""
-        end = self.stopped_at or self._environment.stats.last_request_timestamp or 0
+        stop = self.stopped_at or self._environment.stats.last_request_timestamp or 0
+        end = max(stop, last_success)  # tasks can continue after the stop
         if name not in self._turns:
             return end - self._begin
         return self._seconds_in_turns(name, end) - self._seconds_in_turns(name, self._begin)
@@ -152,8 +161,8 @@ class Results:
 
 
 def _latencies(entry: StatsEntry | None) -> list[str]:
-    """Return the mean, the 99th percentile and the maximum, with three digits."""
+    """Return the mean and the 99th percentile, with three digits."""
     if entry is None:
-        return ["-"] * 3
-    values = entry.avg_response_time, entry.get_response_time_percentile(0.99), entry.max_response_time
+        return ["-"] * 2
+    values = entry.avg_response_time, entry.get_response_time_percentile(0.99)
     return [f"{value:.0f}" if value >= 999.5 else f"{value:.3g}" for value in values]  # noqa: PLR2004  # no exponent

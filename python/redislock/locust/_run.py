@@ -1,8 +1,22 @@
-"""The state of a run in one process: `Run`. `_distributed.py` extends it for a master and its workers."""
+"""The state of a run in one process: `Run`. `_distributed.py` extends it for a master and its workers.
+
+Locust's events call its methods in this order (`_events.py`):
+
+1. ``init``: the settings are checked, and the `Run` is created.
+2. ``test_start``: `start` creates the accounts, after the locustfile's listeners. Then the users start.
+3. ``test_stopping``: `note_stop` sets the deadline for new changes. Locust kills the users that wait between
+   two tasks at once, and the others after ``--stop-timeout``. Each user runs its `on_stop`.
+4. ``test_stop``: `finish` checks the accounts, after the locustfile's listeners. In the web UI, another run
+   can follow, from step 2.
+5. ``quitting``: after a signal, `end_before_exit` causes steps 3 and 4. The locustfile's listeners follow,
+   and then `set_exit_code`. Locust calls the listeners of this event in reverse order.
+6. ``quit``: `exit` prints the results.
+"""
 
 from __future__ import annotations
 
 import logging
+import math
 import sys
 import time
 import uuid
@@ -27,6 +41,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("redislock.locust")
 
 END_TIMEOUT: Final = 10.0  # seconds for the end of a run, in addition to --stop-timeout
+_CALL_TIMEOUT: Final = 5.0  # seconds; the default of a client
 
 
 class Run:
@@ -39,6 +54,7 @@ class Run:
         """The clients that the users share, by their settings. They are closed at the end of each run."""
         self.failed = False
         """Whether any run of this process has failed."""
+        self._server = ""
         self._begin("")
 
     def _begin(self, run_id: str) -> None:
@@ -46,7 +62,9 @@ class Run:
         """Empty before the first run."""
         self.records = Records()
         self.results = Results(self.environment)
-        self.accepts_changes = True
+        self.is_stopping = False
+        """True from the stop until the next run."""
+        self._changes_deadline = math.inf  # by the monotonic clock
         self.users_have_stopped = False
         self.ended = Event()
         self.accounts: Accounts | None = None
@@ -61,11 +79,17 @@ class Run:
         """Whether a run has started, and has not ended."""
         return bool(self.id) and not self.ended.is_set()
 
+    @property
+    def accepts_changes(self) -> bool:
+        """Whether users may send new changes."""
+        return time.monotonic() < self._changes_deadline and not self.users_have_stopped
+
     def start(self) -> None:
         """Start a run, before its users: create the accounts."""
         self._begin(uuid.uuid4().hex)
         for location in {each._location(self.environment) for each in checked_classes(self.environment)}:
             console_logger.info("redislock: server %s", location)
+            self._server = location.server
         try:
             self.accounts = Accounts(self.environment)
         except ConsistencyError as error:
@@ -76,7 +100,7 @@ class Run:
         """Return whether a new user of this class may run."""
         if not self.id and user_class.accounts(self.environment):
             self.abort("no run has created the accounts; pass events=locust.events to the Environment")
-        return self.accepts_changes
+        return not self.is_stopping
 
     def admit_listener(self) -> None:
         """Raise ConfigurationError if code outside a user must not make calls in this process."""
@@ -86,7 +110,7 @@ class Run:
         if self.conclusion:
             return
         logger.error("%s", reason)
-        self.accepts_changes = False
+        self._refuse_changes_after(0)
         self._conclude(f"not possible: {reason}")
         self._stop_after(reason)
 
@@ -96,9 +120,13 @@ class Run:
             gevent.spawn(self.runner.quit if self.environment.web_ui is None else self.runner.stop)
 
     def note_stop(self) -> None:
-        """Accept no new changes. Otherwise Locust would kill them, and their outcomes would be unknown."""
-        self.accepts_changes = False
+        """Let tasks finish, but refuse changes that Locust could kill: their outcomes would be unknown."""
+        self._refuse_changes_after(self.environment.stop_timeout - _CALL_TIMEOUT)
         self.results.stopped_at = self.results.stopped_at or time.time()
+
+    def _refuse_changes_after(self, seconds: float) -> None:
+        self.is_stopping = True
+        self._changes_deadline = min(self._changes_deadline, time.monotonic() + seconds)
 
     def finish(self) -> None:
         """End the run, after its users have stopped."""
@@ -114,7 +142,7 @@ class Run:
 
     def _use_records(self) -> None:
         """Check the accounts, and report the check as a request."""
-        begin = time.perf_counter()
+        begin = time.time()
         try:
             self._check()
         except ConsistencyError as error:
@@ -123,7 +151,9 @@ class Run:
             self.environment.events.request.fire(  # type: ignore[no-untyped-call]
                 request_type=REQUEST_TYPE,
                 name=CHECK,
-                response_time=(time.perf_counter() - begin) * 1000,
+                url=self._server,
+                start_time=begin,
+                response_time=0,  # its duration would distort the latencies of the calls
                 response_length=0,
                 response=self.check,
                 context={},
@@ -135,10 +165,15 @@ class Run:
             return  # the run was aborted
         if self.accounts is None:
             raise ConsistencyError("the run ended before its accounts were created")
+        changed = list(self.records.changes)
         check = self.accounts.check(self.records) if self.accounts else None
         if check is not None and not check:
             lost = f"{check.summary}: "  # the detail repeats it if only one account is wrong
             self._conclude(lost + check.detail.replace(lost, ""), check)
+        elif self.accounts and changed and not any(account in self.accounts for account in changed):
+            raise ConsistencyError(
+                f"the calls changed only accounts like {min(changed)}; add them to `accounts`"
+            )
         elif self.records.withdrawals == {False}:
             raise ConsistencyError("no withdrawal succeeded")
         elif check is not None:
@@ -148,6 +183,11 @@ class Run:
         self.conclusion, self.check = conclusion, check
         if not check:
             self.failed = True
+            self.set_exit_code()
+
+    def set_exit_code(self) -> None:
+        """If a run has failed, let Locust exit with 1, unless a listener has chosen another error code."""
+        if self.failed:
             self.environment.process_exit_code = self.environment.process_exit_code or 1
 
     def end_before_exit(self) -> None:
@@ -170,7 +210,9 @@ class Run:
         if self.running and not self.conclusion:
             self._conclude("not possible: Locust ended before the check")
         self._print_results()
-        if self.failed and not exit_code:
+        if (
+            self.failed and not exit_code
+        ):  # the last resort, because Locust then omits the end of its CSV files
             sys.exit(1)
 
     def _print_results(self) -> None:

@@ -17,7 +17,7 @@ from locust.runners import WorkerRunner
 import redislock
 from redislock.locust._check import Balances, CheckedUser, Location
 from redislock.locust._events import guard_user, run_of
-from redislock.locust._meter import stop_user
+from redislock.locust._meter import admit_change
 from redislock.locust._results import ERROR, REFUSED, UNKNOWN, row_name
 from redislock.locust._workload import (
     AMOUNT_JITTER,
@@ -142,8 +142,7 @@ class ServiceUser(FastHttpUser, CheckedUser):
     @task
     def withdraw(self) -> None:
         """Send one withdrawal, and record it for the consistency check."""
-        if not self._run.accepts_changes:
-            stop_user()
+        admit_change(self._run)
         amount, records = self._work.draw(), self._run.records
         fields = {AMOUNT_FIELD.text(self.environment): amount}
         path, json = make_request(self.environment, WITHDRAW_PATH, self._work.user, fields)

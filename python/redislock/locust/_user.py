@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import collections.abc
-import re
 import time
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
@@ -16,7 +15,7 @@ from redislock._base.limits import MAX_BALANCE
 from redislock._client import default
 from redislock.locust._check import CheckedUser, Location, checked_classes, different_locations
 from redislock.locust._events import guard_user, run_of, runs
-from redislock.locust._hosts import check_redis_host
+from redislock.locust._hosts import check_redis_host, without_credentials
 from redislock.locust._measured import MeasuredClient
 from redislock.locust._meter import Meter
 from redislock.locust._workload import Workload, client_options
@@ -65,8 +64,8 @@ class RedisLockUser(locust.User, CheckedUser):
         super().__init__(environment)
         run = self._run = run_of(environment)
         client = self._shared_client(run)
-        self.client = MeasuredClient(client, Meter(run, self, raises=False))
-        guard_user(self, {_USER_CLIENT: MeasuredClient(client, Meter(run, self, raises=True))})
+        self.client = MeasuredClient(client, Meter(run, self, client.url, raises=False))
+        guard_user(self, {_USER_CLIENT: MeasuredClient(client, Meter(run, self, client.url, raises=True))})
 
     def take_turns(self, strategies: Sequence[Strategy]) -> Strategy:
         """Return the strategy whose turn it is. Each has one second, by the system's clock.
@@ -118,7 +117,7 @@ class RedisLockUser(locust.User, CheckedUser):
     @classmethod
     def _location(cls, environment: Environment) -> Location:
         with cls.make_client(environment) as client:
-            return Location(re.sub("//[^/]*@", "//", client.url), client.keys("USER")["balance"])
+            return Location(without_credentials(client.url), client.keys("USER")["balance"])
 
     @classmethod
     def _check_settings(cls, environment: Environment, form: Mapping[str, str] | None) -> None:
@@ -171,7 +170,8 @@ def _client_outside_users(run: Run) -> MeasuredClient | None:
             f"Use a client like {classes[0].__name__}.make_client(environment)"
         )
     run.admit_listener()
-    return MeasuredClient(classes[0]._shared_client(run), Meter(run, None, raises=True))
+    client = classes[0]._shared_client(run)
+    return MeasuredClient(client, Meter(run, None, client.url, raises=True))
 
 
 default.choose_client = _client_of_functions

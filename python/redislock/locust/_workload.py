@@ -64,6 +64,8 @@ class Argument:
 
     def text(self, environment: Environment, form: Mapping[str, str] | None = None) -> str:
         """Return the value, or the default if it is empty. If there is a form, its value takes precedence."""
+        if self not in _declared:
+            return self.default
         if form is not None and self.name in form:
             return form[self.name].strip() or self.default
         return str(getattr(environment.parsed_options, self.name, None) or "").strip() or self.default
@@ -142,13 +144,12 @@ class Workload:
         RETRIES.integer(environment, form)
         if set("{}") & set(KEY_PREFIX.text(environment, form)):
             raise ConfigurationError(f"{KEY_PREFIX.shown} must not contain braces")
-        strategies = STRATEGIES.text(environment, form) if STRATEGIES in _declared else STRATEGIES.default
         return cls(
             user=USER_ID.text(environment, form) or default_user,
             amount=WITHDRAW_AMOUNT.integer(environment, form) or cls.amount,
             jitter=AMOUNT_JITTER.integer(environment, form) or cls.jitter,
             balance=INIT_BALANCE.integer(environment, form),
-            strategies=_parse_strategies(strategies),
+            strategies=_parse_strategies(STRATEGIES.text(environment, form)),
         )
 
     def draw(self) -> int:

@@ -76,7 +76,6 @@ def start(server, user, tmp_path):
         port, command = check_port(0), ["-m", "locust", "-f", locustfile]
         options = ["--web-host", "127.0.0.1", "--web-port", str(port), *(("--host", host) if host else ())]
         options += ["--user-id", user, "--init-balance", str(START), *(("--master",) if workers else ())]
-        options += ["--stop-timeout", "2"] if workers else []  # a worker pauses for so long after each run
         site = LocustSite(Child(LOCUST, [*command, *options, *arguments], [log, log], **variables), log, port)
         # Workers ignore their own environment and use the master's settings.
         ignored = {"REDIS_CONN": "redis://127.0.0.1:1", "USER_ID": "nobody"}

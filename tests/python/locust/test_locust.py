@@ -31,8 +31,10 @@ def test_run_ends_with_0_and_every_call_finishes(server, user, processes):
     assert set(table) == {*STRATEGIES, "balance", "health"}
     for name, row in table.items():
         assert row["ok"] == run.ok(name)
-        assert 0 < row["mean"] <= row["max"]
-        assert 0 < row["p99"] <= row["max"]
+        (longest,) = [entry["max_response_time"] for entry in run.entries if entry["name"] == name]
+        assert 0 < row["mean"] <= 1.005 * longest  # with three digits
+        assert 0 < row["p99"] <= 1.005 * longest
+        assert "max" not in row
         assert row["error"] == 0
         assert "insufficient" not in row  # contains only zeros
     assert run.log.rindex("Aggregated") < run.log.index("\nrequest  ")

@@ -14,8 +14,16 @@ WITHDRAW = "self.client.withdraw('ann', 3)"
 
 
 @in_one_and_two_processes
-def test_task_that_never_ends_is_stopped_at_its_next_change(run_task, server, user, processes):
-    run = run_task(f"while True: {WITHDRAW}", "--stop-timeout", "600", *processes, users=64)
+def test_task_that_never_ends_is_stopped_before_locust_kills_it(run_task, server, user, processes):
+    task = f"""
+        while True:
+            try:
+                {WITHDRAW}
+            except Exception:
+                pass
+    """
+    run = run_task(task, *processes, users=64)
+    assert "Not all users finished" not in run.log
     assert run.check == "passed"
     assert balance_of(server, "ann", prefix=user) == START - 3 * run.ok("withdraw_lua")
 
@@ -49,14 +57,13 @@ with client.lock(name), client.reserve("ann", 5, f"{name}-1") as first, client.r
         *(lambda: client.refund("ann", name, idempotency_key=1), lambda: client.delete("ann")),
     ]
     for change in changes:
-        with contextlib.suppress(StopUser):
+        with contextlib.suppress(gevent.GreenletExit):
             change()
             raise AssertionError(changes.index(change))
     assert first.extend(60) and client.balance("ann") and first.confirm()
 """
 STOPPING = """
 import contextlib, gevent.event
-from locust.exception import StopUser
 
 stopping = gevent.event.Event()
 events.test_stopping.add_listener(lambda **_: stopping.set())
@@ -65,10 +72,12 @@ Buyer.on_stop = lambda self: self.client.deposit("ann", 1000)
 
 
 @in_one_and_two_processes
-def test_after_the_stop_only_reads_releases_and_ends_of_reservations_are_sent(
+def test_in_the_last_five_seconds_only_reads_releases_and_ends_of_reservations_are_sent(
     run_task, own_server, user, processes
 ):
-    run = run_task(UNTIL_THE_STOP, *processes, more=STOPPING, users=4, until={"requests": 12})
+    run = run_task(
+        UNTIL_THE_STOP, "--stop-timeout", "5", *processes, more=STOPPING, users=4, until={"requests": 12}
+    )
     assert run.requests == {"lock": 4, "reserve": 8, "extend": 4, "balance": 4, "confirm": 4, "cancel": 4}
     assert run.check == "passed"
     with redislock.Client(own_server.url, prefix=user) as client:
@@ -85,7 +94,28 @@ def on_start(self):
 
 Buyer.on_start = on_start
 """
-    assert run_task("pass", more=more, until={"requests": 8}).requests == {"health": 8}
+    assert run_task("pass", "--stop-timeout", "5", more=more, until={"requests": 8}).requests == {"health": 8}
+
+
+@in_one_and_two_processes
+def test_aborted_run_accepts_no_change(run_task, server, user, processes):
+    """The third user sets its own host, which is an error. With workers, the other one must notice it."""
+    more = f"""{STOPPING}
+class Stranger(RedisLockUser):
+    tasks = [print]
+
+    def __init__(self, environment):
+        super().__init__(environment)
+        self.host = "redis://elsewhere"
+
+Buyer.fixed_count = 2
+"""
+    task = f"self.client.health(); stopping.wait(); {WITHDRAW}"
+    run = run_task(
+        task, "--stop-timeout", "30", "-r", "2", *processes, more=more, users=3, until=False, code=1
+    )
+    assert run.requests == {"health": 2}
+    assert balance_of(server, "ann", prefix=user) == START
 
 
 def test_listener_of_quitting_can_clean_up(run_task, server, user):
@@ -99,7 +129,7 @@ def test_greenlet_that_ignores_all_errors_does_not_block_the_end(run_task, call)
     task = f"""
         def loop():
             while True:
-                with contextlib.suppress(Exception):
+                with contextlib.suppress(BaseException):
                     {call}
 
         gevent.spawn(loop)

@@ -72,14 +72,12 @@ assert not refusal() and redislock.balance({user!r}) == 1
 def test_functions_in_users_and_their_greenlets_are_measured_and_checked(run_task, server, user, processes):
     task = """
         def withdraw():
-            with contextlib.suppress(StopUser):
-                redislock.withdraw_lock("ann", 2)
+            redislock.withdraw_lock("ann", 2)
 
         redislock.withdraw_lua("ann", 3)
         gevent.spawn(lambda: gevent.spawn(withdraw)).get().join()  # its parent has ended
     """
-    more = "import contextlib; from locust.exception import StopUser"
-    run = run_task(task, "--host", server.url, *processes, more=more, REDISLOCK_URL=NOWHERE)
+    run = run_task(task, "--host", server.url, *processes, REDISLOCK_URL=NOWHERE)
     assert run.check == "passed"
     withdrawn = 3 * run.ok("withdraw_lua") + 2 * run.ok("withdraw_lock")
     assert balance_of(server, "ann", prefix=user) == START - withdrawn

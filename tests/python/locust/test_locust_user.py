@@ -27,7 +27,9 @@ for event, result in zip(events, results, strict=True):
     if isinstance(result, redislock.Result) and event["name"] != "outcome":
         assert event["response_time"] == result.elapsed * 1000
     assert isinstance(event["response_time"], float) and 0 < event["response_time"] < 5000
-    del event["response"], event["response_time"]
+    assert time.time() - 60 < event["start_time"] < time.time()
+    assert event["url"].startswith(os.environ["REDIS_CONN"])
+    del event["response"], event["response_time"], event["start_time"], event["url"]
 print(json.dumps(events))
 """)
     names = "init withdraw_lua withdraw_watch withdraw_lock deposit balance history outcome health"

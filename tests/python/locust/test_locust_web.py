@@ -106,6 +106,23 @@ def test_tab_and_charts_in_a_browser(start, browser, server, user, arguments, ex
 
 
 @pytest.mark.ci
+def test_start_works_after_stop_with_workers(start, browser):
+    def press(label):
+        path = f"//button[.='{label}'][not(@disabled)]"
+        button = wait_until(lambda: browser.find_elements("xpath", path))[0]
+        browser.execute_script("arguments[0].click()", button)
+
+    site = start(*ONLY_LUA, "--stop-timeout", "600", workers=2)
+    browser.get(site.url)
+    for runs in (1, 2):
+        press("Start")
+        wait_until(lambda: site.get("/withdrawals/data")["running"] and site.ok("withdraw_lua"))
+        press("Stop")
+        wait_until(lambda runs=runs: site.log.read_text().count("consistency check: passed\n") == runs)
+        press("New")
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("workers", [0, 2])
 def test_form_selects_strategies(start, server, user, workers):
     arguments = ("--class-picker", "--user-id", "", "--key-prefix", user)
