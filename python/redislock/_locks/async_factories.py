@@ -74,6 +74,9 @@ class LockFactory(ClientParts):
             async with client.lock("report") as held:
                 write_report(held.fence)
 
+        If the work runs in a thread, acquire the lock in that thread, with the blocking client: cancelling a
+        task releases its lock, but does not stop its thread. See "Locks in web requests" in the guide.
+
         Args:
             name: the name of the lock. With the default `prefix`, it is also the lock's key on the server.
                 At most 1,024 bytes. It must not begin with ``redislock:`` or contain ``:redislock:``.
@@ -124,6 +127,9 @@ class LockFactory(ClientParts):
             if held:
                 async with held:
                     write_report(held.fence)
+
+        If the work runs in a thread, acquire the lock in that thread, with the blocking client: cancelling a
+        task releases its lock, but does not stop its thread. See "Locks in web requests" in the guide.
 
         Args:
             name: the name of the lock.
