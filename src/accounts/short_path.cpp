@@ -61,7 +61,7 @@ engine::task<result<wire::reply>> send_short_path(engine::context& ctx, engine::
                                                   const account_keys& keys) {
     auto reply = co_await ctx.execute(call);
     if (reply) co_return reply;
-    // `not_replicated` says that the money has moved. If the script has changed nothing, that is not true.
+    // `not_replicated` says that the master has decided. If the script asks for the ledger, it has not.
     const bool is_answered = reply.error().code == errc::not_replicated && !call->replies.empty();
     if (is_answered && asks_ledger(call->replies.front())) co_return std::move(call->replies.front());
     co_return with_accounts(std::move(reply.error()), request_of(keys));

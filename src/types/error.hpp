@@ -21,7 +21,7 @@ enum class errc : std::uint8_t {
     server_refused,        ///< the server replied with an error and applied nothing
     server_busy,           ///< the same, because a long script blocks the server
     redirected,            ///< a cluster node replied that another node holds the key
-    not_replicated,        ///< applied by the master, but not acknowledged by enough replicas
+    not_replicated,        ///< applied or refused by the master, but not acknowledged by enough replicas
     partly_applied,        ///< a part of a change was applied; it must not be repeated
     cross_slot,            ///< the keys are in different hash slots of a cluster; nothing was applied
     corrupt_balance,       ///< the stored balance is not an integer from -(2^53-1) to 2^53-1

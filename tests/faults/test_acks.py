@@ -233,6 +233,14 @@ def full_memory(server):
         send_command(server.socket, "CONFIG SET maxmemory 0")
 
 
+def test_repetition_shows_that_an_unacknowledged_withdrawal_was_refused(servers, name):
+    prepare(servers, [name])
+    with redislock.Client(servers[0].url, acks=2, acks_timeout=0.01) as client:
+        with pytest.raises(redislock.NotReplicatedError, match="applied or refused"):
+            client.withdraw(name, 101, **KEY)
+        assert client.withdraw(name, 101, acks=0, **KEY).status == "insufficient"
+
+
 def test_full_server_can_refuse_a_withdrawal_with_acks(servers, name):
     prepare(servers, [name])
     with full_memory(servers[0]), redislock.Client(servers[0].url, acks=1, acks_timeout=10) as client:

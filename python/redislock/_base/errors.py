@@ -61,9 +61,9 @@ class OutcomeUnknownError(Error):
 
 
 class NotReplicatedError(OutcomeUnknownError):
-    """The master has applied the change, but the replicas have not acknowledged it in time.
+    """The master has applied or refused the change, but the replicas have not acknowledged this in time.
 
-    A loss of data can undo the change. Calling again with the same ``idempotency_key`` is safe.
+    Deliver nothing yet. A repetition with the same ``idempotency_key`` is safe, and gives the result.
     """
 
 

@@ -618,8 +618,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         quotas, which pay in this order. On a cluster, all names need a common hash tag, as in
         ``{acme}:team:ml``.
 
-        **Python keeps only the last of equal keys in a dict.** If a customer can name an item twice, add up
-        the amounts first, e.g. with `collections.Counter`. Otherwise you reserve less than you deliver.
+        **Name the payer first**, and use `transfer` for two parties. Python keeps only the last of equal keys
+        in a dict: if buyer and seller are the same, ``{buyer: -30, seller: 30}`` raises an error, but
+        ``{seller: 30, buyer: -30}`` charges the buyer. With ``exchange=True``, refuse equal names yourself.
+        Add up repeated items first, e.g. with `collections.Counter`.
 
         Args:
             budget: what pays, or a dict with an amount for each budget.
@@ -817,6 +819,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         A request is charged at most once. If `amount` is more than was reserved, the balances pay the
         difference, down to their `floor`. If the reservation has expired, they pay everything. A quota
         counts the whole amount, even beyond its limit; inside a tuple, only up to its limit.
+
+        If a budget cannot pay everything, it pays what it has left, and the status is ``partial``. **This
+        result is false, although money has moved.** If you then deliver nothing, call `refund`.
 
         An order, which takes from a stock, is paid completely or not at all, and never with more than was
         reserved. If a budget cannot pay what is no longer reserved, the order is cancelled for good: this and

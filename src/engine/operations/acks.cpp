@@ -12,6 +12,13 @@ namespace {
 constexpr std::string_view write_script =
     "redis.call('DEL', KEYS[1]) return redis.call('SET', KEYS[1], '1', 'PX', '1000')";
 
+error not_replicated(const std::string& reason) {
+    return {errc::not_replicated,
+            "the master has applied or refused the change, but " + reason +
+                "; repeat the call only if it has an idempotency_key or a request id: a repetition with the "
+                "same one gives the result"};
+}
+
 }  // namespace
 
 void add_wait(pending_request& request, std::string_view key, std::uint32_t acks, nanos timeout) {
@@ -24,18 +31,12 @@ void add_wait(pending_request& request, std::string_view key, std::uint32_t acks
 
 result<done> check_acks(const wire::reply& first, const wire::reply& last, std::uint32_t acks) {
     for (const auto* reply : {&first, &last}) {
-        if (reply->is_failure()) {
-            return {errc::not_replicated,
-                    "the master has applied the change, but refused to wait for replicas: " + reply->text};
-        }
+        if (reply->is_failure()) return not_replicated("did not wait for replicas: " + reply->text);
     }
     const std::int64_t confirmed = last.integer;
     if (confirmed >= acks) return done{};
-    return {errc::not_replicated,
-            "the master has applied the change, but only " + std::to_string(confirmed) + " of " +
-                std::to_string(acks) +
-                " replicas have acknowledged it in time; repeat the call only if it has an "
-                "idempotency_key or a request id, and use the same one"};
+    return not_replicated("only " + std::to_string(confirmed) + " of " + std::to_string(acks) +
+                          " replicas have acknowledged it in time");
 }
 
 }  // namespace redislock::engine
