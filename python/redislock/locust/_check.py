@@ -173,7 +173,7 @@ class Accounts:
 
 
 def _map_in_pool(function: Callable[..., R], *arguments: Iterable[Any]) -> list[R]:
-    """Like `map`, with concurrent calls. Locust counts the time for the accounts as a part of the run."""
+    """Like `map`, with concurrent calls. The creation of the accounts uses up a part of --run-time."""
     pool, results = Pool(_POOL_SIZE), []
     calls = pool.imap(wrap_errors(Exception, function), *arguments)  # gevent would print each exception
     try:

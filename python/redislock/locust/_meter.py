@@ -79,6 +79,7 @@ class Meter:
             _stop_user()  # a greenlet has outlived its user
         begin = perf_counter()
         try:
+            self._run.open_calls += 1
             result = request()
         except Error as error:
             is_timeout = isinstance(error, redislock.TimeoutError)
@@ -87,6 +88,8 @@ class Meter:
             if self._raises:
                 raise
             return None
+        finally:
+            self._run.open_calls -= 1
         self._report_result(name, perf_counter() - begin, result)
         return result
 

@@ -54,6 +54,8 @@ class Run:
         """The clients that the users share, by their settings. They are closed at the end of each run."""
         self.failed = False
         """Whether any run of this process has failed."""
+        self.open_calls = 0
+        """The number of the users' calls that wait for a reply."""
         self._server = ""
         self._begin("")
 
@@ -94,7 +96,9 @@ class Run:
             self.accounts = Accounts(self.environment)
         except ConsistencyError as error:
             self.abort(str(error))
-        self.results = Results(self.environment)  # rates count from now
+        # Our rates and Locust's count from now.
+        self.results = Results(self.environment)
+        self.environment.stats.total.start_time = time.time()
 
     def admits(self, user_class: type[CheckedUser]) -> bool:
         """Return whether a new user of this class may run."""
@@ -133,12 +137,19 @@ class Run:
         if not self.running or self.users_have_stopped:  # Locust's stops can overlap
             return
         self.users_have_stopped = True
+        self._wait_for_open_calls()
         while self.clients:
             self.clients.popitem()[1].close()
         self._use_records()
         self.ended.set()
         if not getattr(self.environment.parsed_options, "headless", False):
             self._print_results()  # otherwise at the exit, below Locust's tables
+
+    def _wait_for_open_calls(self) -> None:
+        """Locust does not wait for greenlets that a user has started. Their last calls need a result, too."""
+        deadline = time.monotonic() + min(self.environment.stop_timeout, _CALL_TIMEOUT)
+        while self.open_calls > 0 and time.monotonic() < deadline:
+            gevent.sleep(0.01)
 
     def _use_records(self) -> None:
         """Check the accounts, and report the check as a request."""
@@ -148,6 +159,8 @@ class Run:
         except ConsistencyError as error:
             self._conclude(f"not possible: {error}")
         if self.conclusion:
+            total = self.environment.stats.total
+            last_call_at = total.last_request_timestamp
             self.environment.events.request.fire(  # type: ignore[no-untyped-call]
                 request_type=REQUEST_TYPE,
                 name=CHECK,
@@ -159,6 +172,7 @@ class Run:
                 context={},
                 exception=None if self.check else ConsistencyError(self.conclusion),
             )
+            total.last_request_timestamp = last_call_at or begin  # Locust's rates count up to this time
 
     def _check(self) -> None:
         if self.conclusion:

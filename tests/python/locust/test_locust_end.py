@@ -135,9 +135,7 @@ def test_greenlet_that_ignores_all_errors_does_not_block_the_end(run_task, call)
         gevent.spawn(loop)
         raise gevent.GreenletExit
     """
-    # Locust does not wait for these greenlets. So their last calls fail, or are unknown.
-    run = run_task(task, "--exit-code-on-error", "0", more="import contextlib")
-    assert run.check.startswith("passed")
+    assert run_task(task, more="import contextlib", users=64).check == "passed"
 
 
 # Stops the server just before the users are stopped.

@@ -143,6 +143,21 @@ def test_many_accounts_are_created_and_read_concurrently(run_task, own_server):
     assert reads_of_sockets - run.ok("withdraw_lua") < 2000  # one by one, each account needs three
 
 
+def test_time_for_the_accounts_does_not_lower_the_rate_of_locust(run_task):
+    more = """
+        times = []
+        Buyer.accounts = classmethod(lambda *_: times.append(time.time()) or {"ann": 10**9})
+        events.test_stop.add_listener(lambda **_: times.append(time.time()))
+
+        @events.quitting.add_listener
+        def check_times(environment, **_):
+            *_, before_creation, before_check = times
+            total = environment.stats.total
+            assert before_creation < total.start_time < total.last_request_timestamp < before_check
+    """
+    run_task(WITHDRAW, more=more)
+
+
 REQUEST_LISTENER = """
 import json
 
