@@ -634,10 +634,8 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         quotas, which pay in this order. On a cluster, all names need a common hash tag, as in
         ``{acme}:team:ml``.
 
-        **Name the payer first**, and use `transfer` for two parties. Python keeps only the last of equal keys
-        in a dict: if buyer and seller are the same, ``{buyer: -30, seller: 30}`` raises an error, but
-        ``{seller: 30, buyer: -30}`` charges the buyer. With ``exchange=True``, refuse equal names yourself.
-        Add up repeated items first, e.g. with `collections.Counter`.
+        **Python keeps only the last of equal keys in a dict.** If a customer can name an item twice, add up
+        the amounts first, e.g. with `collections.Counter`. Otherwise you reserve less than you deliver.
 
         Args:
             budget: what pays, or a dict with an amount for each budget.
@@ -747,9 +745,10 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         If an account receives, the changes of accounts and tuples must sum to zero. Stocks, and quotas
         outside tuples, do not count.
 
-        **Python keeps only the last of equal keys in a dict.** `move` cannot notice this with
-        ``exchange=True``, or if only a charge remains, as of ``{seller: 30, buyer: -30}``. In these cases,
-        refuse equal names yourself. Add up repeated items first, e.g. with `collections.Counter`.
+        **Name the payer first**, and use `transfer` for two parties. Python keeps only the last of equal keys
+        in a dict: if buyer and seller are the same, ``{buyer: -30, seller: 30}`` raises an error, but
+        ``{seller: 30, buyer: -30}`` charges the buyer. With ``exchange=True``, refuse equal names yourself.
+        Add up repeated items first, e.g. with `collections.Counter`.
 
         Args:
             changes: the change of each budget, negative for a withdrawal; at most 100 accounts, stocks and

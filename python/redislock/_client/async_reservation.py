@@ -192,9 +192,9 @@ class Reservation(OnlyCopyable):
     ) -> Result:
         """Charge each budget, by default what is reserved, and return the rest. See `Client.confirm`.
 
-        **The status** ``partial`` **is false, although money has moved**: a budget has paid what it had left,
-        for example after the reservation had expired. If you then deliver nothing, call `Client.refund`. Only
-        an order, which takes from a stock, is paid completely or not at all.
+        A result with the status ``partial`` **is false, although money has moved**: a budget has paid what it
+        had left, for example after the reservation had expired. If you then deliver nothing, call
+        `Client.refund`. Only an order, which takes from a stock, is paid completely or not at all.
 
         The call is finished in the background if the caller is cancelled or the client is closed. So you can
         call it in a `finally` clause. At shutdown, wait for such tasks, and then close the client: a process
@@ -207,7 +207,7 @@ class Reservation(OnlyCopyable):
         if self._is_cancelled_by_block:
             raise self._error(
                 f"nothing was charged, because the `with` block of {self._label} has ended and has cancelled "
-                "it; the block must enclose the work and confirm(), for a stream until its end"
+                "it; the block must enclose the work and confirm(). For a stream, it must last until the end"
             )
         call = self._budget, self._id, amount, {"floor": floor, "memo": memo}, self._acks, timeout
         needed = self._cleanup.needed

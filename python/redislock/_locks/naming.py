@@ -265,8 +265,8 @@ def check_result(result: Any, function: Any) -> None:
     if _warned.setdefault((getattr(function, "__module__", None), named), first) is first:
         logger.warning(
             "the result of %s (%s) continues after the lock was released; to hold the lock until it ends, "
-            "replace @client.locked() with client.lock() inside the generator, or with FastAPI in an "
-            "`async def` dependency",
+            "replace @client.locked() with client.lock() inside the generator. In FastAPI, put it in an "
+            "`async def` dependency instead",
             named,
             type(result).__name__,
         )
