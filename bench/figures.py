@@ -33,6 +33,8 @@ FIGURES: Final = {
     "commands": Figure("commands", is_timing=False),
     "lost": Figure("money lost", 100, "%", is_timing=False),
     "backlog": Figure("entries not yet copied", is_timing=False),
+    "idle_relay": Figure("idle relay, share of a core", 100, "%", is_timing=False),
+    "idle_master": Figure("idle master, share of a core", 100, "%", is_timing=False),
     "memory": Figure("memory", 1, " bytes", is_timing=False),
     "keys": Figure("keys", is_timing=False),
 }

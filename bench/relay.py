@@ -24,7 +24,7 @@ STREAM: Final = "redislock:changes"
 
 
 @contextlib.contextmanager
-def _run_relay(url: str) -> Iterator[subprocess.Popen[bytes]]:
+def start_relay(url: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run a relay with a new database that writes each commit to disk. Both may use all cores."""
     with contextlib.ExitStack() as stack:
         with machine.on_all_cores():
@@ -49,7 +49,7 @@ def run_with_relay(job: Job) -> Sample:
     """Time each withdrawal while a relay runs, and count the entries that it has not copied at the end."""
     with redis.Redis.from_url(job.url.partition("?")[0]) as raw:
         raw.flushall()  # the previous client has used the same idempotency keys
-        with _run_relay(job.url) as relay:
+        with start_relay(job.url) as relay:
             with Client(job.url, timeout=timed.TIMEOUT) as client:
                 client.init("first", 1)
             _wait_until_copied(raw, relay)  # so the start of the relay is not measured

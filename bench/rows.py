@@ -17,6 +17,7 @@ _MODULES: Final = {
     "memory": ("redis",),
     "pgbench": ("psycopg", "sqlalchemy"),
     "relay": ("redis", "psycopg", "sqlalchemy", "typer"),
+    "cluster_relay": ("redis", "psycopg", "sqlalchemy", "typer"),
     "server_cost": ("redis",),
 }
 
@@ -141,6 +142,15 @@ def _safe_settings(title: str, users: int) -> Row:
         ),
     )
     return Row(title, clients, users, check_balance=False)
+
+
+def _cluster_relay(*, accounts: int, rate: int) -> Row:
+    clients = (
+        Client("without a relay", "cluster_relay", "payments", {"rate": rate}, server="cluster"),
+        Client("with a relay", "cluster_relay", "with_relay", {"rate": rate}, server="cluster"),
+    )
+    title = f"3 masters, {accounts:,} accounts, {rate:,} withdrawals per second"
+    return Row(title, clients, accounts=accounts, check_balance=False)
 
 
 def _strategies(title: str, *names: str, users: int = 64, accounts: int = 1, **options: Any) -> Row:
@@ -313,6 +323,7 @@ GROUPS: Final = {
         "safe-1": _safe_settings("1 task", 1),
         "safe-64": _safe_settings("64 tasks", 64),
     },
+    "relay": {"cluster-relay": _cluster_relay(accounts=10_000, rate=1_000)},
     "memory": {"memory": _memory()},
     "hardening": {
         "hardening-threads": _hardening("a withdrawal, 8 threads", _clients("threads")[0], 8),

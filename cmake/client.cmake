@@ -10,7 +10,7 @@ target_compile_features(redislock_client PUBLIC cxx_std_20)
 set(public "${PROJECT_BINARY_DIR}/public")
 target_include_directories(redislock_client INTERFACE "${public}")
 foreach(header client/client client/change_result accounts/account types/amount types/clock types/defaults
-    types/error types/keys types/result types/status)
+    types/error types/keys types/result types/status types/stream_keys)
   set(original "${PROJECT_SOURCE_DIR}/src/${header}.hpp")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${original}")
   file(READ "${original}" text)

@@ -3,14 +3,14 @@
 #
 #   cd deploy
 #   docker compose up --build
-#   docker compose run --rm redislock redislock stock level lamp
+#   docker compose run --rm redislock redislock stock level lamp --prefix redislock:flash-sale:lamp
 #   docker compose --profile locust up --build --scale locust-worker=4
 #   docker compose --profile bank up --build bank
 #   docker compose --profile '*' down --volumes
 #
 # `STRATEGY=naive docker compose up` oversells. To sell again, first add lamps:
 #
-#   docker compose run --rm redislock redislock stock set lamp 10 --force
+#   docker compose run --rm redislock redislock stock set lamp 10 --force --prefix redislock:flash-sale:lamp
 #
 # Locust's web UI is at http://localhost:8089, and the bank at http://localhost:8000/docs.
 # Only the other containers can reach Valkey and PostgreSQL.
@@ -94,8 +94,10 @@ services:
 
   relay:
     <<: *redislock
-    # To monitor it, run: redislock health --json --stream lamp
-    command: [redislock, relay, --stream, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
+    # To monitor it, run: redislock health --json --prefix redislock:flash-sale:lamp
+    command:
+      [redislock, relay, --prefix, "redislock:flash-sale:lamp",
+       --database, "postgresql://redislock@postgres:5432/redislock"]
     environment:
       REDIS_CONN: redis://valkey:6379/0
       PGPASSWORD: ${POSTGRES_PASSWORD:-for-trying-out}

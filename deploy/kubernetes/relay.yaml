@@ -1,6 +1,6 @@
 ---
 # Moves orders from the change stream to PostgreSQL. One relay is enough: Kubernetes restarts it if it dies.
-# To monitor it, run: redislock health --json --stream lamp
+# To monitor it, run: redislock health --json --prefix redislock:flash-sale:lamp
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -20,7 +20,9 @@ spec:
       containers:
         - name: relay
           image: redislock
-          args: [redislock, relay, --stream, lamp, --database, "postgresql://redislock@postgres:5432/redislock"]
+          args:
+            [redislock, relay, --prefix, "redislock:flash-sale:lamp",
+             --database, "postgresql://redislock@postgres:5432/redislock"]
           env:
             - {name: REDIS_CONN, value: "redis://valkey:6379/0"}
             - name: PGPASSWORD

@@ -16,17 +16,18 @@
 #include "types/defaults.hpp"
 #include "types/keys.hpp"
 #include "types/status.hpp"
+#include "types/stream_keys.hpp"
 
 namespace redislock::accounts {
 
 /// What all calls of a client share.
 struct client_state {
     key_scheme scheme;
-    std::string stream;  ///< the key of the change stream; empty if it is not used
+    std::optional<stream_keys> stream;  ///< if the client writes to the change stream
 };
 
-std::shared_ptr<const client_state> make_client_state(key_scheme scheme,
-                                                      const stream_choice& change_stream = false);
+std::shared_ptr<const client_state> make_client_state(key_scheme scheme, bool change_stream = false,
+                                                      bool is_cluster = false);
 
 /// Settings of a call.
 struct settings {

@@ -12,12 +12,12 @@
 namespace redislock::accounts {
 namespace {
 
-// Quotas have no entries, so they need not be in the slot of the stream.
-bool uses_stream(const client_state& client, const request& request) {
+// Quotas have no entries.
+bool has_entries(const request& request) {
     const auto has_account = [](const budget& named_budget) {
         return named_budget.is_tuple || !named_budget.sources.back().keys.is_quota();
     };
-    return !client.stream.empty() && std::any_of(request.budgets.begin(), request.budgets.end(), has_account);
+    return std::any_of(request.budgets.begin(), request.budgets.end(), has_account);
 }
 
 std::vector<std::string> keys_of_call(const settings& settings, const request& request, const call& call) {
@@ -35,7 +35,7 @@ std::vector<std::string> keys_of_call(const settings& settings, const request& r
     const account_keys& first = request.budgets.front().sources.front().keys;
     keys.push_back(absent_key_of(first));
     const client_state& client = *settings.client;
-    if (uses_stream(client, request)) keys.push_back(client.stream);
+    if (client.stream && has_entries(request)) keys.push_back(client.stream->key_for(first.balance));
     if (!call.lock_token.empty()) keys.push_back(first.lock());
     return keys;
 }
@@ -43,7 +43,7 @@ std::vector<std::string> keys_of_call(const settings& settings, const request& r
 std::string options_of(const settings& settings, const request& request, const call& call) {
     std::string options = call.options;
     if (settings.buyer) add_field(options, "buyer", encode_memo(*settings.buyer));
-    if (!uses_stream(*settings.client, request)) return options;
+    if (!settings.client->stream || !has_entries(request)) return options;
     add_field(options, "stream");
     if (call.obeys_backlog) add_field(options, "backlog", digits(settings.backlog).view());
     return options;
@@ -51,10 +51,10 @@ std::string options_of(const settings& settings, const request& request, const c
 
 }  // namespace
 
-std::shared_ptr<const client_state> make_client_state(key_scheme scheme, const stream_choice& change_stream) {
-    std::string stream;
-    if (const auto* name = std::get_if<std::string>(&change_stream)) stream = scheme.changes(*name);
-    else if (std::get<bool>(change_stream)) stream = scheme.changes();
+std::shared_ptr<const client_state> make_client_state(key_scheme scheme, bool change_stream,
+                                                      bool is_cluster) {
+    std::optional<stream_keys> stream;
+    if (change_stream) stream.emplace(scheme.changes(), is_cluster);
     return std::make_shared<client_state>(client_state{std::move(scheme), std::move(stream)});
 }
 

@@ -24,6 +24,14 @@ nanos time_limit(nanos timeout, const settings& settings, const Subject& subject
     return id_of(subject).empty() ? timeout : std::min(timeout, settings.idempotency_ttl / 2);
 }
 
+/// Names the cause if a cluster has refused a call with these arguments because the stream has no parts.
+void explain_cross_slot(error& /*failure*/, const auto&... /*arguments*/) {}
+void explain_cross_slot(error& failure, const settings& settings, const auto&... /*more*/) {
+    const auto& stream = settings.client->stream;
+    if (failure.code == errc::cross_slot && stream && !stream->has_parts())
+        failure = {errc::configuration, std::string(wrong_scheme_advice) + "; nothing was changed"};
+}
+
 /// Runs `function(ctx, arguments...)` within `time_limit`, and settles the result if it is a receipt. It owns
 /// the arguments, because the coroutine only refers to them. checks.hpp says which arguments are valid.
 template <class T, class Base, class... Parameters>
@@ -39,7 +47,8 @@ public:
 
 private:
     engine::task<result<T>> body(engine::context& ctx) final {
-        if constexpr (std::derived_from<T, receipt>) return run_and_settle(ctx);
+        constexpr bool has_settings = (std::same_as<std::decay_t<Parameters>, settings> || ...);
+        if constexpr (has_settings || std::derived_from<T, receipt>) return run_and_settle(ctx);
         else return run(ctx);
     }
 
@@ -47,7 +56,16 @@ private:
         return std::apply([&](const auto&... argument) { return function_(ctx, argument...); }, arguments_);
     }
 
-    engine::task<result<T>> run_and_settle(engine::context& ctx) { co_return settle(ctx, co_await run(ctx)); }
+    engine::task<result<T>> run_and_settle(engine::context& ctx) {
+        auto ended = co_await run(ctx);
+        if (!ended) explain(ended.error());
+        if constexpr (std::derived_from<T, receipt>) co_return settle(ctx, std::move(ended));
+        else co_return ended;
+    }
+
+    void explain(error& failure) const {
+        std::apply([&](const auto&... argument) { explain_cross_slot(failure, argument...); }, arguments_);
+    }
 
     function_type function_;
     std::tuple<std::decay_t<Parameters>...> arguments_;

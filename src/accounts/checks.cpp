@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "accounts/codec.hpp"
-#include "types/hash_slot.hpp"
 
 namespace redislock::accounts {
 namespace {
@@ -47,20 +46,11 @@ result<done> check_idempotency_key(std::string_view key) {
     return check_name_length(key, "idempotency_key");
 }
 
-result<done> check_hash_tag(const client_state& client, const account_keys& keys) {
-    if (client.stream.empty() || keys.is_quota()) return done{};  // it has no entries
-    const auto tag = hash_tag(client.stream);
-    if (tag.empty() || hash_tag(keys.balance) == tag) return done{};
-    const std::string name = "{" + std::string(tag) + "}";
-    return invalid("with change_stream='" + name + "', all names need this common hash tag, e.g. '" + name +
-                   ":ann'");
-}
-
 result<done> check_naive(const client_state& client, const change& change, bool is_order) {
     if (is_order) return done{};  // its id only appears in history and change stream
     if (!change.idempotency_key.empty())
         return invalid("the naive strategy does not support idempotency_key");
-    if (client.stream.empty()) return done{};
+    if (!client.stream) return done{};
     return invalid("the naive strategy does not support the client's option change_stream");
 }
 

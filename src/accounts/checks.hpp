@@ -11,8 +11,6 @@ result<done> check_settings(const settings& settings);
 result<done> check_buyer(std::string_view buyer);
 /// For a key that the caller has passed.
 result<done> check_idempotency_key(std::string_view key);
-/// An entry of the change stream is written together with the account, so both must be in one slot.
-result<done> check_hash_tag(const client_state& client, const account_keys& keys);
 /// `is_order`: it is a withdrawal from a stock.
 result<done> check_naive(const client_state& client, const change& change, bool is_order);
 result<done> check_tuple(const budget& tuple);

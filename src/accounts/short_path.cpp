@@ -16,14 +16,14 @@ std::vector<std::string> keys_of_short_path(const settings& settings, const chan
                                             std::string_view action) {
     const account_keys& account = change.keys;
     const std::string& id = change.idempotency_key;
-    const std::string& stream = settings.client->stream;
+    const auto& stream = settings.client->stream;
     std::vector<std::string> keys;
     keys.reserve(6);
     keys.push_back(account.balance);
     keys.push_back(account.history());
     keys.push_back(account.reservations());
     keys.push_back(id.empty() ? absent_key_of(account) : record_key_of(account, action, id));
-    if (!stream.empty()) keys.push_back(stream);
+    if (stream) keys.push_back(stream->key_for(account.balance));
     if (!id.empty()) keys.push_back(absent_key_of(account));
     return keys;
 }
@@ -48,7 +48,7 @@ void add_short_path(engine::batch& batch, const settings& settings, const change
                                                      history_limit.view(),
                                                      id,
                                                      id.empty() ? "" : result_ttl.view(),
-                                                     settings.client->stream.empty() ? "" : backlog.view(),
+                                                     settings.client->stream ? backlog.view() : "",
                                                      memo,
                                                      buyer};
     batch.policy = policy_of(id);

@@ -204,10 +204,6 @@ public:
                         "once"_a = keys.record(""), "reservations"_a = keys.reservations());
     }
 
-    py::object stream_of(const std::string& key) const {
-        const auto found = scheme().stream_of(key);
-        return found ? py::object(decode(*found)) : py::none();
-    }
     std::uint32_t max_retries() const noexcept { return settings_.max_retries; }
     double lock_wait() const noexcept { return seconds(settings_.lock_wait); }
     double lock_lease() const noexcept { return seconds(settings_.lock_lease); }
@@ -336,9 +332,6 @@ void register_accounts(py::module_& m) {
         .def("scan", &accounts_factory::scan, "prefix"_a, "cursor"_a, "timeout"_a = none,
              "Read the names of the next accounts, and the cursor of the next page, or ''.")
         .def("scan_keys", &accounts_factory::scan_keys, "pattern"_a, "cursor"_a, "The same for any keys.")
-        .def_property_readonly("changes", &accounts_factory::changes, "The key of the change stream, or ''.")
-        .def("stream_of", &accounts_factory::stream_of, "key"_a,
-             "Return the name of the change stream with this key, or None.")
         .def_property_readonly("max_retries", &accounts_factory::max_retries)
         .def_property_readonly("lock_wait", &accounts_factory::lock_wait)
         .def_property_readonly("lock_lease", &accounts_factory::lock_lease)

@@ -24,7 +24,6 @@ accounts::source to_source(const client_state& client, const py::object& object,
     auto source = fields.is_none()
                       ? accounts::source{unwrap(client.scheme.keys_of(to_user(object, label))), {}, floor}
                       : to_named_source(client, fields);
-    unwrap(accounts::check_hash_tag(client, source.keys));
     if (Py_TYPE(object.ptr())->tp_hash == PyObject_HashNotImplemented)  // results use it as a key of dicts
         throw py::type_error(std::string(label) + " is not hashable; pass a plain str or int");
     return source;

@@ -36,10 +36,12 @@ public:
         : operation_factory(options) {
         auto scheme = unwrap(key_scheme::make(to_text(prefix, "prefix"), to_text(balance_key, "balance_key"),
                                               to_text(stock_key, "stock_key")));
-        stream_choice stream = options.server.change_stream;
-        if (py::isinstance<py::str>(change_stream)) stream = to_user(change_stream, "change_stream");
-        else if (!change_stream.is_none()) stream = change_stream.cast<bool>();
-        settings_.client = accounts::make_client_state(std::move(scheme), stream);
+        if (!change_stream.is_none() && !py::isinstance<py::bool_>(change_stream))
+            throw py::type_error("change_stream must be True, False or None");
+        const bool has_stream =
+            change_stream.is_none() ? options.server.change_stream : change_stream.cast<bool>();
+        settings_.client = accounts::make_client_state(
+            std::move(scheme), has_stream, options.server.deployment == wire::deployment::cluster);
         settings_.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
         override_setting(settings_, "ttl", idempotency_ttl);
         override_setting(settings_, "max_retries", max_retries);
@@ -48,11 +50,9 @@ public:
         override_setting(settings_, "floor", floor);
         unwrap(accounts::check_settings(settings_));
         if (backlog.is_none()) return;
-        if (changes().empty()) throw py::value_error("backlog needs change_stream=True");
+        if (!has_stream) throw py::value_error("backlog needs change_stream=True");
         settings_.backlog = to_amount(backlog, "backlog", {1}, "an int");
     }
-
-    const std::string& changes() const noexcept { return settings_.client->stream; }
 
     // ---- budgets
     // The results have the budgets in another order. So these methods also return the budgets in that order.

@@ -146,6 +146,10 @@ void register_options(py::module_& m) {
         .def_property_readonly(
             "change_stream", [](const client_options& self) { return self.server.change_stream; },
             "The URL's parameter of this name, or False.")
+        .def_property_readonly(
+            "is_cluster",
+            [](const client_options& self) { return self.server.deployment == wire::deployment::cluster; },
+            "Whether the URL names a cluster.")
         .def_property_readonly("acks", [](const client_options& self) { return self.server.acks; })
         .def("statistics", &read_statistics, "Return what `Statistics` contains, as a dict.")
         .def("reset_statistics", &reset_statistics, "Begin at 0, in a forked child.")

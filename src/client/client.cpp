@@ -57,9 +57,8 @@ struct client::state {
         made.settings.memo = options.memo;
         if (!is_utf8(user) || !is_utf8(made.change.idempotency_key) || !is_utf8(options.memo))
             return {errc::invalid_argument, "user, idempotency_key and memo must be valid UTF-8"};
-        auto checked = accounts::check_hash_tag(*settings.client, made.change.keys);
-        if (checked && options.idempotency_key)
-            checked = accounts::check_idempotency_key(*options.idempotency_key);
+        result<done> checked = done{};
+        if (options.idempotency_key) checked = accounts::check_idempotency_key(*options.idempotency_key);
         if (checked) checked = accounts::prepare_change(made.settings, made.change, name, range);
         if (!checked) return checked.error();
         return made;
@@ -72,13 +71,12 @@ result<client> client::open(std::string_view url, const client_settings& setting
     auto server = wire::parse_url(url);
     const auto scheme = key_scheme::make(settings.prefix);
     if (!server || !scheme) return server ? scheme.error() : server.error();
-    const stream_choice stream = settings.change_stream.value_or(server->change_stream);
-    if (const auto* name = std::get_if<std::string>(&stream); name != nullptr && !is_utf8(*name))
-        return {errc::invalid_argument, "change_stream must be valid UTF-8"};
     server->library_version = REDISLOCK_VERSION;
     const bool is_in_memory = server->scheme == wire::scheme::memory;
     accounts::settings rules;
-    rules.client = accounts::make_client_state(*scheme, stream);
+    rules.client =
+        accounts::make_client_state(*scheme, settings.change_stream.value_or(server->change_stream),
+                                    server->deployment == wire::deployment::cluster);
     rules.history_limit = settings.history_limit;
     if (auto checked = accounts::check_settings(rules); !checked) return checked.error();
     auto reactor = engine::reactor::make(

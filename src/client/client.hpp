@@ -29,7 +29,7 @@ struct whole_number {
 struct client_settings {
     std::string prefix{defaults::prefix};
     std::uint32_t history_limit = defaults::history_limit;
-    std::optional<stream_choice> change_stream = {};  ///< default: as in the URL
+    std::optional<bool> change_stream = {};  ///< default: as in the URL
 };
 
 struct change_options {

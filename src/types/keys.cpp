@@ -238,10 +238,7 @@ std::string key_scheme::stem_of(std::string_view name) const {
     return stem;
 }
 
-std::string key_scheme::changes(std::string_view name) const {
-    if (!name.empty()) return join(stem_of(name), ":changes");
-    return prefix_.empty() ? "changes" : join(prefix_, ":changes");
-}
+std::string key_scheme::changes() const { return prefix_.empty() ? "changes" : join(prefix_, ":changes"); }
 
 // The keys of a name: from the template if it is set, otherwise with this suffix for the balance.
 result<account_keys> key_scheme::place(std::string_view name, const key_template& pattern,
@@ -291,11 +288,6 @@ std::optional<std::string> key_scheme::account_of(std::string_view key) const {
     if (!balance_.empty()) name = balance_.find_name(key);
     const auto keys = keys_of(name.value_or(""));
     return keys && keys->balance == key ? name : std::nullopt;
-}
-
-std::optional<std::string> key_scheme::stream_of(std::string_view key) const {
-    auto name = find_delimited(key, prefix_.empty() ? "" : prefix_ + ":");
-    return name && changes(*name) == key ? name : std::nullopt;
 }
 
 std::string key_scheme::balance_pattern(std::string_view start) const {

@@ -6,7 +6,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <variant>
 
 #include "types/result.hpp"
 
@@ -15,9 +14,6 @@ namespace redislock {
 /// The `kind` of a stock. That of an account is empty. That of a quota is "quota:PER", with ":loaded" if
 /// only `load_quota` creates it, or "limit:PER:BUYER" if it is a buyer's limit in a stock.
 inline constexpr std::string_view stock_kind = "stock";
-
-/// The option `change_stream`: false, true for the default stream, or the name of another one.
-using stream_choice = std::variant<bool, std::string>;
 
 /// As in RFC 3629. Python's clients cannot name anything else.
 bool is_utf8(std::string_view text);
@@ -78,16 +74,13 @@ public:
 
     /// The account whose balance this key is, if there is one.
     std::optional<std::string> account_of(std::string_view key) const;
-    /// The name of the change stream with this key, if it has one. Reverses `changes`.
-    std::optional<std::string> stream_of(std::string_view key) const;
 
     /// A pattern for SCAN that matches the balances of all accounts whose name begins with `start`, and
     /// perhaps other keys.
     std::string balance_pattern(std::string_view start) const;
 
-    /// `prefix:changes`: the stream of changes of all accounts. With a name like "{eu}",
-    /// `prefix:[{eu}]:changes`, so that accounts with this hash tag can use it in a cluster.
-    std::string changes(std::string_view name = {}) const;
+    /// `prefix:changes`: the name of the change stream, see stream_keys.hpp.
+    std::string changes() const;
 
 private:
     struct names {

@@ -1,7 +1,5 @@
 #include "wire/options.hpp"
 
-#include <algorithm>
-#include <array>
 #include <cmath>
 #include <locale>
 #include <sstream>
@@ -82,29 +80,6 @@ result<done> set_client_name(options& settings, std::string_view text) {
     return done{};
 }
 
-// Whether the text was probably meant as a boolean, like "Yes" or "off".
-bool resembles_bool(std::string text) {
-    constexpr std::array<std::string_view, 9> words{"true", "false", "yes", "no",  "y",
-                                                    "n",    "on",    "off", "none"};
-    for (char& letter : text) letter = std::tolower(letter, std::locale::classic());
-    return std::find(words.begin(), words.end(), text) != words.end();
-}
-
-result<done> set_change_stream(options& settings, std::string_view text) {
-    if (const auto is_on = parse_bool("change_stream", text)) {
-        settings.change_stream = *is_on;
-        return done{};
-    }
-    // As a name, a misspelled boolean would choose a stream that no relay copies.
-    if (text.empty() || resembles_bool(std::string(text)) || !is_utf8(text))
-        return configuration_error(
-            "change_stream must be yes, no, or the name of a stream in UTF-8, e.g. {eu}");
-    if (auto checked = check_name_length(text, "change_stream"); !checked)
-        return configuration_error(std::move(checked.error().message));
-    settings.change_stream = std::string(text);
-    return done{};
-}
-
 // Sets an option for connections to Sentinels, without its prefix "sentinel_".
 result<done> set_sentinel_option(options& sentinel, std::string_view name, std::string_view value) {
     if (name == "ssl") {
@@ -155,6 +130,7 @@ nanos* find_duration(options& settings, std::string_view name) noexcept {
 
 bool* find_flag(options& settings, std::string_view name) noexcept {
     if (name == "cluster") return &settings.follow_redirections;
+    if (name == "change_stream") return &settings.change_stream;
     if (name == "fail_fast") return &settings.fail_fast;
     return name == "ssl_check_hostname" ? &settings.tls.check_hostname : nullptr;
 }
@@ -182,7 +158,6 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
     }
     if (name == "db") return set_db(settings, value);
     if (name == "client_name") return set_client_name(settings, value);
-    if (name == "change_stream") return set_change_stream(settings, value);
     if (name == "address_map") return set_address_map(settings, value);
     if (name == "max_connections") {
         return set_integer(settings.max_connections, value, 1, 10'000,

@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "types/clock.hpp"
-#include "types/keys.hpp"
 #include "types/result.hpp"
 #include "wire/credentials.hpp"
 #include "wire/topology.hpp"
@@ -60,15 +59,15 @@ struct options {
     std::string password;                            ///< never printed
     std::shared_ptr<wire::credentials> credentials;  ///< instead of user name and password; null if constant
     std::string client_name;
-    std::string library_version;          ///< of redislock, shown in CLIENT LIST; empty: do not send it
-    bool warns_of_eviction = false;       ///< only useful if someone reads the loop's log
-    nanos timeout = 5 * second;           ///< total, per operation
-    nanos connect_timeout = 0;            ///< per connection attempt; 0: same as timeout
-    std::uint32_t max_connections = 64;   ///< exclusive connections, for WATCH
-    std::uint32_t acks = 0;               ///< replicas that must acknowledge each change
-    nanos acks_timeout = 1 * second;      ///< how long to wait for them
-    bool fail_fast = false;               ///< see `engine::request_wait::fail_if_down`
-    stream_choice change_stream = false;  ///< the default for the accounts of this client
+    std::string library_version;         ///< of redislock, shown in CLIENT LIST; empty: do not send it
+    bool warns_of_eviction = false;      ///< only useful if someone reads the loop's log
+    nanos timeout = 5 * second;          ///< total, per operation
+    nanos connect_timeout = 0;           ///< per connection attempt; 0: same as timeout
+    std::uint32_t max_connections = 64;  ///< exclusive connections, for WATCH
+    std::uint32_t acks = 0;              ///< replicas that must acknowledge each change
+    nanos acks_timeout = 1 * second;     ///< how long to wait for them
+    bool fail_fast = false;              ///< see `engine::request_wait::fail_if_down`
+    bool change_stream = false;          ///< the default for the accounts of this client
     tls_options tls;
     std::shared_ptr<tls_context> shared_tls;  ///< of all event loops of a client; null: each has its own
 

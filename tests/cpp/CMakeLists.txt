@@ -21,7 +21,7 @@ add_subdirectory(fuzz)
 
 # Libraries that the tests of a layer use in addition to the layer.
 set(used_by_wire redislock_hiredis)
-set(used_by_memory redislock_accounts redislock_locks)
+set(used_by_memory redislock_accounts redislock_client redislock_locks)
 set(used_by_client redislock_settings)
 set(used_by_load redislock_memory)
 

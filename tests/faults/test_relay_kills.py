@@ -40,10 +40,10 @@ def kill_at(step):
     if step == point and reached.count(step) == int(count):
         os.kill(os.getpid(), signal.SIGKILL)
 
-with redislock.Client(url) as client, Relay(client, database, stream=sku, batch=int(batch)) as relay:
+with redislock.Client(url, prefix=sku) as client, Relay(client, database, batch=int(batch)) as relay:
     insert, trim = relay.database.insert, relay.stream.trim
     relay.database.insert = lambda *given: (kill_at("read"), insert(*given), kill_at("committed"))
-    relay.stream.trim = lambda *given: (trim(*given), kill_at("cleared"))
+    relay.stream.trim = lambda *given: (trim(*given), kill_at("cleared"))[0]
     print("ready", flush=True)
     relay.run(threading.Event())
 """
@@ -71,7 +71,7 @@ class Customers:
         self._jobs = [in_background(lambda first=first: self._run(first)) for first in range(4)]
 
     def _run(self, first):
-        with redislock.Client(self._url, change_stream=self._sku, timeout=2.0) as client:
+        with redislock.Client(self._url, prefix=self._sku, change_stream=True, timeout=2.0) as client:
             for number in range(first, ORDERS, 4):
                 order_id = f"{self._sku}-{number}"
                 self.replies[order_id] = wait_until(
@@ -108,8 +108,8 @@ def test_stock_and_orders_add_up(seed, redis_server, database, tmp_path):
     use_sqlite = victim != "database" and rng.random() < 0.5
     database_url = f"sqlite:///{tmp_path}/orders.db" if use_sqlite else database.url
     with (
-        redislock.Client(redis_server.url, change_stream=sku, timeout=10.0) as client,
-        Relay(client, database_url, stream=sku) as final_relay,
+        redislock.Client(redis_server.url, prefix=sku, change_stream=True, timeout=10.0) as client,
+        Relay(client, database_url) as final_relay,
     ):
         stock = client.stock(sku)
         stock.set(STOCK)

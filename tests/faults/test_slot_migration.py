@@ -95,18 +95,15 @@ def database(tmp_path):
 
 @pytest.fixture
 def with_relay(cluster, database):
-    """`with with_relay() as (client, relay, tag):` makes a change stream for a new hash tag."""
+    """`with with_relay() as (client, relay, tag):` gives a client with the stream, and a new hash tag."""
 
     @contextlib.contextmanager
     def make():
         tag = f"{{{next(NAMES)}}}"
         with (
-            redislock.Client(cluster.url, change_stream=tag, timeout=60) as client,
-            Relay(client, database, stream=tag) as relay,
+            redislock.Client(cluster.url, change_stream=True, timeout=60) as client,
+            Relay(client, database) as relay,
         ):
-            # Like a running relay. Then all keys of its script exist.
-            with connect_to_master(cluster, tag) as raw:
-                raw.hset(f"{relay.stream.key}:status", "ended relay", '{"at": 0}')
             yield client, relay, tag
 
     return make
@@ -257,8 +254,11 @@ def test_relay_copies_and_reports_during_a_migration(cluster, with_relay):
         client.init(f"{tag}:ann", 100)
         with migration_of(cluster, tag).paused():
             finish(relay)
-            relay.stream.report("new relay", "")  # replaces the only other report
-            assert relay.stream.call("status")["length"] == 0
+            assert relay.stream.lengths().of_all() == {}
+        relay.stream.report("old relay", "")
+        with migration_of(cluster, f"{relay.stream.key}:status").paused():
+            relay.stream.report("new relay", "a problem")
+            assert "a problem" in relay.stream.reports()
 
 
 def use_accounts(client, names, rng, stop):

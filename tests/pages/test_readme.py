@@ -315,7 +315,7 @@ def test_documented_acl_suffices_for_the_change_stream(tmp_path, monkeypatch):
             client.reserve("ann", 5, "open")
             assert client.withdraw("ann", 1, idempotency_key="key")
         redis_client.hset("redislock:changes:status", "ended relay", '{"at": 0}')
-        assert json.loads(invoke_as("monitor", "health", "--json", "--all-streams"))["relay"]["behind"] == 2
+        assert json.loads(invoke_as("monitor", "health", "--json"))["relay"]["behind"] == 2
         assert "total: 2 moved" in invoke_as("relay", "relay", "--once", "--database", database)
         assert redis_client.xlen("redislock:changes") == 0
 

@@ -95,13 +95,14 @@ class ClientOptions(TypedDict, total=False):
     seconds."""
     floor: int | None
     """Lowest balance that withdrawals may leave, at most 0: -500 is a credit limit of 500. Default: 0."""
-    change_stream: bool | str | None
-    """Append each change of a balance to the stream ``{prefix}:changes``. A name chooses another stream.
-    On a cluster, the name must be the hash tag of the accounts, such as ``"{eu}"``.
+    change_stream: bool | None
+    """Append each change of a balance to the stream ``{prefix}:changes``. On a cluster, the stream has a part
+    in each slot, and the URL must begin with ``redis+cluster://``.
     Default: from the URL, as in ``?change_stream=yes``, else False."""
     backlog: int | None
-    """Maximum number of entries in the change stream. Further changes return ``retry_later``, except
-    `confirm`, `create`, `init` and `delete`, which are always applied. Default: 1,000,000."""
+    """Maximum number of entries in the change stream; on a cluster, in each part. Further changes return
+    ``retry_later``, except `confirm`, `create`, `init` and `delete`, which are always applied.
+    Default: 1,000,000."""
 
     # As in redis-py, for URLs that begin with rediss://.
     ssl_ca_certs: str | os.PathLike[str] | None

@@ -123,10 +123,6 @@ StockKey = Annotated[
     str | None,
     option("PATTERN", "Pattern of existing keys with stock levels, e.g. 'product:{sku}'."),
 ]
-Stream = Annotated[
-    str | None,
-    option("NAME", "The name that the clients pass as change_stream, e.g. '{eu}'. Default: from the URL."),
-]
 Timeout = Annotated[float, duration("Total timeout of each request in seconds, including retries.")]
 Json = Annotated[bool, flag("Print JSON.", "--json")]
 MaxRetries = Annotated[

@@ -17,7 +17,6 @@ from redislock._cli._common import (
     MaxRetries,
     Output,
     StockKey,
-    Stream,
     argument,
     choice,
     duration,
@@ -31,7 +30,7 @@ from redislock._cli._common import (
     with_client,
 )
 from redislock._cli._group import OK, REFUSED, AmountCommand, print_text
-from redislock._relay.status import read_status
+from redislock._relay.stream import Stream
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -75,28 +74,33 @@ app = typer.Typer()
 
 
 def _open_account_client(
-    url: str | None, prefix: str | None, timeout: float, *, stream: str | None, **options: Any
+    url: str | None, prefix: str | None, timeout: float, **options: Any
 ) -> redislock.Client:
-    """Return a client with the change stream of --stream or the URL, else the default one if it is used."""
+    """Return a client that writes to the change stream if the URL says so, or if the stream is used."""
     with open_client(url, prefix, timeout, **options) as client:
-        change_stream = stream or client._options.change_stream or _is_default_stream_used(client)  # noqa: SLF001
+        change_stream = client._options.change_stream or _is_used(Stream(client))  # noqa: SLF001
     return open_client(url, prefix, timeout, change_stream=change_stream, **options)
 
 
-def _is_default_stream_used(client: redislock.Client) -> bool:
+def _is_used(stream: Stream) -> bool:
     try:
-        return read_status(client) is not None
+        return stream.is_used()
     except redislock.Error:
-        # Assume so, so that no change bypasses it: the application's user may append to the stream, but not
-        # read it. After other errors, the command checks its arguments, and then its own request fails.
+        if stream.is_on_cluster:
+            raise  # the change could succeed on another master, and create a part that no relay copies
+        # Assume so, so that no change bypasses it. The command checks its arguments, and then its own request
+        # fails.
         return True
 
 
+def reading_accounts(command: Callable[..., Output]) -> Callable[..., None]:
+    """Do the same as `with_client` for a command that reads accounts or stock."""
+    return with_client(command, balance_key=BalanceKey, stock_key=StockKey)
+
+
 def with_accounts(command: Callable[..., Output]) -> Callable[..., None]:
-    """Do the same as `with_client` for a command that uses accounts or stock."""
-    return with_client(
-        command, _open_account_client, stream=Stream, balance_key=BalanceKey, stock_key=StockKey
-    )
+    """Do the same as `with_client` for a command that changes accounts or stock."""
+    return with_client(command, _open_account_client, balance_key=BalanceKey, stock_key=StockKey)
 
 
 @app.command(cls=AmountCommand)
@@ -128,7 +132,7 @@ def init(
 
 
 @app.command()
-@with_accounts
+@reading_accounts
 def balance(client: redislock.Client, user: User) -> Output:
     """Print a balance, and below it the open reservations. Reserved money is not part of the balance.
 
@@ -221,7 +225,7 @@ def withdraw(
 
 
 @app.command()
-@with_accounts
+@reading_accounts
 def history(
     client: redislock.Client,
     user: User,
@@ -311,7 +315,7 @@ def _has_receiver(found: redislock.Result | None) -> bool:
 
 
 @app.command()
-@with_accounts
+@reading_accounts
 def outcome(client: redislock.Client, name: Name, request_id: RequestId, stock: IsStock = False) -> Output:
     """Print the present state of a withdrawal, a deposit, a move, a reservation or an order.
 

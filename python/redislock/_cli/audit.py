@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-import redislock
 from redislock._cli._common import (
     DEFAULT_TIMEOUT,
     BalanceKey,
@@ -16,28 +13,18 @@ from redislock._cli._common import (
     Output,
     Prefix,
     StockKey,
-    Stream,
     Timeout,
     Url,
     duration,
-    fail,
-    invalid,
-    make_console,
     open_client,
-    option,
 )
-from redislock._cli._group import FAULT, OK, REFUSED, print_text
-from redislock._cli.relay import check_server_and_database
-from redislock._relay import stream as streams
+from redislock._cli._group import OK, REFUSED, print_text
+from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, progress_bar, show_time, time_option
+from redislock._relay.stream import Stream
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
     from redislock._relay.audit import Difference, Report
-    from redislock._relay.database import Database
 
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MILLISECOND: Final = timedelta(milliseconds=1)
 _TEXTS: Final = {
     "total": "Redis has {redis}, but the table has {table}",
     "only_in_table": "Redis does not have it, but the table has {table}",
@@ -50,31 +37,14 @@ _TEXTS: Final = {
 app = typer.Typer()
 
 
-def _parse_time(value: object) -> int:
-    """Return milliseconds since 1970."""
-    try:
-        return (datetime.fromisoformat(str(value)).astimezone(UTC) - _EPOCH) // _MILLISECOND
-    except (ValueError, OverflowError):
-        raise typer.BadParameter(f"must be a time like 2026-12-24T18:00Z, not {value!r}") from None
-
-
 @app.command()
 def audit(
     *,
-    database: Annotated[
-        str | None, option("URL", "Database of the relay: postgresql://... or sqlite:///file.")
-    ] = None,
-    stream: Stream = None,
-    since: Annotated[
-        int | None,
-        option(
-            "TIME",
-            "Hide holes and reopened accounts before this time, e.g. 2026-12-24T18:00Z. "
-            "Without a time zone, it is local.",
-            _parse_time,
-        ),
-    ] = None,
-    wait: Annotated[float, duration("Seconds to wait for a relay without progress, or for a failover.")] = 30,
+    database: DatabaseUrl = None,
+    since: Annotated[int | None, time_option("Hide holes and reopened accounts before this time")] = None,
+    wait: Annotated[
+        float, duration("Seconds to wait for a relay without progress, or for a failover.")
+    ] = DEFAULT_WAIT,
     url: Url = None,
     prefix: Prefix = None,
     balance_key: BalanceKey = None,
@@ -92,52 +62,20 @@ def audit(
 
     Examples:
         redislock audit --database postgresql://audit@localhost/shop
-        redislock audit --database sqlite:///shop.db --stream '{eu}' --json
+        redislock audit --database sqlite:///shop.db --json
     """
-    with contextlib.ExitStack() as stack:
-        of_stream = stack.enter_context(open_client(url, prefix, timeout, change_stream=stream or True))
-        database = check_server_and_database(of_stream, database)
-        keys = {"balance_key": balance_key, "stock_key": stock_key}
-        client = stack.enter_context(open_client(url, prefix, timeout, change_stream=False, acks=0, **keys))
-        table = stack.enter_context(contextlib.closing(_open_database(database, timeout)))
-        source = streams.Stream(of_stream, stream or streams.name_in_url(of_stream))
+    keys = {"balance_key": balance_key, "stock_key": stock_key}
+    with (
+        open_client(url, prefix, timeout, change_stream=False, acks=0, **keys) as client,
+        open_table(client, database, timeout, failure="the audit is not possible") as table,
+        progress_bar() as show_progress,
+    ):
         from redislock._relay.audit import Audit
 
-        try:
-            with _progress_bar() as show_progress:
-                report = Audit(client, source, table, wait=wait, show_progress=show_progress).run(since or 0)
-        except redislock.ConfigurationError:
-            raise
-        except redislock.Error as error:
-            fail(f"the audit is not possible: {error}", FAULT)
+        source = Stream(client)
+        report = Audit(client, source, table, wait=wait, show_progress=show_progress).run(since or 0)
     code = REFUSED if report.differences else OK
     Output(_to_json(report, source.key), lambda: _print(report), code=code).print(as_json=as_json)
-
-
-def _open_database(url: str, timeout: float) -> Database:
-    """Return the database, without connecting. End the command if --database is invalid."""
-    from redislock._relay.database import Database
-    from redislock._relay.schema import account_changes
-
-    try:
-        return Database(url, timeout, account_changes, only_reads=True)
-    except redislock.ConfigurationError as error:
-        invalid("--database", error)
-
-
-@contextlib.contextmanager
-def _progress_bar() -> Iterator[Callable[[str, int, int], None]]:
-    """Show the progress on standard error, if that is a terminal."""
-    from rich.progress import Progress
-
-    console = make_console(stderr=True)
-    with Progress(console=console, transient=True, disable=not console.is_terminal) as bars:
-        task = bars.add_task("connecting", total=None)
-        yield lambda step, done, count: bars.update(task, description=step, completed=done, total=count or 1)
-
-
-def _show_time(milliseconds: int) -> str:
-    return (_EPOCH + milliseconds * _MILLISECOND).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def _fields(difference: Difference) -> dict[str, Any]:
@@ -148,14 +86,14 @@ def _fields(difference: Difference) -> dict[str, Any]:
         "redis": difference.redis,
         "table": difference.table,
         "entry_id": row and row.entry_id,
-        "at": None if row is None or row.at is None else _show_time(row.at),
+        "at": None if row is None or row.at is None else show_time(row.at),
     }
 
 
 def _to_json(report: Report, stream: str) -> dict[str, Any]:
     return {
         "stream": stream,
-        "began_at": _show_time(report.began_at),
+        "began_at": show_time(report.began_at),
         "compared": report.compared,
         "differences": list(map(_fields, report.differences)),
         "not_compared": [
@@ -172,6 +110,6 @@ def _print(report: Report) -> None:
             fields[side] = "an unknown total" if fields[side] is None else f"{fields[side]:,}"
         print_text(f"{fields['kind']} {fields['account']}: {_TEXTS[fields['problem']].format(**fields)}")
     print_text(
-        f"audit of {_show_time(report.began_at)}: {report.compared:,} compared, "
+        f"audit of {show_time(report.began_at)}: {report.compared:,} compared, "
         f"{len(report.not_compared):,} not compared, differences: {len(report.differences):,}"
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -24,15 +23,12 @@ from redislock._cli._common import (
     option,
 )
 from redislock._cli._group import FAULT, UsageError, end_on_signals, print_error, print_text
-from redislock._relay.stream import name_in_url
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from redislock._relay.relay import Relay
 
 _INTERVAL: Final = 1.0  # seconds between two lines with the number of moved entries
-_POLL: Final = 0.05  # seconds between two looks at the relays
+_POLL: Final = 0.05  # seconds between two looks at the relay
 
 app = typer.Typer()
 
@@ -44,14 +40,6 @@ def relay(
         str | None,
         option(
             "URL", "Database of the relay: postgresql://... or sqlite:///file. A missing table is created."
-        ),
-    ] = None,
-    stream: Annotated[
-        list[str] | None,
-        option(
-            "NAME",
-            "The name that the clients pass as change_stream, e.g. '{eu}'. Default: from the URL. "
-            "Repeat the option for several streams.",
         ),
     ] = None,
     url: Url = None,
@@ -69,7 +57,7 @@ def relay(
 
     Each entry arrives exactly once. Several relay processes can run at the same time, and each can be killed
     at any time: another one continues. While the database or Redis is down, the command waits.
-    No stream waits for another one.
+    On a cluster, one relay copies the changes of all masters. If one is down, it continues with the others.
 
     Exit codes: 0 for success, even after Ctrl-C; 3 if the command ends with a database or Redis error, or if
     --once leaves entries behind.
@@ -77,87 +65,64 @@ def relay(
     Examples:
         redislock relay --database postgresql://shop@localhost/shop
         redislock relay --database sqlite:///shop.db --once
-        redislock relay --stream '{eu}' --stream '{us}' --database postgresql:///shop
     """
-    with contextlib.ExitStack() as stack:
-        workers = []
-        for name in dict.fromkeys(stream or [""]):
-            client = stack.enter_context(open_client(url, prefix, timeout, change_stream=name or True))
-            opened = _open_relay(
-                client, database, stream=name or name_in_url(client), batch=batch, timeout=timeout
-            )
-            workers.append(_Worker(stack.enter_context(opened), timeout if once else None))
-        first = workers[0].relay
-        print_text(f"moving changes from {first.stream.client.url} to {first.database.url}")
-        _work(workers, timeout, once=once)
-    typer.echo(f"total: {sum(worker.relay.moved for worker in workers):,} moved")
-    if errors := dict.fromkeys(worker.relay.error for worker in workers if worker.relay.error):
-        fail("; ".join(errors), FAULT)
-    if once and not all(worker.is_drained for worker in workers):
+    with (
+        open_client(url, prefix, timeout) as client,
+        _open_relay(client, database, batch=batch, timeout=timeout) as opened,
+    ):
+        print_text(f"moving changes from {client.url} to {opened.database.url}")
+        is_unfinished = once and not opened.drain(timeout)
+        if not once:
+            _run_until_signal(opened, timeout)
+    typer.echo(f"total: {opened.moved:,} moved")
+    if opened.error:
+        fail(opened.error, FAULT)
+    if is_unfinished:
         fail("--timeout ended before the relay had finished; run the command again", FAULT)
 
 
-class _Worker(threading.Thread):
-    """Runs the relay of one stream. With `drain_timeout`, it ends when the stream is empty."""
+def _run_until_signal(opened: Relay, timeout: float) -> None:
+    """Run the relay in a thread, so that it has `timeout` seconds after a signal to finish its batch."""
+    stop, failures = threading.Event(), []
 
-    def __init__(self, relay: Relay, drain_timeout: float | None) -> None:
-        super().__init__(daemon=True)
-        self.relay = relay
-        self.stop = threading.Event()
-        self.is_drained = False
-        self.failure: Exception | None = None
-        self._drain_timeout = drain_timeout
-
-    def run(self) -> None:
-        """Work until `stop` is set, or the stream is drained."""
+    def run() -> None:
         try:
-            if self._drain_timeout is None:
-                self.relay.run(self.stop)
-            else:
-                self.is_drained = self.relay.drain(self._drain_timeout)
+            opened.run(stop)
         except Exception as error:  # noqa: BLE001 - raised in the main thread
-            self.failure = error
+            failures.append(error)
 
-
-def _work(workers: Sequence[_Worker], timeout: float, *, once: bool) -> None:
-    """Run the workers until all have ended, one has failed, or a signal arrives."""
-    printer = _Printer([worker.relay for worker in workers])
-    with contextlib.nullcontext() if once else end_on_signals():
-        for worker in workers:
-            worker.start()
-        while any(worker.is_alive() for worker in workers) and not any(worker.failure for worker in workers):
+    thread, printer = threading.Thread(target=run, daemon=True), _Printer(opened)
+    with end_on_signals():
+        thread.start()
+        while thread.is_alive():
             time.sleep(_POLL)
-            if not once:
-                printer.print()
-    for worker in workers:
-        worker.stop.set()
-    for worker in workers:
-        if worker.is_alive():
-            worker.join(timeout)
-        if worker.failure:
-            raise worker.failure
+            printer.print()
+    stop.set()
+    if thread.is_alive():
+        thread.join(timeout)
+    if failures:
+        raise failures[0]
 
 
 class _Printer:
     """Prints a line per second while entries are moved, and a line for each new error."""
 
-    def __init__(self, relays: Sequence[Relay]) -> None:
-        self._relays = relays
-        self._errors: set[str] = set()
+    def __init__(self, relay: Relay) -> None:
+        self._relay = relay
+        self._error = ""
         self._moved = 0
         self._due = 0.0
 
     def print(self) -> None:
         """Print what has changed."""
-        errors = {relay.error for relay in self._relays} - {""}
-        moved = sum(relay.moved for relay in self._relays)
-        for error in errors - self._errors:
+        error, moved = self._relay.error, self._relay.moved
+        if error and error != self._error:
             print_error(error)
-        has_recovered = self._errors and not errors
+        has_recovered = self._error and not error
         if has_recovered or (moved != self._moved and time.monotonic() >= self._due):
             typer.echo(f"{moved:,} moved")
             self._moved, self._due = moved, time.monotonic() + _INTERVAL
-        self._errors = errors
+        self._error = error
 
 
 def check_server_and_database(client: redislock.Client, database: str | None) -> str:

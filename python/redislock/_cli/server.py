@@ -13,7 +13,6 @@ from redislock._base.text import show_duration
 from redislock._cli._common import (
     Json,
     Output,
-    Stream,
     flag,
     integer,
     invalid,
@@ -26,7 +25,7 @@ from redislock._cli._common import (
 from redislock._cli._group import FAULT, OK, REFUSED, end_on_signals, print_error, with_advice
 from redislock._probe import Probe
 from redislock._relay.status import read_status
-from redislock._relay.stream import find_streams, name_in_url
+from redislock._relay.stream import Stream
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -169,10 +168,6 @@ def _report_ends(servers: dict[str, TemporaryServer]) -> None:
 @with_client
 def health(
     client: redislock.Client,
-    stream: Stream = None,
-    all_streams: Annotated[
-        bool, flag("Also find and check all named streams. This scans all keys.", "--all-streams")
-    ] = False,
     features: Annotated[
         bool, flag("Try which features work on this server. This changes none of your data.", "--features")
     ] = False,
@@ -180,21 +175,15 @@ def health(
 ) -> Output:
     """Check a server and the relay, and warn of what can lose money.
 
-    With acks in the URL, it also checks that enough replicas are in sync. It checks named streams only with
-    --stream, --all-streams, or a name in the URL's change_stream. A stream needs a relay while its key
-    exists. Exit code 3 if the server cannot be reached, or cannot write to its disk.
+    With acks in the URL, it also checks that enough replicas are in sync. The change stream needs a relay
+    while one of its keys exists. Exit code 3 if the server cannot be reached, or cannot write to its disk.
 
     Examples:
         redislock health
-        redislock health --stream orders
         redislock health --features
         redislock health --strict --url 'redis://:password@db.example:6379?acks=1'
         redislock health --url redis://:password@db.example:6379 --json
     """
-    if all_streams and stream is not None:
-        invalid("--all-streams", "cannot be combined with --stream; use one of them")
-    if stream is None and not all_streams:
-        stream = name_in_url(client)
     found = client.health()
     data = {"url": client.url, **found.as_dict()}
     if not found:
@@ -213,48 +202,22 @@ def health(
         if problem := probe.try_scripts():
             warnings.append(_describe_feature("withdraw", problem))
         else:
-            _add_relay(client, stream, data, lines, warnings)
-            if all_streams:
-                _add_named_streams(client, data, lines, warnings)
-    except (redislock.ServerError, redislock.NotReplicatedError) as error:
+            _add_relay(client, data, lines, warnings)
+    except (redislock.ServerError, redislock.NotReplicatedError, redislock.ConfigurationError) as error:
         warnings.append(f"the state of the relay is unknown: {error}")
-    if stream is None and not all_streams:
-        data["note"] = "named streams were not checked; use --stream NAME or --all-streams"
-        lines.append(data["note"])
     code = REFUSED if strict and warnings else OK
     return Output(data | {"warnings": warnings}, lambda: _print_health(lines, warnings), code=code)
 
 
-def _add_relay(
-    client: redislock.Client, stream: str | None, data: dict[str, Any], lines: list[str], warnings: list[str]
-) -> None:
-    """Add the status of this stream, or of the default stream."""
-    if relay := read_status(client, stream):
+def _add_relay(client: redislock.Client, data: dict[str, Any], lines: list[str], warnings: list[str]) -> None:
+    """Add the status of the change stream."""
+    if relay := read_status(client):
         data["relay"] = relay._asdict()
         lines.append(relay.describe())
-        warnings += relay.warnings(stream)
-    elif stream is not None:
-        warnings.append(_describe_unused(stream))
-    elif client._options.change_stream is True:  # noqa: SLF001
+        warnings += relay.warnings()
+    elif client._options.change_stream:  # noqa: SLF001
+        Stream(client).check_scheme()
         warnings.append("the change stream has no running relay; start one, or check --prefix")
-
-
-def _describe_unused(stream: str) -> str:
-    return f"the stream {stream!r} has no running relay; start one, or check --stream and --prefix"
-
-
-def _add_named_streams(
-    client: redislock.Client, data: dict[str, Any], lines: list[str], warnings: list[str]
-) -> None:
-    """Add the status of each stream that has a name. This scans all keys."""
-    names, expected = find_streams(client), name_in_url(client)
-    if expected and expected not in names:
-        warnings.append(_describe_unused(expected))
-    for name in names:
-        if relay := read_status(client, name):
-            data.setdefault("streams", {})[name] = relay._asdict()
-            lines.append(f"stream {name}: {relay.describe()}")
-            warnings += [f"stream {name}: {warning}" for warning in relay.warnings(name)]
 
 
 def _describe_server(found: redislock.Health, address: str) -> list[str]:

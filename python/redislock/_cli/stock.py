@@ -15,6 +15,7 @@ from redislock._cli.accounts import (
     IfMissing,
     advise_on_key,
     check_force,
+    reading_accounts,
     show_change,
     show_existing,
     show_result,
@@ -38,7 +39,7 @@ app = typer.Typer(cls=Group, invoke_without_command=True, callback=show_help, he
 
 
 @app.command()
-@with_accounts
+@reading_accounts
 def level(client: redislock.Client, sku: Sku) -> Output:
     """Print the stock level of an item.
 

@@ -8,25 +8,25 @@ Payments continue meanwhile, so a total in Redis belongs to an unknown moment be
 4. An account must have the table's total at the first position, or after an entry up to the second one.
    The rows of step 1 always count: a loss of data sets the position back, and the old total would fit.
 5. Repeat steps 2 to 4 for the accounts that differ, because a failover can undo what was read.
+
+On a cluster, ids grow only within a part of the stream. So each account has the positions of its own part.
 """
 
 from __future__ import annotations
 
 import contextlib
-import re
 import time
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
-import sqlalchemy as sa
-
 import redislock
+from redislock._relay.entries import to_sortable
+from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
-from redislock._relay.stream import find_streams
-from redislock._relay.totals import Gap, Row, State
+from redislock._relay.totals import Gap, Name, Row, State, total_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Callable, Collection, Iterator, Mapping
 
     from redislock._relay.database import Database
     from redislock._relay.stream import Position, Stream
@@ -36,13 +36,8 @@ T = TypeVar("T")
 _BATCH: Final = 200  # accounts that share two readings of the position
 _MAX_RESERVATIONS: Final = 999  # `Client.reservations` reads so many at one moment
 _PAUSE: Final = 0.05  # seconds
-
-
-class Name(NamedTuple):
-    """An account or a stock."""
-
-    kind: str
-    account: str
+_CLUSTER_PAUSE: Final = 0.5  # seconds between two readings of the positions of many parts
+_MAX_CLOCK_DIFFERENCE: Final = 60_000  # milliseconds, between the masters of a cluster
 
 
 class Difference(NamedTuple):
@@ -74,6 +69,7 @@ class _Reading(NamedTuple):
 
     total: int | None
     """None if the account does not exist."""
+    part: str
     before: Position
     after: Position
 
@@ -100,12 +96,13 @@ class Audit:
     ) -> None:
         self._client = client
         self._stream = stream
-        self._database = database
+        self._rows = Rows(database, stream.key, show_progress)
         self._wait = wait
         self._show_progress = show_progress
         self._states: dict[Name, State] = {}
         self._gaps: defaultdict[Name, list[Gap]] = defaultdict(list)
-        self._newest_id = ""  # of the rows that were read
+        self._newest_ids: dict[Name, str] = {}  # of the rows that were read
+        self._new_rows_after = ""  # rows that were not read have a greater id
         self._not_compared: dict[Name, str] = {}
         self._unreadable: set[Name] = set()
 
@@ -114,15 +111,18 @@ class Audit:
 
         Raises `redislock.Error` if the audit is not possible.
         """
-        first = self._stream.position()
-        self._wait_for_relay(first.last_id)  # otherwise, an account that only the stream has would be missed
+        parts = self._stream.existing_parts()
+        first = self._stream.positions(parts or [self._stream.key])
+        began_at = min(position.now for position in first.values())
+        self._wait_for_relay(first)  # otherwise, an account that only the stream has would be missed
         for row in self._read_new_rows():
             self._add(row)
-        if not self._states and not first.last_id:
+        self._new_rows_after = to_sortable(f"{began_at - _MAX_CLOCK_DIFFERENCE}-0")
+        if not self._states and not parts:
             raise redislock.Error(
-                f"neither Redis nor the table has the stream {self._stream.key}; check --stream and --prefix"
+                f"neither Redis nor the table has the stream {self._stream.key}; check --prefix"
             )
-        names = self._states.keys() | self._retry(self._find_other_accounts)
+        names = self._states.keys() | self._retry(self._find_accounts)
         differences = self._compare(names)
         differences = self._compare([difference.name for difference in differences])
         if self._retry(self._stream.is_on_replica):
@@ -131,27 +131,23 @@ class Audit:
             differences.append(Difference("unreadable", name, None, self._states.get(name, State()).total))
         differences += self._list_gaps(since)
         differences.sort(key=lambda difference: difference.name)
-        return Report(first.now, len(names) - len(self._not_compared), differences, self._not_compared)
+        return Report(began_at, len(names) - len(self._not_compared), differences, self._not_compared)
 
     # ---- The table
 
     def _read_new_rows(self) -> Iterator[Row]:
-        table = account_changes.c
-        is_new = sa.and_(table.stream == self._stream.key, table.entry_id > self._newest_id)
-        [(count,)] = self._database.read(sa.select(sa.func.count()).where(is_new))
-        query = sa.select(*(table[column] for column in Row._fields)).where(is_new)
-        done = 0
-        for rows in self._database.read_in_parts(query.order_by(table.entry_id, table.digest, table.n)):
-            self._newest_id = rows[-1].entry_id
-            yield from (Row._make(row) for row in rows if row.account and row.kind in ("account", "stock"))
-            done += len(rows)
-            self._show_progress("reading the table", done, count)
+        known_ids = dict(self._newest_ids)
+        for row in self._rows.read(account_changes.c.entry_id > self._new_rows_after):
+            name = row.name
+            if row.entry_id > known_ids.get(name, ""):
+                self._newest_ids[name] = row.entry_id
+                yield row
 
     def _add(self, row: Row) -> State:
         """Add the next row, and return the new state of its account."""
-        name = Name(row.kind, row.account)
+        name = row.name
         state = self._states.get(name, State())
-        if row.action in ("init", "delete"):  # somebody has decided about the total
+        if row.closes_gaps:
             self._gaps.pop(name, None)
         elif gap := state.gap_at(row):
             self._gaps[name].append(gap)
@@ -166,26 +162,8 @@ class Audit:
 
     # ---- Redis
 
-    def _find_other_accounts(self) -> set[Name]:
-        """Return the accounts in Redis that have no rows yet, and do not belong to another stream."""
-        accounts = {each for each in self._client.accounts() if Name("account", each) not in self._states}
-        own_tag = _hash_tag(self._stream.key)
-        tags = {account: _hash_tag(self._client.keys(account)["balance"]) for account in accounts}
-        if own_tag:  # a named stream accepts only accounts with its hash tag
-            accounts = {account for account in accounts if tags[account] == own_tag}
-        elif accounts:
-            other_tags = {_hash_tag(name) or name for name in find_streams(self._client)}
-            accounts = {account for account in accounts if tags[account] not in other_tags}
-        if accounts:
-            accounts -= self._accounts_of_other_streams()
-        return {Name("account", account) for account in accounts}
-
-    def _accounts_of_other_streams(self) -> set[str]:
-        table = account_changes.c
-        query = sa.select(table.stream, table.account).distinct()
-        rows = self._database.read(query.where(table.stream != self._stream.key, table.kind == "account"))
-        streams = set(filter(self._stream.has_same_prefix, {row.stream for row in rows}))
-        return {row.account for row in rows if row.stream in streams}
+    def _find_accounts(self) -> set[Name]:
+        return {Name("account", account) for account in self._client.accounts()}
 
     def _read_accounts(self, names: Collection[Name]) -> dict[Name, _Reading]:
         readings: dict[Name, _Reading] = {}
@@ -197,39 +175,58 @@ class Audit:
         return readings
 
     def _read_batch(self, names: Collection[Name]) -> dict[Name, _Reading]:
-        before, totals = self._stream.position(), {}
-        for name in names:
+        parts = self._find_parts(names)
+        before, totals = self._stream.positions(parts.values()), {}
+        for name in parts:
             try:
                 totals[name] = self._read_total(name)
             except (redislock.CorruptBalanceError, redislock.WrongTypeError):
                 self._unreadable.add(name)
-            except ValueError as error:  # also for an invalid name in the table
+            except ValueError as error:
                 self._not_compared[name] = str(error)
-        after = self._stream.position()
-        return {name: _Reading(total, before, after) for name, total in totals.items()}
+        after = self._stream.positions(parts.values())
+        return {
+            name: _Reading(totals[name], part, before[part], after[part])
+            for name, part in parts.items()
+            if name in totals
+        }
+
+    def _find_parts(self, names: Collection[Name]) -> dict[Name, str]:
+        parts = {}
+        for name in names:
+            try:
+                parts[name] = self._stream.part_of(self._client.keys(name.budget(self._client))["balance"])
+            except ValueError as error:  # the table has an invalid name
+                self._not_compared[name] = str(error)
+        return parts
 
     def _read_total(self, name: Name) -> int | None:
-        """Return the balance plus the reserved money, or None if the account does not exist."""
-        budget = self._client.stock(name.account) if name.kind == "stock" else name.account
-        found = self._client.reservations(budget)
-        if found.balance is None:
-            return None
-        if len(found.open) > _MAX_RESERVATIONS:
+        found = self._client.reservations(name.budget(self._client))
+        if found.balance is not None and len(found.open) > _MAX_RESERVATIONS:
             raise ValueError("it has 1,000 or more reservations")
-        return found.balance + found.reserved
+        return total_of(found)
 
-    def _wait_for_relay(self, last_id: str) -> None:
-        """Wait until the relay has deleted the entries up to this one, and so has copied them."""
-        oldest_id, deadline = "", 0.0
-        while (position := self._retry(self._stream.position)).oldest_id and position.oldest_id <= last_id:
-            if position.oldest_id != oldest_id:
-                oldest_id, deadline = position.oldest_id, time.monotonic() + self._wait
+    def _wait_for_relay(self, positions: Mapping[str, Position]) -> None:
+        """Wait until the relay has deleted each part's entries up to its position, and so has copied them."""
+
+        def read_oldest_ids() -> dict[str, str]:
+            return {
+                part: present.oldest_id
+                for part, present in self._stream.positions(waiting).items()
+                if present.oldest_id and present.oldest_id <= positions[part].last_id
+            }
+
+        waiting = {part: position.oldest_id for part, position in positions.items() if position.oldest_id}
+        deadline = time.monotonic() + self._wait
+        while oldest_ids := self._retry(read_oldest_ids):
+            if oldest_ids != waiting:
+                waiting, deadline = oldest_ids, time.monotonic() + self._wait
             elif time.monotonic() > deadline:
                 raise redislock.Error(
                     f"no relay has copied a change for {self._wait:g} s; redislock health may tell why"
                 )
             self._show_progress("waiting for the relay", 0, 0)
-            time.sleep(_PAUSE)
+            time.sleep(_CLUSTER_PAUSE if self._stream.is_on_cluster else _PAUSE)
 
     def _retry(self, read: Callable[[], T]) -> T:
         """Repeat a reading while Redis cannot be reached, as during a failover."""
@@ -246,11 +243,12 @@ class Audit:
         readings = self._read_accounts(names)
         if not readings:
             return []
-        self._wait_for_relay(max(reading.after.last_id for reading in readings.values()))
+        oldest_first = sorted(readings.values(), key=lambda reading: reading.after.last_id)
+        self._wait_for_relay({reading.part: reading.after for reading in oldest_first})
         # The states that each account may have had when it was read.
         possible = {name: [self._states.get(name, State())] for name in readings}
         for row in self._read_new_rows():
-            name, state = Name(row.kind, row.account), self._add(row)
+            name, state = row.name, self._add(row)
             if name in readings and row.entry_id <= readings[name].before.last_id:
                 possible[name] = [state]
             elif name in readings and row.entry_id <= readings[name].after.last_id:
@@ -273,9 +271,3 @@ class Audit:
             self._not_compared[name] = "no row has its balance"
             return None
         return Difference("total", name, reading.total, totals[-1])
-
-
-def _hash_tag(key: str) -> str:
-    """Return the part of a key that decides its slot on a cluster, or an empty text."""
-    match = re.match(r"[^{]*\{([^}]*)\}", key)
-    return match[1] if match else ""

@@ -2,20 +2,23 @@
 
 A step reads the oldest entries, commits their rows, and only then deletes the entries. The primary key keeps
 a row from being stored twice. So several relays can work at the same time, and each can crash anywhere.
+
+The relay works in rounds. A round asks all parts of the stream for their lengths, and its steps copy so many
+entries. A part that fails is left for the next round, so a dead master does not stop the others.
 """
 
 from __future__ import annotations
 
-import contextlib
 import gc
 import secrets
 import time
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 import redislock
 from redislock._relay.database import Database
 from redislock._relay.schema import account_changes, to_rows
-from redislock._relay.stream import Stream
+from redislock._relay.stream import Answers, Stream
 
 if TYPE_CHECKING:
     import threading
@@ -23,9 +26,11 @@ if TYPE_CHECKING:
 
 # In seconds:
 _IDLE_PAUSE: Final = 0.01
+_CLUSTER_PAUSE: Final = 1.0  # after each round, which sends a command for each slot
 _CONFLICT_PAUSE: Final = 0.02
 _ERROR_PAUSE: Final = 0.2
 _REPORT_INTERVAL: Final = 1.0
+_REPORT_RETRY_INTERVAL: Final = 30.0
 
 
 class Relay:
@@ -34,23 +39,18 @@ class Relay:
     Args:
         client: a client of the server, with the `prefix` and the `acks` of the accounts.
         database: ``postgresql://...`` or ``sqlite:///file``. The first step connects to it.
-        stream: what the clients pass as `change_stream`, if it is a name.
         batch: maximum number of entries per transaction.
         timeout: seconds to wait for the database, unless it is working on a statement.
     """
 
     def __init__(
-        self,
-        client: redislock.Client,
-        database: str,
-        *,
-        stream: str | None = None,
-        batch: int = 5000,
-        timeout: float = 5.0,
+        self, client: redislock.Client, database: str, *, batch: int = 5000, timeout: float = 5.0
     ) -> None:
-        self.stream = Stream(client, stream)
+        self.stream = Stream(client)
         self.database = Database(database, timeout, account_changes)
         self.batch = batch
+        self._remaining: dict[str, int] = {}  # entries that this round has yet to copy, by part
+        self._round_error: redislock.Error | None = None
         # The rest is only for people. No step depends on it.
         self.moved = 0
         """Entries that this relay has copied."""
@@ -68,44 +68,82 @@ class Relay:
     def run(self, stop: threading.Event) -> None:
         """Work until `stop` is set. Raises `ConfigurationError`; after other errors, it keeps trying."""
         while not stop.is_set():
-            if not self._try_step():
+            has_worked = self._try_step()
+            if self._remaining:
+                continue
+            if self.stream.is_on_cluster:
+                stop.wait(_CLUSTER_PAUSE)
+            elif not has_worked:
                 stop.wait(_ERROR_PAUSE if self.error else _IDLE_PAUSE)
 
     def drain(self, timeout: float) -> bool:
-        """Work until nothing is left to do. Return False if this takes more than `timeout` seconds."""
-        deadline = time.monotonic() + timeout
-        while self._try_step() or self.error:
+        """Move the entries that exist. Return False if this takes more than `timeout` seconds.
+
+        A dead master uses up the time. The entries of the other masters are still moved.
+        """
+        deadline, self._remaining = time.monotonic() + timeout, {}
+        while True:
+            has_worked = self._try_step()
+            if self._remaining and self._round_error:
+                continue
+            # While payments continue, a round on a cluster always finds new entries.
+            has_more = self._remaining or (has_worked and not self.stream.is_on_cluster)
+            if not has_more and not self.error:
+                return True
             if time.monotonic() > deadline:
                 return False
             time.sleep(_ERROR_PAUSE if self.error else 0)
-        return True
 
     def step(self) -> bool:
         """Move one batch. Return False if the stream is empty.
 
         Raises:
-            redislock.Error: Redis or the database has failed.
+            redislock.Error: Redis or the database has failed. If only some parts have failed, each step of
+                the round raises their error after it has moved its batch.
         """
+        remaining, self._remaining = self._remaining, {}  # an error of the database ends the round
         self.database.check()  # so that a failure is also reported while the stream is empty
+        if not remaining:
+            remaining, self._round_error = self.stream.lengths_to_copy()
         gc.disable()  # a batch has many objects and no cycles, so collections would only cost time
         try:
-            return self._move_batch()
+            self._remaining = self._continue_round(remaining) if remaining else {}
         finally:
             gc.enable()
+        if self._round_error:
+            raise self._round_error
+        return bool(remaining)
 
-    def _move_batch(self) -> bool:
-        entries = self.stream.read(self.batch)
-        if not entries:
-            return False
-        self.database.insert(to_rows(self.stream.key, entries))
-        if self.stream.trim(entries[-1]):
-            self.moved += len(entries)
-        else:  # another relay was faster, or Redis has lost the entry
+    def _continue_round(self, remaining: dict[str, int]) -> dict[str, int]:
+        """Move one batch, and return what remains then."""
+        batch = _first_entries(remaining, self.batch)
+        stored, error = self._move(batch)
+        remaining = {
+            part: count - stored.get(part, 0)
+            for part, count in remaining.items()
+            if part not in batch or 0 < stored.get(part, 0) < count
+        }
+        if error:  # find all parts of the failing master, so that the next batches do not wait for it, too
+            self._round_error = error
+            readable = self.stream.read(dict.fromkeys(remaining, 0)).by_part
+            return {part: remaining[part] for part in readable}
+        return remaining
+
+    def _move(self, batch: dict[str, int]) -> Answers[int]:
+        """Move at most so many entries of each part in one transaction. Return how many are stored."""
+        found, read_error = self.stream.read(batch)
+        # All relays insert the parts in the same order, so their transactions cannot deadlock.
+        self.database.insert(to_rows(self.stream.key, list(chain.from_iterable(found.values()))))
+        trimmed, trim_error = self.stream.trim(
+            {part: entries[-1] for part, entries in found.items() if entries}
+        )
+        if not all(trimmed.values()):  # another relay was faster, or Redis has lost an entry
             time.sleep(_CONFLICT_PAUSE)
-        return True
+        self.moved += sum(len(found[part]) for part in trimmed if trimmed[part])
+        return Answers({part: len(found[part]) for part in trimmed}, read_error or trim_error)
 
     def _try_step(self) -> bool:
-        """Do a step, and report it for `redislock health`. Return whether to continue at once."""
+        """Do a step, and report it for `redislock health`. Return whether it found entries and no error."""
         previous_error = self.error
         try:
             has_worked, self.error = self.step(), ""
@@ -114,7 +152,25 @@ class Relay:
         except redislock.Error as error:
             has_worked, self.error = False, str(error)
         if self.error != previous_error or time.monotonic() >= self._report_at:
-            self._report_at = time.monotonic() + _REPORT_INTERVAL
-            with contextlib.suppress(redislock.Error):
-                self.stream.report(self._name, self.error)
+            self._report()
         return has_worked
+
+    def _report(self) -> None:
+        interval = _REPORT_INTERVAL
+        try:
+            self.stream.report(self._name, self.error)
+        except redislock.Error:
+            if self._remaining and self._round_error:  # waiting for a dead master would delay the other parts
+                interval = _REPORT_RETRY_INTERVAL
+        self._report_at = time.monotonic() + interval
+
+
+def _first_entries(lengths: dict[str, int], limit: int) -> dict[str, int]:
+    """Return how many of the first `limit` entries each part has."""
+    counts = {}
+    for part, length in lengths.items():
+        counts[part] = min(length, limit)
+        limit -= counts[part]
+        if not limit:
+            break
+    return counts

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import shlex
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-import redislock
 from redislock._relay.entries import parse_entry, to_integer
 from redislock._relay.stream import Stream
+
+if TYPE_CHECKING:
+    import redislock
 
 
 class RelayStatus(NamedTuple):
@@ -29,32 +29,32 @@ class RelayStatus(NamedTuple):
         behind = f"{self.behind:,} changes behind, for {self.delay:.1f} s" if self.behind else "up to date"
         return f"relay: {state}, {behind}"
 
-    def warnings(self, stream: str | None = None) -> list[str]:
-        """Return what somebody should look at. `stream` is the name of the stream, if it has one."""
-        options = f"--database URL --stream {shlex.quote(stream)}" if stream else "--database URL"
+    def warnings(self) -> list[str]:
+        """Return what somebody should look at."""
         found = [f"a relay cannot work: {problem}" for problem in self.problems]
         if not self.running:
-            found.append(f"no relay runs: start one with redislock relay {options}")
+            found.append("no relay runs: start one with redislock relay --database URL")
         return found
 
 
-def read_status(client: redislock.Client, stream: str | None = None) -> RelayStatus | None:
-    """Return the status of a change stream, or None if its key does not exist and no relay runs.
+def read_status(client: redislock.Client) -> RelayStatus | None:
+    """Return the status of the change stream, or None if it is not used.
 
-    `stream` is the name that its clients pass as `change_stream`, if any.
+    Raises `ConfigurationError` if a cluster has the stream, but the URL is that of one server.
     """
-    source = Stream(client, stream)
-    try:
-        found = not client.url.startswith("memory:") and source.call("status")
-    except redislock.ConfigurationError:  # a cluster has no default stream
+    stream = Stream(client)
+    if not stream.is_used():
         return None
-    if not found:
-        return None
-    reports = found["reports"]
-    times = [to_integer(parse_entry(*entry).fields.get("at")) for entry in found["oldest"]]
+    lengths, reports = stream.lengths().of_all(), stream.reports()
+    ages = [
+        oldest["now"] - written_at
+        for oldest in stream.call("oldest", lengths).of_all().values()
+        for entry in oldest["entries"]
+        if (written_at := to_integer(parse_entry(*entry).fields.get("at")))
+    ]
     return RelayStatus(
         running=len(reports),
-        behind=found["length"],
-        delay=max([0, *(found["now"] - written_at for written_at in times if written_at)]) / 1000,
-        problems=sorted({json.loads(report["problem"]) for report in reports} - {""}),
+        behind=sum(lengths.values()),
+        delay=max([0, *ages]) / 1000,
+        problems=sorted(set(reports) - {""}),
     )

@@ -2,16 +2,36 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-_STARTS_AFRESH: Final = ("init", "create", "delete")
+if TYPE_CHECKING:
+    import redislock
+
+_SHORT_DIGEST: Final = 12  # characters; they only tell apart entries with the same id
 _LONGEST_SCRIPT: Final = 1000  # a key that expires during a script still exists for it
 
 
+def total_of(found: redislock.OpenReservations) -> int | None:
+    """Return the balance plus the reserved money, or None if the account does not exist."""
+    return None if found.balance is None else found.balance + found.reserved
+
+
+class Name(NamedTuple):
+    """An account or a stock."""
+
+    kind: str
+    account: str
+
+    def budget(self, client: redislock.Client) -> str | redislock.Stock:
+        """Return it as an argument for the client's methods."""
+        return client.stock(self.account) if self.kind == "stock" else self.account
+
+
 class Row(NamedTuple):
-    """The columns of the table of changes that the audit needs."""
+    """The columns of the table of changes that the audit and the rebuild need."""
 
     entry_id: str
+    digest: str
     at: int | None
     kind: str
     account: str
@@ -19,6 +39,27 @@ class Row(NamedTuple):
     amount: int | None
     balance: int | None
     expires_at: int | None
+    request: str | None
+
+    @property
+    def name(self) -> Name:
+        """Its account or stock."""
+        return Name(self.kind, self.account)
+
+    @property
+    def entry(self) -> str:
+        """The name of its entry. The id is not enough, because several parts of the stream can have it."""
+        return f"{self.entry_id}:{self.digest[:_SHORT_DIGEST]}"
+
+    @property
+    def starts_afresh(self) -> bool:
+        """Whether its balance is independent of the earlier rows."""
+        return self.action in ("init", "create", "delete")
+
+    @property
+    def closes_gaps(self) -> bool:
+        """Whether somebody has decided about the total, so that earlier gaps no longer matter."""
+        return self.action in ("init", "delete")
 
 
 class Gap(NamedTuple):
@@ -41,7 +82,7 @@ class State(NamedTuple):
 
     def after(self, row: Row) -> State:
         """Return the state after the next row."""
-        total = row.balance if row.balance is not None or row.action in _STARTS_AFRESH else self._plus(row)
+        total = row.balance if row.balance is not None or row.starts_afresh else self._plus(row)
         if row.action == "delete":
             return State(total, 0, has_rows=True)
         ends_at = row.expires_at if row.action in ("init", "create", "expire") else self.ends_at

@@ -44,15 +44,16 @@ outcome write(engine::context& ctx, const settings& settings, const change& chan
         out.add("LPUSH", change.keys.history(), encode_entry(entry));
         out.add("LTRIM", change.keys.history(), 0, settings.history_limit - 1);
     }
-    if (!settings.client->stream.empty()) {  // only orders of a stock get here; see ledger/stream.lua
+    if (const auto& stream =
+            settings.client->stream) {  // only orders of a stock get here; see ledger/stream.lua
         std::vector<std::string_view> memo;
         if (!entry.memo.empty()) memo = {"memo", entry.memo};
         std::vector<std::string_view> buyer;
         if (settings.has_buyer()) buyer = {"buyer", *settings.buyer};
         const std::string known_balance = has_reservations ? "" : std::to_string(entry.balance);
-        out.add("XADD", settings.client->stream, "*", "strategy", entry.action, "id", entry.idempotency_key,
-                "at", entry.time_ms, memo, "user", change.keys.name, "amount", entry.amount, "balance",
-                known_balance, "kind", change.keys.kind, buyer);
+        out.add("XADD", stream->key_for(change.keys.balance), "*", "strategy", entry.action, "id",
+                entry.idempotency_key, "at", entry.time_ms, memo, "user", change.keys.name, "amount",
+                entry.amount, "balance", known_balance, "kind", change.keys.kind, buyer);
     }
     auto replies = co_await ctx.send(std::move(request));
     if (!replies) co_return std::move(replies.error());

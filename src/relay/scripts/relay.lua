@@ -1,13 +1,12 @@
 -- All that the relay does on Redis, and what the audit needs of the stream. It never reads or writes an account.
 --
--- KEYS  1 change stream, 2 status of the relays
+-- KEYS  1 the change stream or one of its parts; for `report` and `reports`, the status of the relays
 -- ARGV  1 the request as JSON: `operation`, and the fields that stand above its function
 -- reply JSON
-local stream, status = KEYS[1], KEYS[2]
+local stream, status = KEYS[1], KEYS[1]
 local request = cjson.decode(ARGV[1])
 
 local MAX_BYTES = 2000000  -- of the entries in one reply
-local STATUS_TTL = 5000    -- ms
 
 local function integer(number) return string.format('%.0f', number) end
 
@@ -40,12 +39,12 @@ local function read_entries(count)
   return entries
 end
 
--- The reports of the relays that have sent one within STATUS_TTL, and the names of the other relays.
+-- The reports of the relays that have sent one within `ttl` ms, and the names of the other relays.
 local function read_reports()
   local found, reports, ended = redis.call('HGETALL', status), {}, {}
   for i = 1, #found, 2 do
     local report = cjson.decode(found[i + 1])
-    if report.at > now() - STATUS_TTL then table.insert(reports, report) else table.insert(ended, found[i]) end
+    if report.at > now() - request.ttl then table.insert(reports, report) else table.insert(ended, found[i]) end
   end
   return reports, ended
 end
@@ -53,6 +52,10 @@ end
 local operations = {}
 
 -- ---- Copying
+
+function operations.length()
+  return redis.call('XLEN', stream)
+end
 
 -- Returns the oldest entries, at most `count`.
 function operations.read()
@@ -70,36 +73,44 @@ end
 
 -- ---- For `redislock health`
 
--- Stores the report that the `relay` runs, with its `problem`.
+-- Stores the report that the `relay` runs, with its `problem`, for `ttl` ms.
 function operations.report()
   redis.call('HSET', status, request.relay, cjson.encode({at = now(), problem = request.problem}))
   local _, ended = read_reports()  -- after HSET, so that HDEL never deletes the key
   for _, relay in ipairs(ended) do redis.call('HDEL', status, relay) end
-  return redis.call('PEXPIRE', status, integer(STATUS_TTL))
+  return redis.call('PEXPIRE', status, integer(request.ttl))
 end
 
--- Returns false if the stream is not used: it does not exist, and no relay runs.
-function operations.status()
-  if redis.call('EXISTS', stream, status) == 0 then return false end
-  return {now = now(), reports = (read_reports()), length = redis.call('XLEN', stream), oldest = read_entries(1)}
+-- Returns the reports of the last `ttl` ms.
+function operations.reports()
+  return (read_reports())
+end
+
+-- Returns the time, and the oldest entry in a list.
+function operations.oldest()
+  return {now = now(), entries = read_entries(1)}
 end
 
 -- ---- For `redislock audit`
 
--- Returns the time, the id of the newest entry that the stream ever had, and that of its oldest one. A missing id is false.
+-- Returns the time, the id of the newest entry that the stream ever had, and that of its oldest one. A missing id is ''.
 function operations.position()
-  local position, info = {now = now(), last_id = false}, redis.pcall('XINFO', 'STREAM', stream)
+  local position, info = {now = now(), last_id = ''}, redis.pcall('XINFO', 'STREAM', stream)
   if info.err and not string.find(info.err, 'no such key') then redis.call('XINFO', 'STREAM', stream) end  -- raises the error
   for i = 1, #info, 2 do
     if info[i] == 'last-generated-id' then position.last_id = info[i + 1] end
   end
   local oldest = unpack(redis.call('XRANGE', stream, '-', '+', 'COUNT', '1'))
-  position.oldest_id = oldest and oldest[1] or false
+  position.oldest_id = oldest and oldest[1] or ''
   return position
 end
 
-local only_reads = {status = true, position = true}
+local only_reads = {reports = true, oldest = true, position = true}
 
 -- This write changes nothing. A replica refuses it. A full server allows it, and then all later writes of the script.
-if not only_reads[request.operation] then redis.call('XDEL', stream, '0-0') end
+if request.operation == 'report' then
+  redis.call('HDEL', status, '')
+elseif not only_reads[request.operation] then
+  redis.call('XDEL', stream, '0-0')
+end
 return cjson.encode(operations[request.operation]())

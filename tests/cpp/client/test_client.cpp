@@ -167,18 +167,8 @@ TEST_F(client_test, refuses_texts_that_are_not_utf8) {
     }
 }
 
-TEST_F(client_test, refuses_names_that_do_not_fit_the_settings) {
-    bank = *client::open(url, {.change_stream = "{eu}"});
-    EXPECT_EQ(show(bank.init("{eu}:ann", 1)), "ok 1");
-    EXPECT_TRUE(refuses(bank.init("ann", 1), "common hash tag"));
-    EXPECT_TRUE(refuses(bank.transfer("{eu}:ann", "bob", 1), "common hash tag"));
-    EXPECT_TRUE(refuses(bank.init("{eu}" + std::string(1021, 'a'), 1), "at most 1024 bytes"));
-}
-
-TEST(open, follows_the_change_stream_of_the_url_unless_the_settings_have_one) {
-    const std::string_view with_stream = "memory://with-stream?change_stream={eu}";
-    EXPECT_TRUE(refuses(client::open(with_stream)->init("ann", 1), "change_stream='{eu}'"));
-    EXPECT_EQ(show(client::open(with_stream, {.change_stream = false})->init("ann", 1)), "ok 1");
+TEST_F(client_test, refuses_a_name_that_is_too_long) {
+    EXPECT_TRUE(refuses(bank.init(std::string(1025, 'a'), 1), "at most 1024 bytes"));
 }
 
 TEST(open, refuses_invalid_settings) {

@@ -225,7 +225,6 @@ TEST(keys, names_are_found_by_their_keys) {
         for (const auto* name :
              {"ann", "a:once:b", "a:balance", "100%", "a%25", "]", "[a]", "{ann}:gold", "x]y{t}"}) {
             if (!of_accounts.keys_of(name)) continue;  // names with braces do not fit into a template
-            EXPECT_EQ(of_accounts.stream_of(of_accounts.changes(name)), name);
             const auto balance = of_accounts.keys_of(name)->balance;
             for (const auto& key : keys_of_all_kinds(of_accounts, name))
                 EXPECT_EQ(of_accounts.account_of(key).value_or(""), key == balance ? name : "")
@@ -233,7 +232,7 @@ TEST(keys, names_are_found_by_their_keys) {
         }
     }
     for (const auto* other : {"", "p", "p:", "p:{", "p:{a", "p:changes", "p:{%4}:balance", "q:{a}:balance"})
-        EXPECT_FALSE(make_scheme("p").stream_of(other) || make_scheme("p").account_of(other)) << other;
+        EXPECT_FALSE(make_scheme("p").account_of(other)) << other;
 }
 
 TEST(keys, side_key_is_in_the_slot_of_its_key) {

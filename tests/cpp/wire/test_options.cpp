@@ -37,14 +37,13 @@ TEST(options, tcp_url_sets_all_options) {
     EXPECT_TRUE(settings.tls.check_hostname);
 }
 
-TEST(options, change_stream_is_a_boolean_or_a_name) {
+TEST(options, change_stream_is_a_boolean) {
     const std::string start = "redis://h?change_stream=";
-    EXPECT_EQ(parse("redis://h").change_stream, stream_choice(false));
-    EXPECT_EQ(parse(start + "no").change_stream, stream_choice(false));
-    EXPECT_EQ(parse(start + "yes").change_stream, stream_choice(true));
-    EXPECT_EQ(parse(start + "%7Beu%7D").change_stream, stream_choice("{eu}"));
+    EXPECT_EQ(parse("redis://h").change_stream, false);
+    EXPECT_EQ(parse(start + "no").change_stream, false);
+    EXPECT_EQ(parse(start + "yes").change_stream, true);
     EXPECT_TRUE(parse(start + "yes").destination() == parse("redis://h").destination());
-    for (const auto* value : {"", "Yes", "TRUE", "on", "off", "%FF"})
+    for (const auto* value : {"", "Yes", "TRUE", "on", "off", "%FF", "%7Beu%7D"})
         EXPECT_TRUE(url_error(start + value).message.starts_with("change_stream")) << value;
     EXPECT_EQ(url_error(start + std::string(1025, 'a')).code, errc::configuration);
 }

@@ -20,7 +20,7 @@ READS = [
     "stock level tee",
     "locks",
     "health",
-    "health --features --all-streams",
+    "health --features",
 ]
 CHANGES = [
     "init bob 100",
@@ -136,6 +136,8 @@ def test_relay_copies_only_what_the_replica_has(shop, has_replica, tmp_path):
 )
 def test_demonstrations(shop, command):
     shop.allow_relay()  # the flash sale has a relay
+    if command == "flash-sale":
+        shop.allow("~{redislock:flash-sale:*}:*")  # as scenarios.md says
     shop.run(f"{command} --url {shop.url}")
     shop.stop_replica()
     assert "replicas" in shop.run(f"{command} --url {shop.url}", FAULT)

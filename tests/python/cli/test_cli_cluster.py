@@ -64,12 +64,13 @@ def test_flash_sale(cli):
     assert "in the database agree" in cli("flash-sale", "--strategy", "lua", "--processes", "2")
 
 
-def test_stock_and_relay(cli, tmp_path):
-    for command in ("stock set {eu}:tee 10", "stock add {eu}:tee -2 lost", "init {eu}:ann 100"):
-        cli(*command.split(), "--stream", "{eu}")
-    assert cli("stock", "level", "{eu}:tee") == "8\n"
+def test_stock_and_relay(cli, url, user, tmp_path):
+    invoke("stock", "set", "tee", "10", "--url", f"{url}?change_stream=yes", "--prefix", user, code=0)
+    for command in ("stock add tee -2 lost", "init ann 100"):  # the stream is used now
+        cli(*command.split())
+    assert cli("stock", "level", "tee") == "8\n"
     database = f"sqlite:///{tmp_path}/orders.db"
-    assert "total: 3 moved" in cli("relay", "--stream", "{eu}", "--once", "--database", database)
+    assert "total: 3 moved" in cli("relay", "--once", "--timeout", "30", "--database", database)
 
 
 def test_orders_of_an_existing_stock_key(cli, url, user):

@@ -13,6 +13,7 @@ from shared.processes.programs import redislock_command, run
 from shared.servers.sql_query import query
 
 import redislock
+from redislock._relay.status import read_status
 from redislock.demos._flash_sale import run as flash_sale
 from redislock.demos._flash_sale.backends import Counts
 from redislock.demos._flash_sale.model import Sale
@@ -87,6 +88,40 @@ def test_large_sale_with_a_limit_per_user_and_a_stream_of_its_own(server, raw, d
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("source", ["option", "environment"])
+@pytest.mark.parametrize("servers", ["server", "cluster"])
+def test_sale_with_the_prefix_of_an_application_leaves_its_stream_and_stock(
+    request, database, user, servers, source
+):
+    url = f"{request.getfixturevalue(servers).url}?change_stream=yes"
+    command = ["flash-sale", "-s", "lua", "--sku", "lamp", "--url", url, "--database", database, *TWO]
+    with redislock.Client(url, prefix=user) as application:
+        application.stock("lamp").set(7)
+        if source == "option":
+            invoke(*command, "--prefix", user, REDISLOCK_PREFIX="other", code=OK)
+        else:
+            invoke(*command, REDISLOCK_PREFIX=user, code=OK)
+        status = read_status(application)
+        assert (status.behind, status.running, application.stock("lamp").level()) == (1, 0, 7)
+    streams = query(database, "SELECT stream FROM redislock_account_changes")
+    assert streams == [(f"{user}:flash-sale:lamp:changes",)] * 10
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
+def test_sale_on_a_cluster(cluster, database, strategy):
+    report = flash_sale.run(Sale(strategy, url=cluster.url, database=database, processes=2, drain_timeout=30))
+    assert report, str(report)
+    assert (report.ok, report.counts.in_database, report.counts.backlog) == (10, 10, 0)
+
+
+@pytest.mark.ci
+def test_sale_on_a_cluster_names_the_right_scheme(cluster, database):
+    with pytest.raises(redislock.ConfigurationError, match=r"redis\+cluster://"):
+        flash_sale.run(Sale("lua", url=cluster.nodes[0].url, database=database))
+
+
+@pytest.mark.ci
 def test_crash_of_the_first_process_inside_the_lock_loses_an_order(server, database):
     sale = Sale("lock", url=server.url, delivery="inside-lock", database=database, crash_at=2, processes=2)
     report = flash_sale.run(sale)
@@ -118,8 +153,8 @@ def test_sale_continues_while_the_database_is_down(server, user):
         assert 0 < report.counts.backlog <= 200
         assert "the database postgresql://" in report.counts.error
         database.start()
-        relay = ("relay", "--once", "--stream", user, "--url", server.url, "--database", database.url)
-        assert invoke(*relay, "--prefix", user, "--timeout", "30").exit_code == 0
+        relay = ("relay", "--once", "--url", server.url, "--database", database.url)
+        assert invoke(*relay, "--prefix", sale.key_prefix, "--timeout", "30").exit_code == 0
         assert query(database.url, COUNT) == [(200, 200)]
 
 

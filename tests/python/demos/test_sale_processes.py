@@ -9,7 +9,8 @@ import signal
 
 import pytest
 from shared.processes import programs
-from shared.processes.command_line import OK, invoke
+from shared.processes.command_line import OK, USAGE, invoke
+from shared.servers.sql_query import query
 from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background, wait_until
 
@@ -143,7 +144,7 @@ def test_ctrl_c_ends_one_process(server, user):
 @pytest.mark.ci
 def test_next_sale_begins_with_the_stock_that_is_there(sale):
     assert [each.ok for each in sell(sale, "A", "B", "C")] == [10, 10, 10]
-    with redislock.Client(sale.url) as client:
+    with redislock.Client(sale.url, prefix=sale.key_prefix) as client:
         client.stock(sale.sku).set(4)
     for report in sell(sale, "A", "B", "C"):
         assert report, str(report)
@@ -179,11 +180,12 @@ def test_process_that_ended_before_the_sale_does_not_count(sale):
 
 
 @pytest.mark.timing
-def test_units_of_a_missing_process_do_not_add_up(server, user, blocking_client):
+def test_units_of_a_missing_process_do_not_add_up(server, user):
     sale = Sale("lua", url=server.url, sku=user, patience=1.0, processes=2)
     with joined(dataclasses.replace(sale, processes=1), "B") as participant:
         participant.begin()
-    blocking_client.stock(user).order(2, "B-1")
+    with redislock.Client(sale.url, prefix=sale.key_prefix) as client:
+        client.stock(user).order(2, "B-1")
     [report] = sell(sale, "A")
     assert not report
     assert re.match("LOST: 2 units .* or B sold them", report.conclusion())
@@ -215,7 +217,7 @@ def test_wrong_password_is_reported_immediately(start_server, user):
 
 def test_entity_keeps_the_latest_ten_sales(sale, user):
     sale = dataclasses.replace(sale, prefix=user)
-    with joined(sale, "A") as first, redislock.Client(sale.url, prefix=user) as client:
+    with joined(sale, "A") as first, redislock.Client(sale.url, prefix=sale.key_prefix) as client:
         first.finish({"statuses": {}})
         for _ in range(10):
             assert first.read()["reports"] == {}  # no process of a later sale
@@ -232,8 +234,20 @@ def test_sale_begins_a_whole_pause_before_its_first_orders(sale):
     assert abs(math.remainder(begins_at, GROUP_PAUSE)) < 1e-6
 
 
+@pytest.mark.ci
+def test_advised_relay_moves_only_the_orders_of_its_sale(server, raw, user, database):
+    command = "flash-sale", "--process", "A", "--join", server.url, "--processes", "1", "--orders", "2"
+    for sku in ("{eu}:lamp", "{eu}:desk"):
+        invoke(*command, "--sku", sku, "--prefix", user, code=OK)
+    refused = invoke(*command, "--sku", "{eu}:lamp", "--prefix", user, "--database", database, code=USAGE)
+    relay = shlex.split(re.search(r"run: redislock (relay --prefix [^\s;]+)", refused.stderr)[1])
+    invoke(*relay, "--once", "--timeout", "30", "--url", server.url, "--database", database, code=OK)
+    assert query(database, "SELECT sku FROM redislock_orders") == [("{eu}:lamp",)] * 2
+    assert raw.xlen(f"{user}:flash-sale:%7Beu%7D%3Adesk:changes") == 2
+
+
 def test_advised_refill_overwrites_only_the_stock_of_the_sale(server, user):
-    place = "--url", server.url, "--prefix", user
+    place = "--url", server.url, "--prefix", f"{user}:flash-sale:lamp"
     invoke("stock", "set", "lamp", "0", *place, code=OK)
     options = "--processes", "1", "--orders", "1", "--sku", "lamp", "--prefix", user
     output = invoke("flash-sale", "--process", "A", "--join", server.url, *options).stdout

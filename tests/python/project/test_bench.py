@@ -64,6 +64,14 @@ def test_benchmarks_run(bench, name, monkeypatch):
     )
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="reads the CPU time of other processes")
+def test_relay_on_a_cluster_is_measured(bench):
+    row = dataclasses.replace(bench("rows").ROWS["cluster-relay"], accounts=8)
+    options = argparse.Namespace(rounds=1, warmup=0.01, duration=0.01, idle_timeout=0)
+    [alone], [with_relay] = bench("runner").run_group({"relay": row}, options)["relay"].samples.values()
+    assert min(alone["p99"], with_relay["p99"], with_relay["idle_relay"], with_relay["idle_master"]) > 0
+
+
 def test_batching_sends_concurrent_commands_together_and_returns_each_reply(bench, start_server):
     url = start_server(port=0).url
 

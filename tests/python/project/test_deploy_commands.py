@@ -24,6 +24,7 @@ TEXT = (TOP / "deploy" / "compose.yaml").read_text(encoding="utf-8")
 (COMPOSE,) = yaml.safe_load_all(re.sub(r"\$\{\w+:-([\w-]+)\}", r"\1", TEXT))  # with the default values
 SERVICES = COMPOSE["services"]
 VALKEY = "redis://valkey:6379/0"
+PREFIX = "redislock:flash-sale:lamp"
 POSTGRES = "postgresql://redislock@postgres:5432/redislock"
 
 
@@ -63,8 +64,8 @@ def test_processes_sell_the_stock_and_the_relay_moves_the_orders(platform, redis
     ]
     outputs = [programs.finish(each).stdout for each in processes]
     assert len(re.findall("order created", "".join(outputs))) == 10
-    stream = "redislock:{lamp}:changes"
-    assert (client.get("redislock:{lamp}:stock"), client.xlen(stream)) == (b"0", 10)
+    stream = f"{PREFIX}:changes"
+    assert (client.get(f"{PREFIX}:{{lamp}}:stock"), client.xlen(stream)) == (b"0", 10)
 
     relay = start(
         [postgres.url if argument == POSTGRES else argument for argument in RELAY[platform]], REDIS_CONN=url
@@ -72,6 +73,13 @@ def test_processes_sell_the_stock_and_the_relay_moves_the_orders(platform, redis
     wait_until(lambda: not client.xlen(stream) or relay.poll() is not None)
     relay.terminate()  # SIGTERM, like `docker stop` and Kubernetes
     assert "total: 10 moved" in programs.finish(relay).stdout
+
+
+@pytest.mark.parametrize("name", ["README.md", "compose.yaml", "kubernetes/relay.yaml"])
+def test_advised_commands_have_the_prefix_of_the_sale(name):
+    text = (TOP / "deploy" / name).read_text(encoding="utf-8")
+    commands = re.findall(r"redislock (?:stock|health) .*", text)
+    assert {dict(pairwise(command.split())).get("--prefix") for command in commands} == {PREFIX}
 
 
 @pytest.mark.ci

@@ -47,11 +47,11 @@ def stack():
 def make_relay(request, stack, database):
     """Make a relay that works only when the test calls it."""
 
-    def make(url=None, database=database, *, prefix=None, stream=None, **options):
+    def make(url=None, database=database, *, prefix=None, **options):
         url = url or request.getfixturevalue("own_server").url
-        client = redislock.Client(url, prefix=prefix, change_stream=stream or True, timeout=30)
+        client = redislock.Client(url, prefix=prefix, change_stream=True, timeout=30)
         stack.enter_context(client)
-        return stack.enter_context(Relay(client, database, stream=stream, **options))
+        return stack.enter_context(Relay(client, database, **options))
 
     return make
 

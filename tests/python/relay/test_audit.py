@@ -107,34 +107,14 @@ def test_no_alarm_through_a_failover(make_relay, running, database, monkeypatch)
 
 
 @on_both_databases
-@pytest.mark.parametrize("shares_database", [True, False])
-def test_each_audit_checks_only_its_stream(own_server, bank, make_relay, database, tmp_path, shares_database):
-    of_eu = database if shares_database else f"sqlite:///{tmp_path}/eu.db"
-    bank.init("ann", 100)
-    with redislock.Client(own_server.url, change_stream="{eu}") as eu:
-        eu.init("{eu}:bob", 50)
-        eu.init("{eu}:cid", 5)
+def test_each_audit_checks_only_its_prefix(own_server, ann_has_100, make_relay, database):
+    with redislock.Client(own_server.url, prefix="redislock:eu", change_stream=True) as eu:
+        eu.init("ann", 50)
+        eu.init("cid", 5)
     finish(make_relay())
-    assert report_of(own_server.url, database)["compared"] == 1, "the other relay has not copied anything"
-    finish(make_relay(database=of_eu, stream="{eu}"))
-    if shares_database:
-        bank.init("{eu}:dan", 7)
-        finish(make_relay())
-    assert report_of(own_server.url, database)["compared"] == 1 + shares_database
-    assert report_of(own_server.url, of_eu, "--stream", "{eu}")["compared"] == 2
-    redislock.Client(own_server.url).init("{eu}:eve", 1)
-    [difference] = report_of(f"{own_server.url}?change_stream={{eu}}", of_eu, code=REFUSED)["differences"]
-    assert difference["account"] == "{eu}:eve"
-
-
-@pytest.mark.ci
-def test_stream_of_a_cluster(cluster, make_relay, database, user):
-    for tag in ("{eu}", "{us}"):
-        with redislock.Client(cluster.url, prefix=user, change_stream=tag) as client:
-            client.init(f"{tag}:ann", 100)
-    finish(make_relay(cluster.url, prefix=user, stream="{eu}"))
-    assert report_of(cluster.url, database, "--prefix", user, "--stream", "{eu}")["compared"] == 1
-    assert "--stream" in invoke("audit", "--database", database, "--url", cluster.url, code=USAGE).stderr
+    finish(make_relay(prefix="redislock:eu"))
+    assert report_of(own_server.url, database)["compared"] == 1
+    assert report_of(own_server.url, database, "--prefix", "redislock:eu")["compared"] == 2
 
 
 def test_existing_keys(own_server, raw, audit):

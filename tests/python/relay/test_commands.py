@@ -3,11 +3,9 @@
 import json
 
 import pytest
-from shared.processes.command_line import OK, REFUSED, USAGE, error_message, invoke
+from shared.processes.command_line import REFUSED, USAGE, error_message, invoke
 from shared.relay.relay_steps import STREAM, changes, execute, finish
 from shared.timing.waiting import wait_until
-
-import redislock
 
 
 @pytest.fixture
@@ -22,51 +20,22 @@ def start_relay(make_relay, running, stack):
     return start
 
 
-def test_health_scans_only_for_all_streams(cli, start_relay, raw):
-    start_relay(stream="{eu}")
+def test_health_does_not_scan(cli, start_relay, raw):
+    start_relay(prefix="shop")
     raw.config_resetstat()
-    assert "named streams were not checked" in cli("health")
-    assert "--all-streams" in json.loads(cli("health", "--json", "--features"))["note"]
-    named = json.loads(cli("health", "--json", "--stream", "{eu}"))
-    assert (named["relay"]["running"], "note" in named) == (1, False)
-    assert "no running relay" in cli("health", "--stream", "{ue}")
-    assert "use one of them" in cli("health", "--all-streams", "--stream", "{eu}", code=2)
+    assert json.loads(cli("health", "--json", "--prefix", "shop"))["relay"]["running"] == 1
+    assert "relay" not in json.loads(cli("health", "--json"))
     assert "cmdstat_scan" not in raw.info("commandstats")
-    assert "not checked" not in cli("health", "--all-streams")
-    assert raw.info("commandstats")["cmdstat_scan"]["calls"] == 1
 
 
-def test_health_finds_the_streams(cli, start_relay, make_relay):
-    start_relay(stream="{us}")
-    start_relay(stream="lamps")
-    start_relay(stream="{other}", prefix="other")
-    assert not make_relay(stream="{eu}", database="postgresql://127.0.0.1:1/shop").drain(0)
-    assert set(json.loads(cli("health", "--all-streams", "--json"))["streams"]) == {"{eu}", "{us}", "lamps"}
-    assert "stream {eu}: a relay cannot work" in cli("health", "--all-streams")
-    assert "{us}" not in cli("health", "--stream", "{eu}")
-
-
-@pytest.mark.parametrize("name", [None, "{eu}"])
-def test_stream_is_used_while_its_key_exists(cli, own_server, make_relay, raw, name):
-    with redislock.Client(own_server.url, change_stream=name or True) as client:
-        client.init("{eu}:changes", 100)
-    relay = make_relay(stream=name)
+def test_stream_is_used_while_its_key_exists(cli, ann_has_100, relay, raw):
     finish(relay)  # leaves an empty stream and no report, like a relay that has stopped long ago
-    assert cli("health", "--strict", "--all-streams", code=REFUSED).count("no relay runs") == 1
-    cli("deposit", "{eu}:changes", "5")
-    assert raw.xlen(STREAM) == (0 if name else 1)
-    raw.delete(relay.stream.key)
-    cli("deposit", "{eu}:changes", "5")
-    assert "no relay runs" not in cli("health", "--all-streams")
-
-
-@pytest.mark.ci
-def test_health_finds_the_streams_of_all_nodes(cluster, start_relay, user):
-    tags = {"{eu}", "{us}", "{asia}"}
-    for tag in tags:
-        start_relay(cluster.url, prefix=user, stream=tag)
-    report = invoke("health", "--all-streams", "--json", "--url", cluster.url, "--prefix", user, code=OK)
-    assert set(json.loads(report.stdout)["streams"]) == tags
+    assert cli("health", "--strict", code=REFUSED).count("no relay runs") == 1
+    cli("deposit", "ann", "5")
+    assert raw.xlen(STREAM) == 1
+    raw.delete(STREAM)
+    cli("deposit", "ann", "5")
+    assert "no relay runs" not in cli("health")
 
 
 def test_health_repeats_the_error_and_the_relay_continues_by_itself(start_relay, bank, raw, cli, database):

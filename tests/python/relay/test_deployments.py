@@ -1,10 +1,8 @@
-"""The relay with replicas, with Sentinels and on a cluster."""
+"""The relay with replicas and with Sentinels."""
 
 import pytest
 import redis
-from shared.processes.command_line import USAGE, invoke
 from shared.relay.relay_steps import changes, finish
-from shared.servers.sql_query import query
 
 import redislock
 from redislock._relay.relay import Relay
@@ -42,23 +40,3 @@ def test_nothing_is_copied_from_a_replica(database):
         with pytest.raises(redislock.Error, match="replica"):
             relay.step()
     assert changes(database, "amount") == []
-
-
-@pytest.mark.ci
-def test_streams_of_a_cluster(cluster, make_relay, database, user):
-    """Accounts with a common hash tag share a stream. The streams are on different nodes."""
-    accounts = {tag: f"{tag}:{user}" for tag in ("{eu}", "{us}", "{asia}")}
-    for tag, name in accounts.items():
-        with redislock.Client(cluster.url, prefix=user, change_stream=tag) as client:
-            client.init(name, 100)
-            for strategy in ("lua", "lock", "watch"):
-                assert client.withdraw(name, 10, strategy=strategy)
-            assert client.reserve(name, 5, "r").confirm()
-            assert list(client.accounts(tag)) == [name]
-            with pytest.raises(ValueError, match="common hash tag"):
-                client.deposit(user, 1)
-        finish(make_relay(cluster.url, prefix=user, stream=tag))
-    totals = query(database, "SELECT account, sum(amount) FROM redislock_account_changes GROUP BY account")
-    assert dict(totals) == dict.fromkeys(accounts.values(), 65)
-    result = invoke("relay", "--once", "--database", database, "--url", cluster.url, code=USAGE)
-    assert "--stream" in result.stderr

@@ -1,49 +1,19 @@
 """The queries and procedures of docs/how-to/changes.md."""
 
-import contextlib
 import os
 import re
-import sqlite3
-import time
-from datetime import UTC, datetime
+import shlex
+from collections import Counter
 
-import pytest
 from shared.examples import changes_guide as guide
 from shared.relay.random_calls import RandomCalls, after
-from shared.relay.relay_steps import STREAM, changes, execute, finish, make_backup, on_both_databases, restore
-from shared.timing.waiting import wait_until
+from shared.relay.rebuilds import now, rebuild, state
+from shared.relay.relay_steps import STREAM, changes, execute, finish, on_both_databases
+from shared.servers.sql_query import query
 
-import redislock
+from redislock._relay.schema import account_changes
 
 ROUNDS = 100 if os.environ.get("REDISLOCK_LONG") else 10
-
-
-def state(client, budgets):
-    return {each: (guide.total_on_redis(client, each), client.expires_at(each)) for each in budgets}
-
-
-def plan(database, before_loss, skip=()):
-    if database.startswith("sqlite:///"):
-        connection = sqlite3.connect(database.removeprefix("sqlite:///"))
-    else:
-        connection = pytest.importorskip("psycopg").connect(database)
-    with contextlib.closing(connection):
-        return guide.function("plan_rebuild")(connection, before_loss, skip)
-
-
-def rebuild(client, database, before_loss=None, skip=()):
-    """Rebuild the balances. Return the names whose total is unknown."""
-    accounts = plan(database, before_loss or datetime.now(UTC), skip)
-    guide.function("write_totals")(client, accounts)
-    return [name for (_, name), account in accounts.items() if account.total is None]
-
-
-def now():
-    """Return a time that is after all earlier rows, and before all later ones."""
-    time.sleep(0.002)
-    moment = datetime.now(UTC)
-    time.sleep(0.002)
-    return moment
 
 
 @on_both_databases
@@ -93,188 +63,41 @@ def test_past_total_after_the_clock_has_stepped_back(raw, relay, database):
 
 
 @on_both_databases
-@pytest.mark.parametrize("has_backup", [False, True])
-def test_balances_are_rebuilt(bank, relay, raw, database, has_backup):
-    calls = RandomCalls(bank)
-    others = ["deleted", "expired", "expiring", "reserving"]
-    for name in others:
-        bank.init(name, 50)
-    calls.make(200)
-    before_loss = now()
-    backup = make_backup(raw) if has_backup else {}  # with uncopied entries
-    calls.make(200)
-    bank.delete("deleted")
-    bank.expire("expired", after(-1))
-    bank.expire("expiring", after(3600))
-    bank.reserve("reserving", 20, "job", hold=600)
-    bank.withdraw("reserving", 1)
-    expected = state(bank, calls.budgets + others)
+def test_queries_do_not_need_unique_ids(bank, relay, database):
+    """On a cluster, other accounts have the same ids, and smaller ones for later changes."""
+
+    def results():
+        guide.create_view(database)
+        views = [
+            Counter(query(database, f"SELECT * FROM {view}"))
+            for view in ("account_totals", "redislock_orders")
+        ]
+        past_totals = [guide.past_total(database, at) for at in times[::20]]
+        guide.delete_old_rows(database, times[len(times) // 2])
+        execute(database, guide.DELETE_PERSON)
+        assert all(views)
+        assert any(past_totals)
+        return views, past_totals, Counter(changes(database, "digest, n, balance"))
+
+    bank.init("ann", 100)
+    for stock in map(bank.stock, ("pen", "ink")):
+        stock.set(9)
+        assert stock.order(2, "same")
+    assert bank.refund(bank.stock("pen"), "same", idempotency_key="undo")
+    RandomCalls(bank).make(400)
     finish(relay)
-
-    restore(raw, backup)
-    for _ in range(2):  # it can be repeated
-        finish(relay)
-        assert rebuild(bank, database, before_loss) == []
-        assert state(bank, expected) == expected
-    assert bank.balance("reserving") == 49
-    guide.check_table(database, bank, expected)
-
-
-# Each step is a call with the account ann, or an event. "|" is the time that the person names.
-@on_both_databases
-@pytest.mark.parametrize(
-    ("steps", "total", "listed"),
-    [
-        ("init 500; |; loss; create 0; deposit 20", 520, 0),
-        ("init 500; |; loss; create 100; withdraw 30; loss; create 100", 470, 0),
-        ("init 500; |; delete; create 0; deposit 20", 20, 0),
-        ("init 500; |; expire; create 0; deposit 20", 20, 0),
-        ("init 500; expire; |; loss; create 0; deposit 20", 20, 0),
-        ("|; loss; create 5; deposit 20", 25, 0),
-        ("init 500; |; loss; init 70", 70, 0),
-        ("init 100; backup; deposit 500; |; loss; deposit 20", 620, 0),
-        ("init 100; backup; |; withdraw 80; loss; withdraw 80", -60, 0),
-        ("init 100; backup; |; delete; loss", None, 0),
-        ("create 0; deposit 500 a; |; loss; create 0; deposit 500 a; deposit 20", 1020, 1),
-        ("create 0; |; deposit 500 a; loss; create 0; deposit 500 a; deposit 20", 1020, 1),
-        ("create 0; deposit 500; |; loss; create 0; deposit 500", 1000, 0),
-        ("create 0; deposit 500 a; |; loss; create 0; deposit 500 b", 1000, 0),
-        ("init 100; withdraw 30 a; |; refund a; loss", 100, 1),
-        ("init 100; hole 7; deposit 20; |; loss; create 0", 127, 0),
-        ("init 500; loss; create 0; |; deposit 20", 20, 0),
-    ],
-)
-def test_rebuild_adds_the_amounts_after_the_named_time(
-    history, bank, database, audit, capsys, steps, total, listed
-):
-    before_loss = history(steps)
-    plan(database, before_loss)
-    printed = capsys.readouterr().out
-    assert printed.count("check:") == listed
-    assert (f"account ann: {total} " if total else "(has ended)") in printed
-    assert rebuild(bank, database, before_loss) == []
-    assert bank.balance("ann") == total
-    assert audit() == []
-
-
-@pytest.fixture
-def history(bank, without_stream, relay, raw):
-    """Run the steps of the tests of the rebuild. Return the named time."""
-
-    def run(steps):
-        backup, times = {}, []
-        actions = {
-            "|": lambda: times.append(now()),
-            "backup": lambda: backup.update(make_backup(raw)),
-            "loss": lambda: restore(raw, backup),
-            "init": lambda amount: bank.init("ann", int(amount)),
-            "create": lambda amount: bank.create("ann", int(amount)),
-            "deposit": lambda amount, key=None: bank.deposit("ann", int(amount), idempotency_key=key),
-            "withdraw": lambda amount, key=None: bank.withdraw("ann", int(amount), idempotency_key=key),
-            "refund": lambda key: bank.refund("ann", key, idempotency_key="undo"),
-            "hole": lambda amount: without_stream.deposit("ann", int(amount)),
-            "delete": lambda: bank.delete("ann"),
-            "expire": lambda: bank.expire("ann", after(-1)),
-        }
-        for name, *arguments in map(str.split, steps.split(";")):
-            actions[name](*arguments)
-            finish(relay)
-        return times[0]
-
-    return run
-
-
-@on_both_databases
-def test_rebuild_skips_only_the_repetitions_that_a_person_confirms(history, bank, relay, database, capsys):
-    bank.create("bob")
-    before_loss = history("create 0; deposit 500 a; |")
-    for steps in ("loss; create 0; deposit 500 a", "deposit 20"):
-        bank.create("bob")
-        assert bank.transfer("ann", "bob", 100, idempotency_key="gift")
-        history(f"|; {steps}")
-    plan(database, before_loss)
-    listed = re.findall(r"check: Row\(entry_id='(.*?)'", capsys.readouterr().out)
-    assert len(listed) == 3  # the deposit, and both sides of the transfer
-    rebuild(bank, database, before_loss, listed)
-    assert (bank.balance("ann"), bank.balance("bob")) == (420, 100)
-
-
-@pytest.mark.ci
-def test_key_that_was_used_again_after_its_expiry_is_listed_but_counts(
-    history, own_server, bank, database, capsys
-):
-    before_loss = history("create 0; |")
-    with redislock.Client(own_server.url, change_stream=True, idempotency_ttl=1) as client:
-        client.deposit("ann", 500, idempotency_key="monthly")
-        wait_until(lambda: not client.deposit("ann", 500, idempotency_key="monthly").replayed)
-    history("|; loss")
-    rebuild(bank, database, before_loss)
-    assert capsys.readouterr().out.count("check:") == 1
-    assert bank.balance("ann") == 1000
-
-
-@pytest.mark.parametrize(
-    "call", [lambda bank: bank.deposit("ann", 200), lambda bank: bank.expire("ann", None)]
-)
-def test_rebuild_lists_changes_of_an_account_that_should_have_ended(
-    history, bank, relay, database, capsys, call
-):
-    before_loss = history("init 500; backup; expire; |; loss")
-    assert call(bank)
-    finish(relay)
-    rebuild(bank, database, before_loss)
-    assert capsys.readouterr().out.count("ignored:") == 1
-    assert bank.balance("ann") is None
-
-
-def test_rebuild_of_a_named_stream(own_server, make_relay, raw, database, monkeypatch):
-    monkeypatch.setattr(guide, "PAGE", guide.PAGE.replace("redislock:changes", "redislock:[{eu}]:changes"))
-    with redislock.Client(own_server.url, change_stream="{eu}") as client:
-        client.init("{eu}:ann", 100)
-        finish(make_relay(stream="{eu}"))
-        raw.flushall()
-        rebuild(client, database)
-        assert client.balance("{eu}:ann") == 100
-
-
-def test_rebuild_ignores_the_expiry_of_a_second_create(history, bank, relay, database):
-    before_loss = history("init 500; |; loss")
-    bank.create("ann", expires_at=after(3600))
-    finish(relay)
-    rebuild(bank, database, before_loss)
-    assert state(bank, ["ann"]) == {"ann": (500, None)}
-
-
-def test_rebuild_does_not_guess_a_total_from_before_the_stream(history, bank, without_stream, database):
-    without_stream.init("ann", 100)
-    before_loss = history("|; deposit 20; loss; create 0; deposit 5")
-    assert rebuild(bank, database, before_loss) == ["ann"]
-    assert bank.balance("ann") == 5
-
-
-@pytest.mark.parametrize("is_copied", [False, True])
-def test_interrupted_rebuild_can_be_repeated(history, bank, relay, database, is_copied):
-    bank.init("bob", 50)
-    before_loss = history("init 500; |; loss; create 0; deposit 20")
-    accounts = plan(database, before_loss)
-    assert (bank.balance("ann"), bank.balance("bob")) == (20, None), "the first step must write nothing"
-    guide.function("write_totals")(bank, {("account", "ann"): accounts["account", "ann"]})
-    if is_copied:
-        finish(relay)
-    rebuild(bank, database, before_loss)
-    assert (bank.balance("ann"), bank.balance("bob")) == (520, 50)
-
-
-def test_rebuild_distrusts_all_rows_after_the_clock_has_stepped_back(bank, raw, relay, database):
-    for at, action, amount, balance in [
-        (10, "init", 500, 500),
-        (50, "lua", -1, 499),
-        (20, "deposit", 20, 120),
-    ]:
-        raw.xadd(STREAM, {"strategy": action, "at": at, "user": "ann", "amount": amount, "balance": balance})
-    finish(relay)
-    rebuild(bank, database, datetime.fromtimestamp(0.03, UTC))
-    assert bank.balance("ann") == 519
+    times = [at for (at,) in changes(database, "at")]
+    execute(database, "CREATE TABLE original AS SELECT * FROM redislock_account_changes")
+    expected = results()
+    columns = ", ".join(column.name for column in account_changes.c if column.name != "entry_id")
+    same_ids = "CAST(1000 + rank() OVER (PARTITION BY kind, account ORDER BY entry_id) AS text)"
+    execute(
+        database,
+        "DELETE FROM redislock_account_changes",
+        f"INSERT INTO redislock_account_changes (entry_id, {columns}) "
+        f"SELECT {same_ids}, {columns} FROM original",
+    )
+    assert results() == expected
 
 
 @on_both_databases
@@ -302,7 +125,12 @@ def test_existing_balances_are_recorded(bank, without_stream, relay, raw, databa
     assert state(bank, expected) == expected
     finish(relay)
     raw.flushall()
-    assert rebuild(bank, database) == ["reserving"]
+    assert rebuild(bank.url, database, now()) == {
+        "ann": "init",
+        "coupon": "init",
+        "tee": "init",
+        "reserving": "by_hand",
+    }
     assert state(bank, expected) == expected
 
 
@@ -324,7 +152,7 @@ def test_deleting_old_rows_keeps_totals_and_expiry(bank, relay, raw, database, a
     rows = changes(database, "account, balance")
     assert [balance for account, balance in rows if account == "idle"] == [None, 97]
     raw.flushall()
-    assert rebuild(bank, database) == []
+    assert "by_hand" not in rebuild(bank.url, database, now()).values()
     assert state(bank, expected) == expected
 
 
@@ -336,6 +164,15 @@ def test_deleting_old_rows_after_the_clock_has_stepped_back(raw, relay, database
     guide.delete_old_rows(database, 40)
     assert guide.holes(database) == []
     assert changes(database, "at") == [(10,), (50,), (20,), (30,)]
+
+
+def test_command_of_the_rebuild(bank, relay, raw, database, cli):
+    bank.init("ann", 100)
+    finish(relay)
+    raw.flushall()
+    _, *arguments = shlex.split(guide.REBUILD.strip().splitlines()[-1])
+    cli(*arguments, "--database", database, "--before", now(), "--write")
+    assert bank.balance("ann") == 100
 
 
 def test_deleting_a_person_keeps_a_stock_of_the_same_name(bank, relay, database):

@@ -1,16 +1,10 @@
 """Stock in the database: the view of orders, memos, and several streams."""
 
-import signal
 import time
 
 import pytest
-from shared.processes import programs
-from shared.processes.command_line import FAULT, invoke
 from shared.relay.relay_steps import STREAM, finish, on_both_databases
 from shared.servers.sql_query import query
-from shared.timing.waiting import wait_until
-
-import redislock
 
 
 @pytest.fixture
@@ -89,40 +83,6 @@ def test_no_refund_belongs_to_a_naive_order(shop):
         assert mugs.order(qty, "id", strategy=strategy, user="ann")
     assert client.refund(mugs, "id", idempotency_key="undo")
     assert orders("qty, user_id, returned_qty") == [(1, "ann", 0), (2, "ann", 2), (3, "ann", 0)]
-
-
-@pytest.mark.ci
-def test_one_command_copies_several_streams_of_a_cluster(cluster, database, user):
-    tags = ("{eu}", "{us}", "{asia}")
-    for tag in tags:
-        with redislock.Client(cluster.url, prefix=user, change_stream=tag) as client:
-            client.stock(f"{tag}:mug").set(5)
-            assert client.stock(f"{tag}:mug").order(2, "order")
-            with pytest.raises(ValueError, match="hash tag"):
-                client.stock("mug").set(5)
-    arguments = ("relay", "--url", cluster.url, "--prefix", user, "--database", database, "--timeout", "30")
-    result = invoke(*arguments, "--once", *(f"--stream={tag}" for tag in tags))
-    assert (result.exit_code, result.stdout.splitlines()[-1]) == (0, "total: 6 moved"), result.output
-    assert dict(query(database, "SELECT sku, qty FROM redislock_orders")) == {f"{tag}:mug": 2 for tag in tags}
-    assert "--stream" in invoke(*arguments).stderr
-
-
-@pytest.mark.ci
-def test_stream_with_an_error_does_not_stop_another(own_server, raw, database):
-    # If two streams open a new SQLite file at once, one may print that it is locked.
-    invoke("relay", "--once", "--url", own_server.url, "--database", database, "--timeout", "30", code=0)
-    raw.set("redislock:{bad}:changes", "no stream")
-    arguments = ("relay", "--url", own_server.url, "--database", database, "--stream=bad", "--stream=good")
-    program = programs.start(programs.redislock_command(*arguments))
-    error = program.stderr.readline()
-    assert "WRONGTYPE" in error
-    with redislock.Client(own_server.url, change_stream="good") as client:
-        client.stock("good").set(5)
-    wait_until(lambda: not raw.xlen("redislock:{good}:changes"))
-    program.send_signal(signal.SIGTERM)
-    result = programs.finish(program, FAULT)
-    assert result.stdout.endswith("total: 1 moved\n")
-    assert result.stderr == error
 
 
 @on_both_databases

@@ -104,24 +104,23 @@ def test_documented_permissions_are_enough(own_server, replica, make_relay, raw,
 
 @pytest.mark.ci
 @pytest.mark.parametrize("prefix", ["redislock", "shop-a"])
-@pytest.mark.parametrize(("kind", "stream"), [("sentinel", None), ("sentinel", "eu"), ("cluster", "{eu}")])
-def test_documented_user_waits_for_a_frozen_replica(stack, make_relay, database, kind, stream, prefix):
+@pytest.mark.parametrize("kind", ["sentinel", "cluster"])
+def test_documented_user_waits_for_a_frozen_replica(stack, make_relay, database, kind, prefix):
     group = TemporaryCluster(1, replicas=1) if kind == "cluster" else TemporarySentinel(replicas=1)
     master, replica = stack.enter_context(group).servers[:2]
     rule = documented_rule("relay", "production.md")
-    rule += re.findall(rf"(?m)^\| `{stream}` .* `(~.*)` \|$", changes_guide.PAGE)
     if kind == "cluster":
         rule += ["+cluster|slots", "+asking", "+role"]
     with redis.Redis(unix_socket_path=str(master.socket)) as raw:
         raw.execute_command("ACL", "SETUSER", "relay", *(word.replace("redislock", prefix) for word in rule))
     url = group.url.replace("://", "://relay:relay-password@") + IMPATIENT
-    relay = make_relay(url, prefix=prefix, stream=stream)
-    with redislock.Client(group.url, prefix=prefix, change_stream=stream or True, timeout=30) as client:
-        client.init("{eu}:ann", 100)
+    relay = make_relay(url, prefix=prefix)
+    with redislock.Client(group.url, prefix=prefix, change_stream=True, timeout=30) as client:
+        client.init("ann", 100)
         assert relay.drain(10), relay.error
         pause(replica)
         try:
-            client.withdraw("{eu}:ann", 30)
+            client.withdraw("ann", 30)
             assert not relay.drain(0)
             assert changes(database, "amount") == [(100,)]
         finally:

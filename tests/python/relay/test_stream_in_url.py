@@ -13,6 +13,8 @@ from shared.processes.command_line import OK, invoke
 from shared.processes.programs import skip_without
 from shared.relay.relay_steps import STREAM, changes
 
+import redislock
+
 LOCUSTFILES = Path(__file__).parents[3] / "locust"
 PROGRAM = """
 import asyncio, redislock, redislock.asyncio
@@ -54,23 +56,24 @@ def test_functions_and_clients_follow_the_url_unless_they_have_the_option(own_se
     assert [int(fields["amount"]) for _, fields in raw.xrange(STREAM)] == [100, -1, -2, -3]
 
 
-@pytest.mark.parametrize(("value", "key"), [("yes", STREAM), ("{eu}", "redislock:[{eu}]:changes")])
-def test_commands_follow_the_url_unless_they_have_the_option(own_server, database, value, key):
+def test_commands_follow_the_url(own_server, database):
     def run(command):
-        return invoke(
-            *command.split(), REDISLOCK_URL=f"{own_server.url}?change_stream={value}", code=OK
-        ).stdout
+        return invoke(*command.split(), REDISLOCK_URL=f"{own_server.url}?change_stream=yes", code=OK).stdout
 
     assert "no running relay" in run("health")
-    assert "no running relay" in run("health --all-streams")
-    run("init {eu}:ann 100")
-    run("stock set {eu}:mug 3")
-    run("init {us}:bob 5 --stream {us}")
+    run("init ann 100")
+    run("stock set mug 3")
     assert json.loads(run("health --json"))["relay"]["behind"] == 2
-    assert json.loads(run("health --json --stream {us}"))["relay"]["behind"] == 1
     run(f"relay --once --timeout 30 --database {database}")
-    assert changes(database, "stream, amount") == [(key, 100), (key, 3)]
-    assert "total: 1 moved" in run(f"relay --once --timeout 30 --database {database} --stream {{us}}")
+    assert changes(database, "stream, amount") == [(STREAM, 100), (STREAM, 3)]
+
+
+@pytest.mark.parametrize("name", ["{eu}", "off", ""])
+def test_stream_has_no_name(name):
+    with pytest.raises(redislock.ConfigurationError, match="change_stream"):
+        redislock.Client(f"memory://?change_stream={name}")
+    with pytest.raises(TypeError, match="change_stream"):
+        redislock.Client("memory://", change_stream=name)
 
 
 @pytest.mark.ci
@@ -86,16 +89,15 @@ def test_commands_follow_the_url_unless_they_have_the_option(own_server, databas
         "locks",
     ],
 )
-@pytest.mark.parametrize("value", ["yes", "{eu}"])
-def test_trials_and_demonstrations_write_no_entry(own_server, raw, command, value):
-    invoke(*command.split(), "--url", f"{own_server.url}?change_stream={value}", code=OK)
+def test_trials_and_demonstrations_write_no_entry(own_server, raw, command):
+    invoke(*command.split(), "--url", f"{own_server.url}?change_stream=yes", code=OK)
     assert raw.keys("*:changes") == []
 
 
 @pytest.mark.ci
 def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
     invoke("flash-sale", "--url", f"{own_server.url}?change_stream=yes", code=OK)
-    assert raw.keys("*:changes") == ["redislock:{flash-sale}:changes"]
+    assert raw.keys("*:changes") == ["redislock:flash-sale:flash-sale:changes"]
 
 
 @pytest.mark.ci

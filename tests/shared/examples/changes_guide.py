@@ -6,7 +6,7 @@ from shared.relay.relay_steps import execute
 from shared.servers.sql_query import query
 
 PAGE = (DOCS / "how-to" / "changes.md").read_text(encoding="utf-8")
-EXPORT_RELAY_URL, EXPORT_APPLICATION_URL, AUDIT = blocks(PAGE, "sh")
+EXPORT_RELAY_URL, EXPORT_APPLICATION_URL, AUDIT, REBUILD = blocks(PAGE, "sh")
 CREATE_INDEX, CREATE_VIEW, PAST_TOTAL, DELETE_OLD_ROWS, DELETE_PERSON = blocks(PAGE, "sql")
 EXAMPLE_TIME = "1798070400000"
 

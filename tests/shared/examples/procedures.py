@@ -1,4 +1,4 @@
-"""Perform the steps of docs/production.md and docs/how-to/own-server.md, with their own commands.
+"""Perform the steps of docs/production.md and of the guides for operators, with their own commands.
 
 All machines are this one. So each gets its own ports, and its own folder in place of `/`.
 """
@@ -20,8 +20,12 @@ from redislock._servers.redis import find_server
 
 SET_UP = (DOCS / "production.md").read_text(encoding="utf-8")
 PROCEDURES = (DOCS / "how-to" / "own-server.md").read_text(encoding="utf-8")
+MOVE = (DOCS / "how-to" / "move-to-a-cluster.md").read_text(encoding="utf-8")
+BUS_OFFSET = 10_000  # a node of a cluster also listens on its port plus this
 SERVER_PORT, TRIAL_PORT, SENTINEL_PORT = "6379", "6380", "26379"
-COMMAND = re.compile(r"`((?:redis-cli|redis-server|REDISLOCK_URL=\S+|cp|rm|find|grep|printf|export) [^`]+)`")
+COMMAND = re.compile(
+    r"`((?:redis-cli|redis-server|REDISLOCK_URL=\S+|cp|rm|find|grep|sed|printf|export) [^`]+)`"
+)
 
 
 def blocks(page, language):
@@ -35,7 +39,7 @@ HEALTH, EXPORT_URL = blocks(SET_UP, "sh")
 
 def steps_of(title, part=0):
     """Return the steps of a section's numbered list, each as one line."""
-    [section] = re.findall(rf"(?ms)^#+ {re.escape(title)}\n\n(.*?)(?=^#|\Z)", PROCEDURES)
+    [section] = re.findall(rf"(?ms)^#+ {re.escape(title)}\n\n(.*?)(?=^##|\Z)", PROCEDURES + MOVE)
     steps = [paragraph for paragraph in section.split("\n\n") if paragraph.startswith("1. ")][part]
     return [" ".join(step.split()) for step in re.split(r"(?m)^\d+\. ", steps)[1:]]
 
@@ -49,20 +53,21 @@ def poll(condition, seconds=90):
     return result
 
 
-def link_programs(folder):
+def link_programs(folder, server=None):
     """Give the programs of Redis or Valkey the names that the pages use."""
     folder.mkdir()
     (folder / "redis-cli").symlink_to(programs.find_redis_cli())
     for name in ("redis-server", "redis-check-aof"):  # one program, whose name decides what it does
-        (folder / name).symlink_to(find_server().path)
+        (folder / name).symlink_to(server or find_server().path)
 
 
 def free_ports(count):
     """Return ports below those that the system hands out. They stay free while a server is stopped."""
     ports = []
     while len(ports) < count:
-        port = secrets.choice(range(10_000, 30_000))
+        port = secrets.choice(range(10_000, 20_000))
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            socket.create_server(("127.0.0.1", port + BUS_OFFSET)).close()
             ports += [port] if port not in ports else []
     return ports
 
@@ -87,12 +92,14 @@ class Machine:
 class Operator:
     """Follows the pages. The master is always `10.0.0.1`, as it is there."""
 
-    def __init__(self, folder):
-        link_programs(folder / "bin")
+    def __init__(self, folder, count=3, server=None):
+        link_programs(folder / "bin", server)
         self._path = f"{folder / 'bin'}:{programs.environment()['PATH']}"
-        ports = free_ports(9)
-        machines = [Machine(folder / f"machine-{number}", ports[number::3]) for number in range(3)]
-        self.master, self.replica, self._third = machines
+        ports = free_ports(3 * count)
+        self.machines = [
+            Machine(folder / f"machine-{number}", ports[number::count]) for number in range(count)
+        ]
+        self.master, self.replica, self._third = self.machines[:3]
         self.sentinels = []
         self.export_url = EXPORT_URL  # the block that sets the application's URL
         [self.password] = re.findall(r"`export REDISCLI_AUTH=(\S+)`\.\sThey", PROCEDURES)
@@ -135,14 +142,14 @@ class Operator:
             if link := re.match(r"(?:Continue with|Follow) \[(.+?)\]\S+(?: from its step (\d+))?", step):
                 self.perform(link[1], first=int(link[2] or 1))
             elif command := COMMAND.search(step):
-                for machine in self._machines_of(step):
+                for machine in self._places()[step.partition(",")[0]]:
                     printed[command[1]] = self._perform_step(step, command[1], machine)
             else:
                 [action] = [action for start, action in self.actions.items() if step.startswith(start)]
                 action()
         return Printed(printed)
 
-    def run(self, command, machine, check=True):
+    def run(self, command, machine, check=True, seconds=programs.LIMIT):
         """Run a command of the pages on a machine, and return what it prints."""
         if command.startswith("REDISLOCK_URL="):
             return poll(lambda: self._invoke(command).exit_code == OK)
@@ -151,9 +158,9 @@ class Operator:
         if command.startswith("export REDISCLI_AUTH="):
             self.password = command.partition("=")[2]
             return ""
-        with_port = re.sub(r"^redis-cli (?!-p )", f"redis-cli -p {SERVER_PORT} ", command)
+        with_port = re.sub(r"redis-cli(?! -[ph] )", f"redis-cli -p {SERVER_PORT}", command)
         shell = self._shell(with_port, machine, stderr=subprocess.STDOUT)
-        output, _ = shell.communicate("y\n", timeout=programs.LIMIT)
+        output, _ = shell.communicate("y\n", timeout=seconds)
         if check:
             assert shell.returncode == 0 or command.startswith("grep "), (command, output)
             assert not re.match(r"ERR|NO[A-Z]+ |WRONGPASS|AUTH failed|LOADING", output), (command, output)
@@ -172,7 +179,7 @@ class Operator:
                 return f"127.0.0.1{found['separator']}{hosts[found['host']].ports[found['its_port']]}"
             return str(machine.ports[found["port"]])
 
-        address = r"10\.0\.0\.(?P<host>\d)(?P<separator>[: ])(?P<its_port>2?6379)"
+        address = r"10\.0\.0\.(?P<host>\d)(?P<separator>:| -p | )(?P<its_port>2?6379)"
         text = re.sub(rf"{address}|\b(?P<port>2?6379|6380)\b", replace, text)
         text = text.replace("bind 10.0.0.1 ", "bind ")
         return re.sub(r" (?=/etc/|/var/)", f" {machine.root}", text)
@@ -189,10 +196,11 @@ class Operator:
     def _shows(self, command, machine, expected):
         assert machine.runs(port_of(command)), (machine.root / "log").read_text()
         output = self.run(command, machine, check=False)
-        return all(text in output for text in expected)
+        return all(re.search(rf"\b{re.escape(text)}\b", output) for text in expected)
 
-    def _machines_of(self, step):
-        places = {
+    def _places(self):
+        """Return the machines of a step, by its first words."""
+        return {
             "On the master": [self.master],
             "On the old master": [self.master],
             "On the replica": [self.replica],
@@ -203,7 +211,6 @@ class Operator:
             "In each terminal": [self.master],
             "Check the master": [self.master],
         }
-        return places[step.partition(",")[0]]
 
     def _shell(self, command, machine, **options):
         variables = {"PATH": self._path, "REDISCLI_AUTH": self.password, "LD_PRELOAD": None}

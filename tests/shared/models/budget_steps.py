@@ -89,7 +89,7 @@ def compare_with_model(connect, set_clock, seed):
     cases = collections.Counter(dict.fromkeys(RESULTS, 0))
     for run in range(4 * RUNS):
         set_clock(START)
-        options = {"floor": -2 * (run % 2), "change_stream": run % 3 == 0 and f"{{{run}}}"}
+        options = {"floor": -2 * (run % 2), "change_stream": run % 3 == 0}
         with contextlib.closing(connect(**OPTIONS, **options)) as client:
             machine = Steps(
                 client, f"{{{run}}}", options["floor"], set_clock, random.Random(f"{seed} {run}"), cases

@@ -13,7 +13,6 @@ from redislock import Client, ConfigurationError, Error
 from redislock._base.extras import require_sql
 from redislock._base.limits import MAX_AMOUNT, MAX_RETRIES
 from redislock._base.strategies import UNSAFE
-from redislock._relay.status import read_status
 from redislock.demos._backends import InvalidOptionError
 from redislock.demos._flash_sale.model import OrderResult
 
@@ -143,7 +142,8 @@ class RedisBackend:
         if sale.delivery == "outbox" and sale.database is not None:
             from redislock._relay.relay import Relay
 
-            self._relay = Relay(self.client, sale.database, stream=sale.stream, timeout=_DATABASE_TIMEOUT)
+            self._relay = Relay(self.client, sale.database, timeout=_DATABASE_TIMEOUT)
+            self._relay.stream.check_scheme()
             self._relay.database.check()  # creates the table, or fails before the sale begins
         return RelayThread(self._relay)
 
@@ -155,8 +155,8 @@ class RedisBackend:
         elif self._relay is not None:
             from redislock.demos._flash_sale.database import count_relayed
 
-            status = read_status(self.client, self._sale.stream)
-            counts.backlog, counts.database = status.behind if status else 0, self._relay.database.url
+            counts.backlog = sum(self._relay.stream.lengths().of_all().values())
+            counts.database = self._relay.database.url
             counts.in_database = count_relayed(self._relay.database, self._sale.sku, f"{sale_id}-")
 
 
@@ -226,13 +226,11 @@ def open_backend(sale: Sale) -> Iterator[Backend]:
             )
             yield SqlBackend(sale, database, _open_table(stack, sale.url, sale.timeout))
             return
-        connect = functools.partial(Client, sale.url, prefix=sale.prefix, max_connections=1000, **limits)
+        connect = functools.partial(Client, sale.url, prefix=sale.key_prefix, max_connections=1000, **limits)
         client = seller = stack.enter_context(connect(change_stream=False))
         table = None
         if sale.delivery == "outbox":
-            seller = stack.enter_context(
-                connect(change_stream=sale.stream, backlog=sale.backlog or MAX_AMOUNT)
-            )
+            seller = stack.enter_context(connect(change_stream=True, backlog=sale.backlog or MAX_AMOUNT))
         elif sale.database is not None:
             table = _open_table(stack, sale.database, sale.timeout)
         yield RedisBackend(sale, client, seller, table)

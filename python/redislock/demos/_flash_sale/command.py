@@ -123,8 +123,11 @@ def flash_sale(
     """Sell a few units to many customers from several processes, and check that stock and orders agree.
 
     Small sales print one line per order; larger ones show a progress bar. On Redis, each order is appended
-    to the change stream with the name of the item, together with the change of the stock. Then a relay moves
-    it to --database, exactly once. The strategy naive is a counter-example: it oversells.
+    to the change stream, together with the change of the stock. Then a relay moves it to --database, exactly
+    once. The strategy naive is a counter-example: it oversells.
+
+    The sale appends :flash-sale:SKU to the prefix, so that it has a stock and a change stream of its own.
+    Pass this whole prefix to other commands, such as stock and relay.
 
     Exit codes: 0 if nothing was oversold or lost; 1 if something was, also by --strategy naive; 2 for wrong
     options; 3 if a server cannot be used; 130 after Ctrl-C.
@@ -144,8 +147,6 @@ def flash_sale(
         invalid("--url", "--join already names the server")
     if join is not None and keep:
         invalid("--keep", "--join uses no temporary server")
-    if join is not None and database is not None and delivery != "inside-lock":
-        invalid("--database", f"for a single process, run: redislock relay --stream {shlex.quote(sku)}")
     strategies = chosen_strategies(strategy or ("lua" if per_user_limit else None), join or url)
     sale = Sale(
         strategies[0],
@@ -163,6 +164,9 @@ def flash_sale(
         crash_at=crash or 0,
         timeout=timeout,
     )
+    if join is not None and database is not None and delivery != "inside-lock":
+        relay = shlex.join(["redislock", "relay", "--prefix", sale.key_prefix])
+        invalid("--database", f"for a single process, run: {relay}")
     largest = max(1, min(stock, -(-orders // processes)))
     if sale.crash_at > largest:
         invalid("--crash", f"must be at most {largest:,}, the units that the first process can sell")
@@ -234,9 +238,7 @@ def _refill_command(sale: Sale) -> str:
     """Return a command that names the sale's server, because the environment may name a production server."""
     with open_client(sale.url, sale.prefix, sale.timeout) as client:
         words = ["redislock", "stock", "set", sale.sku, "10", "--force", "--url", client.url]  # no password
-    if sale.prefix is not None:
-        words += ["--prefix", sale.prefix]
-    return shlex.join(words)
+    return shlex.join([*words, "--prefix", sale.key_prefix])
 
 
 def _print_introduction(sale: Sale, servers: Sequence[str]) -> None:

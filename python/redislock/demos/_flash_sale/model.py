@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias, get_args
+from urllib.parse import quote
 
 from redislock import BudgetName
 from redislock._base.extras import require_sql
+from redislock._base.options import environment_prefix
 from redislock._base.strategies import is_sql_url
 from redislock.demos._backends import InvalidOptionError, check_strategy, is_sql
 
@@ -55,6 +57,7 @@ class Sale:
     url: str | None = None
     """The server that sells: Redis, or a database for SQL strategies. None: from the environment."""
     prefix: str | None = None
+    """The beginning of `key_prefix`. None: from the environment."""
     sku: str = "flash-sale"
     stock: int = 10
     """Units for sale."""
@@ -87,12 +90,13 @@ class Sale:
         return is_sql(self.strategy, self.url)
 
     @property
-    def stream(self) -> str:
-        """The name of the change stream: that of the item, so that both are in the same slot of a cluster.
+    def key_prefix(self) -> str:
+        """The prefix of the sale's keys, which gives it a change stream of its own.
 
-        With the default stream, the sale's relay would move the changes of other programs to its database.
+        Otherwise its relay would move the changes of an application, or of another sale, to its database.
         """
-        return self.sku
+        start = environment_prefix() if self.prefix is None else self.prefix
+        return f"{start}:flash-sale:{quote(self.sku, safe='', errors='surrogatepass')}"
 
     @property
     def customers(self) -> int:

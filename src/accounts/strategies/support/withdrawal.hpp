@@ -39,7 +39,7 @@ public:
     const std::string& history_key() const noexcept { return history_key_; }
     bool has_idempotency_key() const noexcept { return !change_.idempotency_key.empty(); }
     /// Only scripts write the entries of the change stream.
-    bool has_change_stream() const noexcept { return !settings_.client->stream.empty(); }
+    bool has_change_stream() const noexcept { return settings_.client->stream.has_value(); }
     /// Keys that do not exist in the usual case: the reservations, and the idempotency key's stored result.
     const std::vector<std::string>& unusual_keys() const noexcept { return unusual_keys_; }
     /// Whether the writes may be sent again after a lost connection: only with an idempotency key.

@@ -1,0 +1,290 @@
+"""docs/how-to/move-to-a-cluster.md: an operator follows it, with its own commands, while customers pay.
+
+A full rebalancing takes minutes, so it needs REDISLOCK_LONG=1. Otherwise each added master gets only about
+100 slots. The lowest slots move first, and half of the accounts are in them.
+"""
+
+import binascii
+import collections
+import contextlib
+import itertools
+import re
+import shlex
+import shutil
+import threading
+
+import pytest
+from shared.examples import changes_guide
+from shared.examples.procedures import MOVE, SERVER_PORT, Operator, blocks, poll
+from shared.processes import programs
+from shared.processes.command_line import OK, invoke
+from shared.relay.relay_steps import STREAM, changes
+from shared.suite.matrix import LONG
+from shared.timing.waiting import in_background
+
+import redislock
+
+[CLUSTER_CONF] = blocks(MOVE, "text")
+RELAY, AUDIT, HEALTH, EXPORT_URL = blocks(MOVE, "sh")
+[DELETE_STREAM] = re.findall(r"`(redis-cli --scan .+?)`", changes_guide.PAGE)
+NAMES = [f"customer-{number}" for number in range(1600)]
+IN_LOW_SLOTS = [name for name in NAMES[30:] if binascii.crc_hqx(name.encode(), 0) % 16384 < 320]
+ACCOUNTS = ["ann", *NAMES[:30], *IN_LOW_SLOTS]
+BALANCE, PRICE = 10**6, 3
+PATIENT = "&timeout=60&acks_timeout=30"
+
+pytestmark = pytest.mark.ci
+
+
+class ClusterOperator(Operator):
+    """Also runs the relays and the audit. The master that was added last is `10.0.0.3`."""
+
+    def __init__(self, folder, database, server):
+        super().__init__(folder, count=8, server=server)
+        self.pairs = [(self.master, self.replica)]  # each master with its replica
+        self.relays = []
+        self._database, self._log = database, folder / "relays.log"
+        self._failed_pair = ()
+        self.actions |= {
+            "Give the clients this URL": lambda: None,
+            "Stop the application": lambda: None,
+            "Move the file": lambda: None,
+            "Stop the relays": self.kill_relays,
+            "Start the relays with their old URL": lambda: self.start_relays(changes_guide.EXPORT_RELAY_URL),
+            "Add these lines": self._add_cluster_settings,
+            "Copy the master's": self._copy_settings,
+            "Run the audit and": self.check,
+        }
+
+    def start_relays(self, block=RELAY, count=1):
+        with self._log.open("a") as log:
+            self.relays = [self._start_block(block, stdout=log, stderr=log) for _ in range(count)]
+
+    def kill_relays(self):
+        while self.relays:
+            relay = self.relays.pop()
+            assert relay.poll() is None, self._log.read_text()
+            relay.kill()
+            relay.wait()
+
+    def audit(self, block=AUDIT):
+        printed = programs.finish(self._start_block(block)).stdout
+        assert f" {len(ACCOUNTS)} compared" in printed
+
+    def health(self):
+        return self._invoke(HEALTH)
+
+    def check(self):
+        self.audit()
+        self.run(HEALTH, self.master)
+
+    def restart_as_cluster(self):
+        """Return the balance that the operator checks."""
+        self.perform("Restart as a cluster")
+        return self.perform("Restart as a cluster", part=1).by("GET").strip()
+
+    def add_master(self):
+        self._third, replica = self.machines[2 * len(self.pairs) :][:2]
+        self.pairs.append((self._third, replica))
+        self.perform("Add a master")
+
+    def crash_master_and_relays(self, number):
+        master, replica = self._failed_pair = self.pairs[number]
+        master.kill()
+        self.kill_relays()
+        self.start_relays()
+        self.perform("When a master fails")
+        self.pairs[number] = replica, master
+
+    def run_on_masters(self, command):
+        return [self.run(command, master) for master, _ in self.pairs]
+
+    def _perform_step(self, step, command, machine):
+        if "--cluster rebalance" not in command:
+            return super()._perform_step(step, command, machine)
+        weight = "" if LONG else " --cluster-weight $(redis-cli CLUSTER MYID)=150"
+        return self.run(command + weight, machine, seconds=1000)
+
+    def _places(self):
+        return super()._places() | {
+            "On one server": [self.master],
+            "On every server": list(itertools.chain(*self.pairs)),
+            "On both added servers": self.pairs[-1],
+            "On the added master": self.pairs[-1][:1],
+            "On the added replica": self.pairs[-1][1:],
+            "On the failed server": self._failed_pair[:1],
+            "On its replica": self._failed_pair[1:],
+        }
+
+    def _start_block(self, block, **options):
+        """Start the command of a block that sets the URL in its first line, and ends with the database."""
+        _, *arguments, _ = shlex.split(block.splitlines()[1])
+        command = programs.redislock_command(*arguments, self._database)
+        return programs.start(command, REDISLOCK_URL=self.url(block), **options)
+
+    def _add_cluster_settings(self):
+        for machine in self.pairs[0]:
+            with (machine.etc / "redis.conf").open("a") as file:
+                file.write(CLUSTER_CONF)
+
+    def _copy_settings(self):
+        text = (self.master.etc / "redis.conf").read_text()
+        for machine in self.pairs[-1]:
+            own = re.sub(r"(?m)^port \d+", f"port {machine.ports[SERVER_PORT]}", text)
+            (machine.etc / "redis.conf").write_text(own.replace(str(self.master.root), str(machine.root)))
+
+
+class Customers:
+    """Threads that pay from all accounts in turn. Each repeats a payment until it knows the result."""
+
+    def __init__(self):
+        self.paid = []  # accounts and idempotency keys
+        self._numbers = itertools.count()
+        self._threads = []
+
+    @contextlib.contextmanager
+    def paying(self, url):
+        stopped = threading.Event()
+        with redislock.Client(url) as client:
+            self._threads = [in_background(lambda: self._work(client, stopped)) for _ in range(4)]
+            try:
+                self.wait_for_payments()
+                yield
+                self.wait_for_payments()
+            finally:
+                stopped.set()
+            for thread in self._threads:
+                thread.result(programs.LIMIT)
+
+    def wait_for_payments(self):
+        """Wait until each account has paid again."""
+        before = len(self.paid)
+
+        def have_all_paid():
+            assert not [thread.result() for thread in self._threads if thread.done()]
+            return {account for account, _ in self.paid[before:]} == set(ACCOUNTS)
+
+        poll(have_all_paid)
+
+    def _work(self, client, stopped):
+        while not stopped.wait(0.03):
+            number = next(self._numbers)
+            self._pay(client, ACCOUNTS[number % len(ACCOUNTS)], f"order-{number}")
+
+    def _pay(self, client, account, key):
+        def attempt():
+            try:
+                assert client.withdraw(account, PRICE, idempotency_key=key)
+            except (redislock.OutcomeUnknownError, redislock.ConnectionError, redislock.TimeoutError):
+                return False
+            return True
+
+        poll(attempt)
+        self.paid.append((account, key))
+
+
+@pytest.fixture(params=["default", "valkey"] if LONG else ["default"])
+def operator(request, tmp_path, database):
+    """Has the servers of docs/production.md, with relays and accounts."""
+    server = None
+    if request.param == "valkey":
+        server = shutil.which("valkey-server") or pytest.skip("needs valkey-server")
+    operator = ClusterOperator(tmp_path, database, server)
+    operator.set_up_servers()
+    if int(re.search(r"redis_version:(\d+)", operator.run("redis-cli INFO", operator.master))[1]) < 7:
+        pytest.skip("the guide needs Redis 7")
+    operator.start_relays(changes_guide.EXPORT_RELAY_URL)
+    operator.export_url = changes_guide.EXPORT_APPLICATION_URL
+    with redislock.Client(operator.url() + PATIENT) as client:
+        for account in ACCOUNTS:
+            client.create(account, BALANCE)
+    # Without the guide's BGREWRITEAOF, this would later delete the accounts.
+    operator.run("redis-cli -n 1 SET cached 1 && redis-cli -n 1 FLUSHDB", operator.master)
+    return operator
+
+
+def rebalance_beside_audit(operator):
+    audit = in_background(operator.audit)
+    operator.perform("Rebalance")
+    audit.result(programs.LIMIT)
+    assert all(f"{STREAM}:{{" in keys for keys in operator.run_on_masters(f"redis-cli KEYS '{STREAM}:*'"))
+
+
+def check_each_payment_counts_once(operator, database, paid):
+    operator.audit()  # waits for the relays
+    rows = changes(database, "stream, account, request, action")
+    assert {stream for stream, *_ in rows} == {STREAM}
+    assert sorted((account, key) for _, account, key, action in rows if action != "create") == sorted(paid)
+    with redislock.Client(operator.url(EXPORT_URL) + PATIENT) as client:
+        for account, count in collections.Counter(account for account, _ in paid).items():
+            assert client.balance(account) == BALANCE - PRICE * count
+        changes_guide.check_table(database, client, ACCOUNTS)
+
+
+def retire_stream(operator):
+    """Follow "Retire a stream" of docs/how-to/changes.md."""
+
+    def keys():
+        return set("".join(operator.run_on_masters("redis-cli KEYS 'redislock:*'")).split())
+
+    poll(lambda: "up to date" in operator.health().output)
+    operator.kill_relays()
+    of_accounts = {key for key in keys() if key.endswith((":balance", ":history"))}
+    operator.run_on_masters(DELETE_STREAM)
+    url = operator.url(EXPORT_URL).replace("&change_stream=yes", PATIENT)
+    invoke("deposit", "ann", 1, REDISLOCK_URL=url, code=OK)
+    assert of_accounts <= keys()
+    operator.run(HEALTH, operator.master)
+    assert "relay" not in operator.health().output
+
+
+@pytest.mark.timeout(2400 if LONG else 400)
+@pytest.mark.parametrize("database", ["postgresql"], indirect=True)
+def test_each_payment_has_one_row_after_the_move_and_crashes(operator, database):
+    customers = Customers()
+    with customers.paying(operator.url()):
+        operator.set_up_sentinels()
+    paid_before = list(customers.paid)
+    assert re.findall(r"db\d+", operator.perform("Prepare the move").by("keyspace")) == ["db0"]
+    assert operator.restart_as_cluster()
+    operator.start_relays(count=2)
+    operator.check()
+
+    with customers.paying(operator.url(EXPORT_URL)):
+        operator.add_master()
+        operator.add_master()
+        rebalance_beside_audit(operator)
+        operator.add_master()
+        rebalance_beside_audit(operator)
+        for number in (0, 3):
+            customers.wait_for_payments()  # so the replicas have acknowledged the moved keys, too
+            operator.crash_master_and_relays(number)
+
+    with redislock.Client(operator.url(EXPORT_URL) + PATIENT) as client:
+        for account, key in paid_before:
+            assert client.withdraw(account, PRICE, idempotency_key=key)
+    check_each_payment_counts_once(operator, database, customers.paid)
+    retire_stream(operator)
+
+
+@pytest.mark.timeout(300)
+def test_going_back_makes_earlier_transfers_usable_again(operator):
+    def transfer(url):
+        with redislock.Client(url + PATIENT) as client:
+            assert client.transfer(*ACCOUNTS[:2], PRICE, idempotency_key="gift")
+            assert client.balance("ann") == BALANCE - PRICE
+
+    transfer(operator.url())
+    operator.perform("Prepare the move")
+    assert operator.restart_as_cluster() == str(BALANCE - PRICE)
+    with pytest.raises(ValueError, match="hash tag"):
+        transfer(operator.url(EXPORT_URL))
+    operator.perform("Go back")
+    transfer(operator.url())
+    operator.audit(changes_guide.AUDIT)
+
+
+def test_without_bgrewriteaof_the_flush_of_another_database_deletes_the_accounts(operator):
+    operator.perform("Restart as a cluster")
+    operator.run("redis-server /etc/redis/redis.conf", operator.master)
+    assert operator.run("redis-cli KEYS '*:balance'", operator.master).split() == []

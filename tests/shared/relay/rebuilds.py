@@ -1,0 +1,36 @@
+"""Run `redislock rebuild`, and read what it should restore."""
+
+import json
+import time
+from datetime import UTC, datetime
+
+from shared.examples.changes_guide import total_on_redis
+from shared.processes.command_line import OK, invoke
+
+
+def now():
+    """Return a time that is after all earlier rows, and before all later ones."""
+    time.sleep(0.002)
+    moment = datetime.now(UTC)
+    time.sleep(0.002)
+    return moment
+
+
+def state(client, budgets):
+    return {budget: (total_on_redis(client, budget), client.expires_at(budget)) for budget in budgets}
+
+
+def run(url, database, before_loss, *arguments, code=OK):
+    return invoke(
+        "rebuild", "--url", url, "--database", database, "--before", before_loss, *arguments, code=code
+    )
+
+
+def plan(url, database, before_loss, *arguments):
+    return json.loads(run(url, database, before_loss, "--json", *arguments).stdout)
+
+
+def rebuild(url, database, before_loss, *arguments):
+    """Write the totals. Return the action for each account that was not kept."""
+    accounts = plan(url, database, before_loss, "--write", *arguments)["accounts"]
+    return {account["account"]: account["action"] for account in accounts if account["action"] != "keep"}
