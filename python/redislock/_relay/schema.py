@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sqlalchemy import DDL, BigInteger, Column, MetaData, PrimaryKeyConstraint, Table, Text, event
 
+from redislock._base.strategies import ON_REDIS
 from redislock._relay.entries import to_integer, to_sortable
 
 if TYPE_CHECKING:
@@ -37,9 +38,11 @@ account_changes = Table(
 )
 """One row for the `n`th account of each entry."""
 
+_ORDER_ACTIONS: Final = ", ".join(f"'{action}'" for action in (*ON_REDIS, "move", "confirm"))
+
 # An id can be used again when its record has expired. So the orders with one id are numbered, and a refund
 # gets the number of the latest one. Naive orders have no record, so no refund belongs to them.
-_ORDERS: Final = """
+_ORDERS: Final = f"""
 SELECT order_id, sku, -amount AS qty, user_id, created_at, returned_qty
 FROM (
   SELECT *,
@@ -52,11 +55,11 @@ FROM (
         OVER (PARTITION BY stream, account, request, action = 'naive' ORDER BY entry_id) AS nth
     FROM redislock_account_changes
     WHERE kind = 'stock'
-      AND (action = 'refund' OR amount < 0 AND action IN ('lua', 'lock', 'watch', 'naive', 'move', 'confirm'))
+      AND (action = 'refund' OR amount < 0 AND action IN ({_ORDER_ACTIONS}))
   ) AS numbered
 ) AS summed
 WHERE amount < 0
-"""
+"""  # noqa: S608 - our names
 """The view `redislock_orders`: one row for each item of each order. It is created with its table."""
 
 for _dialect, _create in (("postgresql", "CREATE OR REPLACE VIEW"), ("sqlite", "CREATE VIEW IF NOT EXISTS")):

@@ -1,10 +1,12 @@
-"""Stock in the database: the view of orders, memos, and several streams."""
+"""Stock in the database: the view of orders, and memos."""
 
 import time
 
 import pytest
 from shared.relay.relay_steps import STREAM, finish, on_both_databases
 from shared.servers.sql_query import query
+
+from redislock._base.strategies import ON_REDIS
 
 
 @pytest.fixture
@@ -17,6 +19,13 @@ def shop(bank, relay, database):
 
     bank.stock("mug").set(100)
     return bank, orders
+
+
+def test_view_has_the_orders_of_every_strategy(shop):
+    client, orders = shop
+    for qty, strategy in enumerate(ON_REDIS, 1):
+        assert client.stock("mug").order(qty, strategy, strategy=strategy)
+    assert orders("order_id") == [(strategy,) for strategy in ON_REDIS]
 
 
 @on_both_databases
