@@ -1,11 +1,10 @@
 """The documented permissions suffice for the snippets of the guides on credits, and for other calls."""
 
-import re
 import time
 from pathlib import Path
 
 import pytest
-from shared.examples.acl_rules import documented_rule
+from shared.examples.acl_rules import documented_rule, rights_for_change_stream
 from shared.examples.doc_snippets import run_snippets
 
 from redislock import Client
@@ -15,7 +14,6 @@ METERING, PAYMENTS, RETRIES = (
     (DOCS / "how-to" / f"{name}.md").read_text(encoding="utf-8")
     for name in ("metering", "payments", "retries")
 )
-GUARANTEES = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 
 
 @pytest.fixture
@@ -38,8 +36,7 @@ def test_documented_permissions_suffice_for_the_snippets(monkeypatch, shop, tmp_
 
 def test_documented_permissions_suffice_with_a_change_stream(shop):
     admin, url = shop
-    (more,) = re.findall(r"accounts\s+also\s+need\s+`(.+?)`", GUARANTEES)
-    admin.execute_command("ACL", "SETUSER", "shop", *more.split())
+    admin.execute_command("ACL", "SETUSER", "shop", *rights_for_change_stream())
     with Client(url, change_stream=True, backlog=100) as client:
         client.init("ann", 100)
         client.create("bob", 0)

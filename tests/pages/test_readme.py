@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from shared.examples.acl_rules import documented_rule
+from shared.examples.acl_rules import documented_rule, rights_for_change_stream
 from shared.examples.doc_snippets import OTHER_PROGRAMS
 from shared.processes.command_line import OK, invoke
 from shared.processes.nested_pytest import run_pytest
@@ -291,12 +291,10 @@ def test_documented_acl_suffices_for_stock_and_expiry(server):
 
 @pytest.mark.ci
 def test_documented_acl_suffices_for_the_change_stream(tmp_path, monkeypatch):
-    rule = " ".join(["ACL SETUSER shop", *documented_rule("shop")])
-    (stream_commands,) = re.findall(r"`change_stream`,\s+accounts\s+also\s+need\s+`([^`]+)`", SERVERS)
+    commands = " ".join(["ACL SETUSER shop", *documented_rule("shop"), *rights_for_change_stream()])
     (health_commands,) = re.findall(r"relay\s+only\s+if\s+you\s+add\s+`([^`]+)`", CHANGES)
     database = f"sqlite:///{tmp_path}/bank.db"
     with TemporaryServer(port=0) as server, redis.Redis(port=server.port) as redis_client:
-        commands = f"{rule} {stream_commands}"
         redis_client.execute_command(*commands.split())
         redis_client.execute_command(
             "ACL SETUSER relay", *documented_rule("relay", "production.md"), ">secret"

@@ -1,19 +1,17 @@
 """All commands that use a server, with `acks=1` in the URL and a user with the documented ACL rules."""
 
 import json
-import re
 from pathlib import Path
 
 import pytest
 import redis
-from shared.examples.acl_rules import documented_rule
+from shared.examples.acl_rules import documented_rule, rights_for_change_stream
 from shared.processes.command_line import FAULT, OK, invoke
 from shared.timing.waiting import wait_until
 
 import redislock
 
 DOCS = Path(__file__).parents[3] / "docs"
-SERVERS = (DOCS / "reference" / "guarantees-servers.md").read_text(encoding="utf-8")
 READS = [
     "balance ann",
     "history ann",
@@ -49,9 +47,8 @@ class Shop:
         self.admin.execute_command("ACL", "SETUSER", "shop", *rules)
 
     def allow_relay(self):
-        [for_clients] = re.findall(r"accounts also need `(.*?)`", SERVERS)
         for_relays = [word for word in documented_rule("relay", "production.md") if word[0] in "~+"]
-        self.allow(*for_clients.split(), *for_relays)
+        self.allow(*rights_for_change_stream(), *for_relays)
 
     def run(self, command, code=OK):
         return invoke(*command.split(), code=code, REDISLOCK_URL=self.url).output
