@@ -11,7 +11,8 @@ from sphinx.application import Sphinx
 
 project = "redislock"
 copyright = "2026 redislock contributors"  # noqa: A001 - the name of the setting
-version = release = importlib.metadata.version(project)
+(_command,) = importlib.metadata.entry_points(group="console_scripts", name=project)
+version = release = _command.dist.version  # the distribution may have another name
 extensions = [
     "myst_parser",
     "sphinx.ext.autodoc",

@@ -1,5 +1,5 @@
-# Runs .ci/run, which contributors can also run themselves, the Python tests on other Python versions and on macOS, and
-# the sale of deploy/compose.yaml.
+# Runs .ci/run, which contributors can also run themselves, the Python tests on other Python versions, on Arm and on
+# macOS, and the sale of deploy/compose.yaml.
 name: CI
 
 on:
@@ -42,6 +42,7 @@ jobs:
         os: [ubuntu-24.04]
         python: ["3.11", "3.12", "3.13", "3.14", "3.14t", "3.15"] # t: free-threaded
         include:
+          - { os: ubuntu-24.04-arm, python: "3.13" }
           - { os: macos-15, python: "3.13" }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

@@ -55,5 +55,5 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - run: ls "dist/redislock-${GITHUB_REF_NAME#v}.tar.gz" # fails if the tag is not the version in pyproject.toml
+      - run: ls dist/*-"${GITHUB_REF_NAME#v}.tar.gz" # fails if the tag is not the version in pyproject.toml
       - uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2

@@ -5,7 +5,7 @@ import json
 import pickle
 import time
 from datetime import timedelta
-from importlib.metadata import files
+from importlib.metadata import entry_points
 
 import pytest
 
@@ -355,7 +355,8 @@ def test_exported_names_exist():
 
 
 def test_package_lists_its_libraries():
-    (path,) = (each for each in files("redislock") if each.name == "redislock.cdx.json")
+    (command,) = entry_points(group="console_scripts", name="redislock")  # the distribution may be renamed
+    (path,) = (each for each in command.dist.files if each.name == "redislock.cdx.json")
     versions = {each["name"]: each["version"] for each in json.loads(path.read_text())["components"]}
     assert versions["hiredis"] == redislock.build_info()["hiredis"]
     assert ("openssl" in versions) == redislock.build_info()["tls"]
