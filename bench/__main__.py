@@ -2,7 +2,7 @@
 
     pip install . && pip install --group bench   install redislock and the other clients
     python -m bench                              run all groups of benchmarks, which takes 40 minutes
-    python -m bench --groups clients locks       run only these groups
+    python -m bench --groups readme locks        run only these groups
     python -m bench --groups locks --save        also save each group when it has finished
     python -m bench --only asyncio gevent        run only these benchmarks, which cannot be saved
     python -m bench --render                     write the saved results into README and docs

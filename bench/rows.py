@@ -249,6 +249,9 @@ _SERVER: Final = {
         users=1,
     ),
     "server-key": _batches("a withdrawal with an idempotency key", "client", client={}, keyed=True),
+    "server-stream": _batches(
+        "a withdrawal with a change stream", "client", client={"change_stream": True}, keyed=False
+    ),
     "server-quota": _batches("`acquire` of a quota", "budgets", accounts=0),
     "server-move": _batches("a transfer", "budgets", accounts=2, move=True),
     "server-reserve": Row(
@@ -276,18 +279,13 @@ _STRATEGIES: Final = {
     "naive": _strategies("64 users, no protection", "naive"),
     "users-64": _strategies("64 users"),
 }
+_SAFE: Final = {"safe-1": _safe_settings("1 task", 1), "safe-64": _safe_settings("64 tasks", 64)}
 GROUPS: Final = {
-    "clients": _CLIENTS,
-    "keys": _with_idempotency_keys(),
+    # Readers compare all rates in README with each other, and with the server's CPU time, which limits them.
+    "readme": _CLIENTS | _with_idempotency_keys() | _SAFE | _STRATEGIES | _SERVER,
     "busy": {
         "busy-sync": _busy("sync", "1 thread", 1),
         "busy-threads": _busy("threads", "16 threads", 16),
-    },
-    "strategies": _STRATEGIES | _SERVER,  # the server's CPU time limits the rate of `lua`
-    "stream": {
-        "server-stream": _batches(
-            "a withdrawal with a change stream", "client", client={"change_stream": True}, keyed=False
-        ),
     },
     "open": {"open": _strategies("20,000 withdrawals due per second", users=256, rate=20_000)},
     "databases": {
@@ -318,10 +316,6 @@ GROUPS: Final = {
     "acks": {
         "acks-1": _acks("1 asyncio task", 1),
         "acks-64": _acks("64 asyncio tasks", 64),
-    },
-    "safe": {
-        "safe-1": _safe_settings("1 task", 1),
-        "safe-64": _safe_settings("64 tasks", 64),
     },
     "relay": {"cluster-relay": _cluster_relay(accounts=10_000, rate=1_000)},
     "memory": {"memory": _memory()},

@@ -126,10 +126,10 @@ def test_saved_results_appear_in_pages(report):
     table += "| redislock | 2,000 | - |\n| redis-py | - | 5 µs |"
     assert report.render(page.format("rate,cpu", "old")) == page.format("rate,cpu", table)
     assert report.render(page.format("conditions", "old")) == page.format("conditions", "Commit abc, today")
-    report.save("users-1", "def", "today", runs)
+    report.save("lock-sync", "def", "today", runs)
     assert "Commit abc" in report.render(page.format("conditions", "old"))  # each group has its own commit
     with pytest.raises(SystemExit, match="do not take turns"):
-        report.table(["rate"], ["sync", "users-1"])
+        report.table(["rate"], ["sync", "lock-sync"])
     report.save("threads", "def", "today", runs)
     with pytest.raises(SystemExit, match=r"(?s)different commits.*abc: sync"):
         report.render(page.format("rate", "old"))
