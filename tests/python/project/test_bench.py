@@ -215,7 +215,7 @@ def test_no_saved_run_needs_more_than_one_core(bench, figure):
 
 
 def test_saved_cost_of_a_withdrawal_allows_the_rates_in_readme(bench):
-    """They come from different runs, so only their ranges must fit."""
+    """Their loads differ, so only their ranges must fit."""
     results = bench("report").load()
     seconds = min(results["server"]["clients"]["redislock"]["server_cpu"]) / 1e6
     for name, client in (("users-64", "lua"), ("asyncio", "redislock"), ("keys", "redislock")):
