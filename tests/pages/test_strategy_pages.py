@@ -56,7 +56,10 @@ def test_statements_about_strategies_match_the_results(measured, is_faster):
     assert measured("naive", "naive", "rate") > measured("users-64", "lua", "rate")
     assert 0.5 < measured("naive", "naive", "lost") < 1
     # With many accounts, they only "come closer to lua"
-    assert all(is_faster(("accounts", "lua"), ("accounts", name)) for name in others)
+    assert is_faster(("accounts", "lua"), ("accounts", "watch"))
+    assert measured("accounts", "lua", "rate") > measured("accounts", "lock", "rate")
+    # "The fastest round of lock even beats the slowest of lua"
+    assert not is_faster(("accounts", "lua"), ("accounts", "lock"))
     # lua is "the fastest with a busy account, or with a server that is 2 ms away"
     for row in ("users-64", "rtt-0.5", "rtt-2", "accounts-rtt-2"):
         assert all(is_faster((row, "lua"), (row, name)) for name in others)
