@@ -141,11 +141,12 @@ def _combine(reports: Sequence[Report]) -> Report:
     first = reports[0]
     if len(reports) == 1:
         return first
-    sums = [name for name in ("elapsed", "withdrawn", *COUNTERS) if getattr(first, name) is not None]
+    names = [name for name in ("elapsed", "withdrawn", *COUNTERS) if getattr(first, name) is not None]
+    sums: dict[str, Any] = {name: sum(getattr(report, name) for report in reports) for name in names}
     return dataclasses.replace(
         first,
         throughput=statistics.median(report.throughput for report in reports),
-        **{name: sum(getattr(report, name) for report in reports) for name in sums},
+        **sums,
         latency=_median([report.latency for report in reports]),
         service=_median([report.service for report in reports]),
         latency_all=_median([report.latency_all for report in reports]),

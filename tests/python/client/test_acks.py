@@ -118,12 +118,12 @@ def test_values_are_checked_before_anything_is_sent():
             with pytest.raises(error, match="acks must be"):
                 client.lock("report", acks=acks)
         stock = client.stock("tee")
-        for call in (
+        for request in (
             lambda: client.withdraw("ann", 1, strategy="naive", acks=1),
             lambda: stock.order(1, "web-1", strategy="naive", acks=1),
         ):
             with pytest.raises(ValueError, match=r"naive .* acks"):
-                call()
+                request()
 
 
 def test_memory_has_no_replicas():
