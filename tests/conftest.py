@@ -9,6 +9,7 @@ import itertools
 import os
 import re
 import signal
+import sys
 
 import pytest
 import redis
@@ -171,6 +172,18 @@ def restore_signals():
 def kill_programs():
     yield
     programs.kill_all()
+
+
+@pytest.fixture
+def profiling():
+    """For tests that install a profile function: it sees no finalizers, and does not outlive the test.
+
+    The garbage collector could otherwise run the finalizer of an earlier test's client at any call.
+    """
+    gc.disable()
+    yield
+    sys.setprofile(None)
+    gc.enable()
 
 
 @pytest.fixture

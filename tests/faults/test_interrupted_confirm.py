@@ -167,7 +167,7 @@ def test_exception_of_a_signal_handler_at_any_point_loses_no_charge():
 
 
 @pytest.mark.parametrize("by_id", [False, True])
-def test_interrupted_end_of_the_block_does_not_cancel_it(proxy, user, read, by_id):
+def test_interrupted_end_of_the_block_does_not_cancel_it(proxy, user, read, profiling, by_id):
     def work(client, reservation):
         with reservation:
             proxy.hold_new_connections()  # such as that of the background thread

@@ -9,7 +9,7 @@ from shared.timing.interruptions import InterruptionError, interrupt_next_call
 
 import redislock
 
-pytestmark = pytest.mark.all_apis
+pytestmark = [pytest.mark.all_apis, pytest.mark.usefixtures("profiling")]
 
 
 def interrupt_after_the_grant(number):

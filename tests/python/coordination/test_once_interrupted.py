@@ -40,7 +40,7 @@ def test_next_caller_does_only_work_that_has_not_ended(start):
             client.once("job", ttl=60).forget()
 
 
-def test_result_is_stored_before_a_waiting_caller_gets_the_lock(own_server, own_raw):
+def test_result_is_stored_before_a_waiting_caller_gets_the_lock(own_server, own_raw, profiling):
     """The release would arrive first, because the server does not know the script that stores the result."""
 
     def interrupt(frame, event, _):
@@ -97,7 +97,7 @@ def test_result_is_stored_if_the_signal_arrives_during_the_last_operation_of_the
 
 @pytest.mark.parametrize("place", ["with_time_limit", "run_in_own_task", "start_task", "start", "_work"])
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
+def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(profiling, place):
     def interrupt(frame, event, _):
         if event == "call" and frame.f_code.co_name == place:
             raise InterruptionError
@@ -117,7 +117,7 @@ def test_exception_before_the_task_of_the_work_has_begun_leaves_no_lock(place):
 
 
 @pytest.mark.parametrize("step", ["dumps", "loads"])
-def test_exception_of_a_handler_is_not_taken_for_an_error_of_the_result(step):
+def test_exception_of_a_handler_is_not_taken_for_an_error_of_the_result(profiling, step):
     def interrupt(frame, event, _):
         if event == "call" and frame.f_code.co_name == step:
             raise ValueError("time limit")

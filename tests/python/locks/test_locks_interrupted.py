@@ -145,7 +145,7 @@ def test_ctrl_c_ends_a_wait_immediately(backend, server, name):
     assert free == "free"
 
 
-def test_no_function_is_called_between_the_acquisition_and_the_block(name):
+def test_no_function_is_called_between_the_acquisition_and_the_block(name, profiling):
     """A signal handler runs when a function is called. If it raised there, nobody would release the lock."""
     called = []
 

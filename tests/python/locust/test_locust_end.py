@@ -199,6 +199,7 @@ def trace(frame, *_):
             raise KeyboardInterrupt
         return trace
 
+gc.disable()  # otherwise, a finalizer could be interrupted instead
 accounts = run_of(self.environment).accounts
 for line in itertools.count():
     lines = itertools.count()
@@ -220,7 +221,7 @@ raise gevent.GreenletExit
 
 
 def test_records_are_right_after_ctrl_c_at_any_line(run_task):
-    more = "import sys; from redislock.locust._events import run_of"
+    more = "import gc, sys; from redislock.locust._events import run_of"
     run = run_task(CTRL_C_AT_ANY_LINE, accounts={"ann": START, "bob": 0}, more=more, users=1, until=False)
     assert run.check == "passed"
 

@@ -109,7 +109,7 @@ def test_interruption_at_each_function_leaves_no_half_of_a_transfer(client, acco
             accounts.check(client)
 
 
-def test_caller_gets_an_exception_that_sqlalchemy_has_wrapped(client, accounts):
+def test_caller_gets_an_exception_that_sqlalchemy_has_wrapped(client, accounts, profiling):
     """SQLAlchemy wraps an exception in StatementError if it arrives while a statement is prepared."""
 
     def interrupt(frame, event, _):
@@ -117,11 +117,8 @@ def test_caller_gets_an_exception_that_sqlalchemy_has_wrapped(client, accounts):
             raise InterruptionError
 
     sys.setprofile(interrupt)
-    try:
-        with pytest.raises(InterruptionError):
-            accounts.use(client)
-    finally:
-        sys.setprofile(None)
+    with pytest.raises(InterruptionError):
+        accounts.use(client)
     accounts.check(client)
 
 

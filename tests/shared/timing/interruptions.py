@@ -24,7 +24,10 @@ def interrupt_each_call(function, *, after_c_calls=True):
 
 
 def interrupt_next_call(name):
-    """Interrupt the next call of a function of redislock with this name, before its first line."""
+    """Interrupt the next call of a function of redislock with this name, before its first line.
+
+    The test needs the fixture `profiling`.
+    """
 
     def interrupt(frame, event, _):
         if event == "call" and frame.f_code.co_name == name and "redislock." in frame.f_globals["__name__"]:
