@@ -41,6 +41,13 @@ _USERS_VARIABLES = re.compile(
 )
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest-randomly chooses its own seed
+def pytest_configure(config):
+    """Let our seed decide the order of the tests. An option in `addopts` would fail without the plugin."""
+    if getattr(config.option, "randomly_seed", None) == "default":
+        config.option.randomly_seed = matrix.SEED
+
+
 @pytest.hookimpl(tryfirst=True)  # before pytest-xdist starts its workers
 def pytest_sessionstart():
     _remove_users_variables()

@@ -7,7 +7,7 @@ import time
 import pytest
 from shared.cluster.server_changes import pause, resume
 from shared.locks.lock_turns import KINDS, finish_processes, start_processes
-from shared.suite.matrix import LONG
+from shared.suite.matrix import LONG, choose_seed
 from shared.timing.waiting import in_background
 
 import redislock
@@ -56,8 +56,7 @@ def count_hand_overs(messages):
 
 @pytest.mark.timeout(900)
 def test_random_stalls_cause_no_overlap_and_no_loss(own_server, own_raw, make_proxy, tmp_path):
-    seed = random.SystemRandom().randrange(2**32) if LONG else 1
-    print(f"seed {seed}")  # noqa: T201
+    seed = choose_seed()
     choose = random.Random(seed)
     seconds, wanted = (180, 5000) if LONG else (12, 100)
     proxies, log = [make_proxy(own_server) for _ in range(4)], tmp_path / "turns"

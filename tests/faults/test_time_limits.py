@@ -1,11 +1,10 @@
 """Real signals at random moments, as from Celery's soft time limit. The program keeps all exceptions."""
 
 import json
-import random
 
 import pytest
 from shared.processes.programs import run_python
-from shared.suite.matrix import LONG
+from shared.suite.matrix import LONG, choose_seed
 
 SIGNALS = 2000 if LONG else 200
 
@@ -129,9 +128,8 @@ CASES = [
 @pytest.mark.ci
 @pytest.mark.parametrize("case", CASES)
 def test_no_signal_is_swallowed_or_leaves_a_lock(server, name, case):
-    seed = random.SystemRandom().randrange(2**32) if LONG else 1
-    counts = json.loads(run_python(PROGRAM, server.url, name, case, SIGNALS, seed))
-    print(f"seed {seed}: {counts}")  # noqa: T201
+    counts = json.loads(run_python(PROGRAM, server.url, name, case, SIGNALS, choose_seed()))
+    print(counts)  # noqa: T201
     assert counts["signals"] == SIGNALS
     # Since Python 3.14, a handler can run between `__enter__` and the block.
     assert counts["late_reservations"] <= SIGNALS // 100

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 import sqlalchemy as sa
-from shared.suite.matrix import LONG
+from shared.suite.matrix import LONG, choose_seed
 from shared.timing.interruptions import InterruptionError, interrupt_each_call
 from sqlalchemy.orm import Session
 
@@ -127,7 +127,7 @@ class Alarms:
 
     def __init__(self):
         self.raised = []  # a traceback keeps generators and cursors alive
-        self._random = random.Random()
+        self._random = random.Random(choose_seed())
 
     def handle(self, *_):
         self.raised.append(InterruptionError())

@@ -1,13 +1,12 @@
 """Random calls for accounts, stocks, quotas and tuples, which are compared with the model.
 
 The calls depend on the state of the model, so that they often repeat earlier requests, and take exactly what
-a budget has. That is why they do not come from hypothesis. REDISLOCK_SEED repeats a failed long run.
+a budget has. That is why they do not come from hypothesis. REDISLOCK_SEED repeats a failed run.
 """
 
 import collections
 import contextlib
 import functools
-import os
 import random
 from datetime import UTC, datetime
 
@@ -17,7 +16,7 @@ from shared.models.balance_model import HISTORY_LIMIT, members, owner
 from shared.models.budget_machine import BUYERS, HOLDS, HOUR, SHORT_HOLD, START, Machine
 from shared.models.budget_model import MAX_PARTIAL_REFUNDS
 from shared.models.request_model import CHARGED
-from shared.suite.matrix import LONG
+from shared.suite.matrix import LONG, choose_seed
 
 from redislock import ReservationError
 
@@ -83,9 +82,12 @@ RESULTS = [
 Sent = collections.namedtuple("Sent", "send amounts name arguments")  # noqa: PYI024
 
 
-def compare_with_model(connect, set_clock, seed):
-    """Run random calls. `connect` gets options, and returns the adapter of a new client."""
-    seed = os.environ.get("REDISLOCK_SEED") or (random.SystemRandom().randrange(10**9) if LONG else seed)
+def compare_with_model(connect, set_clock, name):
+    """Run random calls, which differ for each `name`.
+
+    `connect` gets options, and returns the adapter of a new client.
+    """
+    seed = f"{name} {choose_seed()}"
     cases = collections.Counter(dict.fromkeys(RESULTS, 0))
     for run in range(4 * RUNS):
         set_clock(START)
@@ -99,7 +101,7 @@ def compare_with_model(connect, set_clock, seed):
                 if run == 0:
                     machine.refund_often()
             except Exception as error:
-                error.add_note("\n".join([f"REDISLOCK_SEED={seed}, run {run}:", *map(str, machine.calls)]))
+                error.add_note("\n".join([f"run {run}:", *map(str, machine.calls)]))
                 raise
         unreached = [case for case, count in cases.items() if not count]
         if run >= RUNS and not unreached:

@@ -10,6 +10,8 @@ import zlib
 from collections import defaultdict
 
 LONG = os.environ.get("REDISLOCK_LONG") == "1"  # run all combinations, and random tests for longer
+# Users always get the same seed. Long runs and .ci/run get new ones, so that they find failures first.
+SEED = int(os.environ.get("REDISLOCK_SEED") or (random.SystemRandom().randrange(10**9) if LONG else 1))
 
 _PARAMETERS = ("api_and_backend", "api_and_database")
 
@@ -51,7 +53,6 @@ def _choose(groups, offset):
 
 
 def choose_seed():
-    """Return a seed for a random test. REDISLOCK_SEED=n repeats a failed run."""
-    seed = int(os.environ.get("REDISLOCK_SEED") or random.SystemRandom().randrange(10**9))
-    print(f"REDISLOCK_SEED={seed}")  # noqa: T201 - pytest shows it after a failure
-    return seed
+    """Return the seed for a random test. REDISLOCK_SEED=n repeats a failed run."""
+    print(f"REDISLOCK_SEED={SEED}")  # noqa: T201 - pytest shows it after a failure
+    return SEED
