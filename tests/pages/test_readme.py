@@ -88,18 +88,21 @@ def test_every_other_program_of_readme_is_tested():
 
 
 @pytest.mark.ci
-def test_readme_locust(shell, server, tmp_path):
+@pytest.mark.parametrize(
+    ("function", "code", "check"), [("withdraw_lua", 0, "passed"), ("withdraw_naive", 1, "lost")]
+)
+def test_readme_locust(shell, server, tmp_path, function, code, check):
     skip_without("locust")
-    (tmp_path / "buyer.py").write_text(in_readme("Locust", "python"), encoding="utf-8")
-    _install, init, locust = map(shlex.split, re.split(r" && |\n", in_readme("Locust", "sh").strip()))
-    run(init, **shell)
+    source = in_readme("Locust", "python").replace("withdraw_lua", function)
+    (tmp_path / "buyer.py").write_text(source, encoding="utf-8")
+    _install, locust = map(shlex.split, in_readme("Locust", "sh").splitlines())
     locust_process = start(locust, **shell)
-    users = int(locust[locust.index("-u") + 1])
-    with Client(server.url) as client:  # Locust has counted a call when its user makes the next one
-        wait_until(lambda: client.balance("gina") < int(init[3]) - 3 * users, seconds=60)
+    with Client(server.url) as client:
+        wait_until(lambda: (client.balance("gina") or 10**9) < 10**9 - 1000, seconds=60)
     locust_process.terminate()
-    output = finish(locust_process).stdout
-    assert re.search(r"withdraw_lua +[1-9]\d* +0\(0\.00%\)", output)
+    output = finish(locust_process, code).stdout
+    assert re.search(rf"{function} +[1-9]\d* +0\(0\.00%\)", output)
+    assert f"consistency check: {check}" in output
 
 
 @pytest.mark.ci
