@@ -1,4 +1,4 @@
-"""Decorators for `__enter__` and `__exit__` that clean up after any exception.
+"""Decorators that clean up after any exception, mostly in `__enter__` and `__exit__`.
 
 A signal handler can raise before the first line of a Python function, where no `try` statement catches it.
 See the rule "undo after any exception" in architecture.md.

@@ -19,7 +19,6 @@ from redislock._base.waiters import (
     after_end_of_loop,
     closed_error,
     find_unpatched,
-    on_ready,
     require_acks,
 )
 
@@ -64,7 +63,7 @@ class LoopWaiter:
         weakref.finalize(anchor, _end_if_closed, self.loop, weakref.ref(self)).atexit = False
         # The loop must not keep the waiter of a deleted client alive, nor the context of its first caller.
         context = contextvars.Context()
-        context.run(loop.add_reader, self._core.fileno(), on_ready, weakref.ref(self), anchor)
+        context.run(loop.add_reader, self._core.fileno(), _pump, weakref.ref(self), anchor)
         self._closer = Closer()
         self._thread = weakref.ref(vars(_this_thread).setdefault("anchor", Anchor()))
         finalizer = weakref.finalize(self, _close_driver, self.loop, self._thread, self._core, self._closer)
@@ -175,6 +174,12 @@ class AsyncWaiter:
     def _take_all(self) -> Iterable[LoopWaiter]:
         self._latest = None
         return [waiter for loop in list(self._loops) if (waiter := self._loops.pop(loop, None)) is not None]
+
+
+def _pump(reference: weakref.ref[LoopWaiter], _anchor: Anchor) -> None:
+    """Read the replies for a waiter, unless it was deleted."""
+    if (waiter := reference()) is not None:
+        waiter.pump()
 
 
 def _end_if_closed(loop_reference: LoopReference, waiter_reference: weakref.ref[LoopWaiter]) -> None:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from redislock import _core
 from redislock._base.errors import ClosedError, ConfigurationError
 from redislock._base.fork import needs_reset, notice_fork
+from redislock._base.guard import GuardedCall, guarded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -153,7 +154,11 @@ class Closer(dict[str, int | None]):
 
 
 class GeventWaiter:
-    """Runs operations for the greenlets of one hub. Closes its connections when it is garbage-collected."""
+    """Runs operations for the greenlets of one hub. Closes its connections when it is garbage-collected.
+
+    Ctrl-C can interrupt the hub's two callbacks, `_flush` and `_pump`, and the greenlets may continue after
+    it. So both are guarded: after an exception, another `_flush` does the rest of their work.
+    """
 
     def __init__(self, options: _core.Options, hub: Any) -> None:
         from greenlet import getcurrent
@@ -169,7 +174,7 @@ class GeventWaiter:
         self._io = hub.loop.io(self._core.fileno(), 1)
         self._io.ref = False
         # A weak reference: the loop must not keep the waiter of a deleted client alive.
-        self._io.start(on_ready, weakref.ref(self))
+        self._io.start(_pump, weakref.ref(self))
         self._closer = Closer()
         weakref.finalize(self, _close_driver, hub, self._io, self._core, self._closer).atexit = False
 
@@ -177,7 +182,7 @@ class GeventWaiter:
         record = [self._getcurrent(), None, False]  # greenlet, result, whether the result is an exception
         try:
             self._core.submit(operation, record)
-            self._schedule()
+            self.schedule_flush()
             # Other code may also switch to this greenlet: wait until the operation's result arrives.
             while self._switch() is not record:
                 pass
@@ -185,7 +190,7 @@ class GeventWaiter:
             record[0] = None  # the result may have arrived already, or may arrive later
             give_back(record[1])
             self._core.cancel(operation)
-            self._schedule()
+            self.schedule_flush()
             raise
         if record[2]:
             raise record[1]
@@ -195,14 +200,16 @@ class GeventWaiter:
         """Return whether the caller is a callback of the hub, which cannot wait."""
         return self._getcurrent() is self.hub
 
-    def _schedule(self) -> None:
+    def schedule_flush(self, _: GuardedCall | None = None) -> None:
+        """Let the hub send the queued requests soon, and deliver the finished operations."""
         # Not a flag, which a call would separate from scheduling: rule "store last" in architecture.md.
         if self._flushing is None or not self._flushing.pending:
             self._flushing = self.hub.loop.run_callback(self._flush)
 
-    def _flush(self) -> None:
+    @guarded(schedule_flush)
+    def _flush(self, _: GuardedCall) -> None:
         if not self._io.active and self._core.fileno() >= 0:  # gevent stops a watcher after an exception
-            self._io.start(on_ready, weakref.ref(self))
+            self._io.start(_pump, weakref.ref(self))
         self._take(self._core.flush)
 
     def pump(self) -> None:
@@ -211,15 +218,11 @@ class GeventWaiter:
 
     def _take(self, step: Callable[[], list[Any]]) -> None:
         """Deliver the operations that a step of the core finishes. Ctrl-C must not drop them."""
-        try:
-            # One native call, because Python handles a signal before it assigns the result of `step()`.
-            self._finished.extend(map(iter, map(operator.call, [step])))
-            while self._finished:
-                _deliver(self.hub, self._finished[0])
-                del self._finished[0]
-        except BaseException:
-            self.hub.loop.run_callback(self._flush)
-            raise
+        # One native call, because Python handles a signal before it assigns the result of `step()`.
+        self._finished.extend(map(iter, map(operator.call, [step])))
+        while self._finished:
+            _deliver(self.hub, self._finished[0])
+            del self._finished[0]
         if self._core.fileno() >= 0:
             self._io.ref = self._core.in_flight > 0
         else:
@@ -237,10 +240,15 @@ class GeventWaiter:
         self.close()  # sends nothing in a child
 
 
-def on_ready(reference: weakref.ref[Any], _anchor: object = None) -> None:
-    """Read the replies for a `GeventWaiter` or `LoopWaiter`, unless it was deleted."""
-    waiter = reference()
-    if waiter is not None:
+def _schedule_after_pump(reference: weakref.ref[GeventWaiter], _: GuardedCall) -> None:
+    if (waiter := reference()) is not None:
+        waiter.schedule_flush()
+
+
+@guarded(_schedule_after_pump)
+def _pump(reference: weakref.ref[GeventWaiter], _: GuardedCall) -> None:
+    """Read the replies for a waiter, unless it was deleted."""
+    if (waiter := reference()) is not None:
         waiter.pump()
 
 

@@ -191,16 +191,49 @@ gevent.joinall([gevent.spawn(call_at_depth, 0), gevent.spawn(call_at_depth, 5)],
     assert output_of(program, "redis://127.0.0.1:1") == ["logged", "logged", "failed", "failed"]
 
 
+def test_ctrl_c_at_each_place_in_the_hub_stops_no_call(server, user):
+    """Python runs a signal handler at the start of a function, and after a call of C code."""
+    program = f"""
+import contextlib, gc, gevent, itertools, sys, redislock
+hub = gevent.get_hub()
+hub.print_exception = lambda *_: None
+gc.disable()  # otherwise, a finalizer could be interrupted instead
+
+def interrupt(frame, event, _):
+    if gevent.getcurrent() is hub and frame.f_globals["__name__"] == "redislock._base.waiters":
+        if event in ("call", "c_return"):
+            places.append(frame.f_code.co_name)
+            if len(places) > number:
+                raise KeyboardInterrupt
+
+for number in itertools.count():
+    with redislock.Client(sys.argv[1], timeout=60) as client:
+        places, greenlets = [], [gevent.spawn(client.balance, {user!r}) for _ in range(2)]
+        sys.setprofile(interrupt)
+        with contextlib.suppress(KeyboardInterrupt):
+            gevent.joinall(greenlets, timeout=30)
+        sys.setprofile(None)
+        gevent.joinall(greenlets, timeout=30)
+        assert all(each.successful() for each in greenlets), places
+    if len(places) <= number:
+        break
+print(number)
+"""
+    [number] = output_of(program, server.url)
+    assert int(number) > 10
+
+
 def test_ctrl_c_in_the_hub_drops_no_replies(server, user):
     """Locust continues to run its greenlets after Ctrl-C, until their calls have ended."""
     program = f"""
 import contextlib, gevent, signal, sys, redislock
 client, hub, interrupts = redislock.Client(sys.argv[1], timeout=60), gevent.get_hub(), []
 hub.print_exception = lambda *_: None
+CALLBACKS = ("_pump", "pump", "_flush", "_take", "_deliver")
 
 def interrupt(_, frame):
-    if gevent.getcurrent() is hub and frame.f_code.co_name in ("pump", "_flush", "_deliver", "_take"):
-        if frame.f_lasti > 2 and len(interrupts) < 50:  # not before the function has begun
+    if gevent.getcurrent() is hub and frame.f_code.co_name in CALLBACKS:
+        if len(interrupts) < 50:
             interrupts.append(frame.f_lineno)
             raise KeyboardInterrupt
 
