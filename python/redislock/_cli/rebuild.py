@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+import redislock
 from redislock._cli._common import (
     DEFAULT_TIMEOUT,
     BalanceKey,
@@ -23,11 +24,11 @@ from redislock._cli._common import (
     open_client,
     option,
 )
-from redislock._cli._group import print_text
+from redislock._cli._group import print_error, print_text
 from redislock._cli._table import DEFAULT_WAIT, DatabaseUrl, open_table, progress_bar, show_time, time_option
 
 if TYPE_CHECKING:
-    from redislock._relay.rebuild import Note, Plan, Value
+    from redislock._relay.rebuild import Note, Plan, Rebuild, Value
 
 _ADVICE: Final = (
     "Nothing was written. If the totals are right, add --write. "
@@ -47,7 +48,7 @@ def rebuild(
     ] = None,
     write: Annotated[bool, flag("Carry out the plan.", "--write")] = False,
     wait: Annotated[
-        float, duration("With --write: seconds to wait until the stream is empty.")
+        float, duration("With --write: seconds to wait for the relay, each time.")
     ] = DEFAULT_WAIT,
     url: Url = None,
     prefix: Prefix = None,
@@ -62,7 +63,8 @@ def rebuild(
     prints this plan. Read it first: if the table has lost rows, a rebuild destroys right balances.
 
     --write needs a stopped application and a running relay. Use the application's URL. The accounts that it
-    writes lose their reservations and histories. If it is interrupted, repeat it with the same arguments.
+    writes lose their reservations and histories. If it fails or is interrupted, repeat it with exactly the
+    same --before. Afterwards, run the audit.
 
     Exit codes: 0 for success; 3 if the rebuild was not possible, or has not finished.
 
@@ -83,9 +85,9 @@ def rebuild(
     ):
         from redislock._relay.rebuild import Rebuild, UnknownEntryError
 
-        job = Rebuild(client, table, show_progress)
+        job = Rebuild(client, table, wait=wait, show_progress=show_progress)
         if write:
-            job.wait_for_relay(wait)
+            job.wait_for_relay()
         try:
             plan = job.plan(before, skip or ())
         except UnknownEntryError as error:
@@ -93,9 +95,21 @@ def rebuild(
                 "--skip", f"no entry after --before has the name '{error}'; copy the whole name from the plan"
             )
         if write:
-            job.write(plan)
+            _write(job, plan, before)
     data = _to_json(plan, before, is_written=write)
     Output(data, lambda: _print(data)).print(as_json=as_json)
+
+
+def _write(job: Rebuild, plan: Plan, before: int) -> None:
+    """If it does not finish, name the exact time: a run with a later one would trust this run's totals."""
+    advice = f"repeat the command with --before {show_time(before)}, and with the same --skip"
+    try:
+        job.write(plan)
+    except redislock.Error as error:
+        raise redislock.Error(f"{error}; then {advice}") from error
+    except KeyboardInterrupt:
+        print_error(f"the rebuild has not finished; {advice}")
+        raise
 
 
 def _to_json(plan: Plan, before: int, *, is_written: bool) -> dict[str, Any]:

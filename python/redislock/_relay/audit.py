@@ -147,10 +147,7 @@ class Audit:
         """Add the next row, and return the new state of its account."""
         name = row.name
         state = self._states.get(name, State())
-        if row.closes_gaps:
-            self._gaps.pop(name, None)
-        elif gap := state.gap_at(row):
-            self._gaps[name].append(gap)
+        state.update_gaps(self._gaps[name], row)
         state = self._states[name] = state.after(row)
         return state
 

@@ -4,8 +4,9 @@ After a loss of data, the application may have continued with wrong balances. So
 the loss. The first row after this time and all that follow it are *late*: their amounts count, but their
 balances do not. Times are milliseconds since 1970.
 
-Each total starts afresh at an `init` or `delete`, and the rebuild writes only with these calls. So it can be
-repeated as soon as the table has their rows.
+The rebuild writes only with `init` and `delete`, and puts its time into their memos. A run may have had wrong
+arguments, or may have overwritten a payment. So a run with the same time, or an earlier one, leaves out these
+rows, and computes the totals again.
 """
 
 from __future__ import annotations
@@ -13,25 +14,30 @@ from __future__ import annotations
 import dataclasses
 import time
 from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 import redislock
 from redislock._base.durations import from_milliseconds
 from redislock._relay.rows import Rows
 from redislock._relay.schema import account_changes
 from redislock._relay.stream import Stream
-from redislock._relay.totals import Name, Row, State, total_of
+from redislock._relay.totals import REBUILD_MEMO, Gap, Name, Row, State, total_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Collection, Sequence
 
     from redislock._relay.database import Database
 
-_MEMO: Final = "rebuild"
+T = TypeVar("T")
+R = TypeVar("R")
+
+_THREADS: Final = 32
+_PORTION: Final = 200  # accounts that are given to the threads at once
 _EXPIRY_TOLERANCE: Final = timedelta(seconds=1)  # the application's user computes the time from PTTL
 _PLACEHOLDER_LIFETIME: Final = timedelta(seconds=5)
-_PAUSE: Final = 0.2  # seconds
+_PAUSE: Final = 0.05  # seconds
 
 Action = Literal["keep", "init", "delete", "by_hand"]
 
@@ -70,14 +76,24 @@ class Step(NamedTuple):
     redis: Value
 
 
+class RowCounts(NamedTuple):
+    """How many rows the stream has in the table."""
+
+    all: int
+    own: int
+    """The rows of all rebuilds with this one's time."""
+
+
 class Plan(NamedTuple):
     """All that a rebuild would do."""
 
+    memo: str
+    """The memo of the rows that it writes."""
     notes: list[Note]
     steps: list[Step]
     uncopied: int
     """The entries in the stream before the table was read."""
-    row_count: int
+    row_counts: RowCounts
     """The size of the table before it was read."""
 
     @property
@@ -107,23 +123,20 @@ class _Account:
     planned: State = dataclasses.field(default_factory=State)
     audited: State = dataclasses.field(default_factory=State)
     """From all rows with their balances, as in the audit."""
-    has_late_gap: bool = False
+    late_gaps: list[Gap] = dataclasses.field(default_factory=list)
 
     def add_early(self, row: Row) -> None:
         self.planned = self.audited = self.audited.after(row)
 
     def add_late(self, row: Row, *, counts: bool) -> None:
-        if row.closes_gaps:
-            self.has_late_gap = False
-        elif self.audited.gap_at(row):
-            self.has_late_gap = True
+        self.audited.update_gaps(self.late_gaps, row)
         self.audited = self.audited.after(row)
         if counts:
             self.planned = self.planned.after(row if row.starts_afresh else row._replace(balance=None))
 
     def ignores(self, row: Row) -> bool:
         """Return whether this late row could only be written because of the loss."""
-        if row.closes_gaps or not self.planned.has_rows:
+        if row.replaces_total or not self.planned.has_rows:
             return False
         has_ended = self.planned.has_ended(row.at or 0)
         return not has_ended if row.action == "create" else has_ended
@@ -136,7 +149,7 @@ class _Account:
         planned, audited = _to_value(self.planned, now), _to_value(self.audited, now)
         if planned.state == "unknown":
             return "by_hand"
-        if planned.matches(in_redis) and audited.total == planned.total and not self.has_late_gap:
+        if planned.matches(in_redis) and planned.matches(audited) and not self.late_gaps:
             return "keep"
         return "delete" if planned.state == "missing" else "init"
 
@@ -151,9 +164,10 @@ def _to_value(state: State, now: int) -> Value:
 class _Replay:
     """Takes all rows in their order. It remembers only those requests that late rows have, too."""
 
-    def __init__(self, late_requests: set[_Request], skip: Collection[str]) -> None:
+    def __init__(self, before: int, late_requests: set[_Request], skip: Collection[str]) -> None:
         self.accounts: defaultdict[Name, _Account] = defaultdict(_Account)
         self.notes: list[Note] = []
+        self._before = before
         self._late_requests = late_requests
         self._seen_requests: set[_Request] = set()
         self._skip = skip
@@ -166,9 +180,18 @@ class _Replay:
     def add_late(self, row: Row) -> None:
         if note := self._note_for(row):
             self.notes.append(note)
-        self.accounts[row.name].add_late(row, counts=note is None or note.mark == "check")
+        counts = note.mark == "check" if note else not self._computes_again(row)
+        self.accounts[row.name].add_late(row, counts=counts)
         if row.request:
             self._seen_requests.add(_Request.of(row))
+
+    def _computes_again(self, row: Row) -> bool:
+        """Return whether this late row is the result of another rebuild, which this one replaces."""
+        if row.rebuilt_from is None:
+            return False
+        if row.rebuilt_from < self._before:  # it may have corrected balances that this run would trust
+            return False
+        return self.accounts[row.name].audited.has_rows  # otherwise, the rows that it has used were deleted
 
     def _note_for(self, row: Row) -> Note | None:
         if row.entry in self._skip:
@@ -187,25 +210,32 @@ class Rebuild:
     Args:
         client: reads and writes the accounts. It must have the change stream.
         database: has the table of changes.
+        wait: seconds to wait for the relay each time.
         show_progress: is called with the name of a step, and with how much of it is done.
     """
 
     def __init__(
-        self, client: redislock.Client, database: Database, show_progress: Callable[[str, int, int], None]
+        self,
+        client: redislock.Client,
+        database: Database,
+        *,
+        wait: float,
+        show_progress: Callable[[str, int, int], None],
     ) -> None:
         self._client = client
+        self._wait = wait
         self._stream = Stream(client)
         self._rows = Rows(database, self._stream.key, show_progress)
         self._show_progress = show_progress
 
-    def wait_for_relay(self, seconds: float) -> None:
+    def wait_for_relay(self) -> None:
         """Wait until the stream is empty. Raise `redislock.Error` if this takes too long."""
-        deadline = time.monotonic() + seconds
+        deadline = time.monotonic() + self._wait
         while count := self._count_uncopied():
             if time.monotonic() > deadline:
                 raise redislock.Error(
-                    f"the stream is not empty after {seconds:g} s (entries: {count:,}), so nothing was "
-                    "written; stop the application, and start a relay or increase --wait"
+                    f"the stream is not empty after {self._wait:g} s (entries: {count:,}); "
+                    "stop the application, and start a relay or increase --wait"
                 )
             self._show_progress("waiting for the relay", 0, 0)
             time.sleep(_PAUSE)
@@ -213,28 +243,41 @@ class Rebuild:
     def _count_uncopied(self) -> int:
         return sum(self._stream.lengths().of_all().values())
 
+    def _count_rows(self, memo: str) -> RowCounts:
+        return RowCounts(all=self._rows.count(), own=self._rows.count(account_changes.c.memo == memo))
+
+    def _for_each(self, title: str, function: Callable[[T], R], items: Sequence[T]) -> list[R]:
+        """Call a function concurrently. An error or Ctrl-C ends this within the present portion."""
+        results: list[R] = []
+        with ThreadPoolExecutor(_THREADS) as threads:
+            for start in range(0, len(items), _PORTION):
+                self._show_progress(title, start, len(items))
+                results += threads.map(function, items[start : start + _PORTION])
+        return results
+
     # ---- The plan
 
     def plan(self, before: int, skip: Collection[str] = ()) -> Plan:
         """Return the plan, and write nothing. `skip` contains values of `Row.entry`."""
-        uncopied, row_count = self._count_uncopied(), self._rows.count()
-        if not row_count:
+        memo = REBUILD_MEMO.format(before)
+        uncopied, row_counts = self._count_uncopied(), self._count_rows(memo)
+        if not row_counts.all:
             raise redislock.Error(
                 f"the table has no row of the stream {self._stream.key}; check --database and --prefix"
             )
         replay = self._replay(before, set(skip))
         if unknown := set(skip) - {note.row.entry for note in replay.notes}:
             raise UnknownEntryError(min(unknown))
-        steps = []
-        for name in sorted(replay.accounts):
-            steps.append(self._make_step(name, replay.accounts[name]))
-            self._show_progress("reading Redis", len(steps), len(replay.accounts))
-        return Plan(replay.notes, steps, uncopied, row_count)
+        accounts = replay.accounts
+        steps = self._for_each(
+            "reading Redis", lambda name: self._make_step(name, accounts[name]), sorted(accounts)
+        )
+        return Plan(memo, replay.notes, steps, uncopied, row_counts)
 
     def _replay(self, before: int, skip: Collection[str]) -> _Replay:
         first_late_id = self._rows.first_id_after(before)  # ids keep growing when a clock steps back
         late_rows = self._rows.read(account_changes.c.entry_id >= first_late_id) if first_late_id else ()
-        replay = _Replay({_Request.of(row) for row in late_rows if row.request}, skip)
+        replay = _Replay(before, {_Request.of(row) for row in late_rows if row.request}, skip)
         for row in self._rows.read():
             if first_late_id and row.entry_id >= first_late_id:
                 replay.add_late(row)
@@ -266,41 +309,70 @@ class Rebuild:
     # ---- Writing
 
     def write(self, plan: Plan) -> None:
-        """Carry out a plan. Raise `redislock.Error` before the first write if the plan may lack a change."""
+        """Carry out a plan. Raise `redislock.Error`, with what to correct, if a total may be wrong."""
         # In this order, because a relay stores an entry's rows before it deletes the entry.
-        if plan.uncopied or self._count_uncopied() or self._rows.count() != plan.row_count:
+        if plan.uncopied or self._count_uncopied() or self._rows.count() != plan.row_counts.all:
             raise redislock.Error(
-                "changes have arrived while the plan was made, so nothing was written; "
-                "stop the application, and repeat the command"
+                "changes have arrived while the plan was made, so nothing was written; stop the application"
             )
-        steps = plan.writes
-        for done, step in enumerate(steps):
-            self._show_progress("writing", done, len(steps))
-            try:
-                self._write_step(step)
-            except redislock.Error as error:
-                raise redislock.Error(
-                    f"it has stopped at the {step.name.kind} {step.name.account}, after {done:,} of "
-                    f"{len(steps):,} writes; repeat the command with the same arguments ({error})"
-                ) from error
+        if not plan.writes:
+            return
+        first, *others = plan.writes
+        written = self._write_step(first, plan.memo)
+        try:  # before a wrong table can change further accounts
+            self._check_table(plan, written)
+        except redislock.Error as error:
+            raise redislock.Error(
+                f"it has written only the {first.name.kind} {first.name.account}, "
+                f"which you must check by hand after the repetition, because {error}"
+            ) from error
+        if others:
+            written += sum(self._for_each("writing", lambda step: self._write_step(step, plan.memo), others))
+            self._check_table(plan, written)
 
-    def _write_step(self, step: Step) -> None:
-        budget = step.name.budget(self._client)
-        if step.planned.total is None or not self._init(budget, step.planned.total, step.planned.expires_at):
-            self._end(budget)
+    def _check_table(self, plan: Plan, written: int) -> None:
+        """Wait for the relay. Raise an error unless the table has gained exactly the `written` rows."""
+        self.wait_for_relay()
+        counts = self._count_rows(plan.memo)
+        if counts.own < plan.row_counts.own + written:
+            raise redislock.Error(
+                "the table has not received the rebuild's rows; "
+                "check that --database names the database of all relays, and no copy"
+            )
+        if counts.all != plan.row_counts.all + written:
+            raise redislock.Error(
+                "other changes have arrived meanwhile, and may have been overwritten; "
+                "stop the application, with all its workers"
+            )
 
-    def _end(self, budget: str | redislock.Stock) -> None:
-        """End an account in Redis and in the table. `delete` writes a row only if the account exists."""
-        if not self._delete(budget):
-            # If the rebuild is interrupted here, the account expires before the application starts.
-            self._init(budget, 0, datetime.now(UTC) + _PLACEHOLDER_LIFETIME)
-            self._delete(budget)
+    def _write_step(self, step: Step, memo: str) -> int:
+        """Write one account, and return the number of rows that this adds to the table."""
+        budget, planned = step.name.budget(self._client), step.planned
+        try:
+            if planned.total is not None and self._init(budget, planned.total, planned.expires_at, memo):
+                return 1
+            return self._end(budget, memo)
+        except redislock.Error as error:
+            raise redislock.Error(
+                f"it has stopped at the {step.name.kind} {step.name.account} ({error}); correct the cause"
+            ) from error
 
-    def _init(self, budget: str | redislock.Stock, total: int, expires_at: datetime | None) -> bool:
-        return _was_written(self._client.init(budget, total, expires_at=expires_at, memo=_MEMO))
+    def _end(self, budget: str | redislock.Stock, memo: str) -> int:
+        """End an account in Redis and in the table, and return the number of rows."""
+        if self._delete(budget, memo):
+            return 1
+        # `delete` writes a row only if the account exists. If the rebuild is interrupted between the next two
+        # calls, the account expires before the application starts.
+        placeholder_end = datetime.now(UTC) + _PLACEHOLDER_LIFETIME
+        return sum([self._init(budget, 0, placeholder_end, memo), self._delete(budget, memo)])
 
-    def _delete(self, budget: str | redislock.Stock) -> bool:
-        return _was_written(self._client.delete(budget, memo=_MEMO))
+    def _init(
+        self, budget: str | redislock.Stock, total: int, expires_at: datetime | None, memo: str
+    ) -> bool:
+        return _was_written(self._client.init(budget, total, expires_at=expires_at, memo=memo))
+
+    def _delete(self, budget: str | redislock.Stock, memo: str) -> bool:
+        return _was_written(self._client.delete(budget, memo=memo))
 
 
 def _was_written(result: redislock.Result) -> bool:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 if TYPE_CHECKING:
     import redislock
 
+REBUILD_MEMO: Final = "redislock:rebuild:{}"
+"""The memo of the rows that a rebuild writes, with its `--before`."""
+
+_REBUILD_MEMO_PATTERN: Final = re.compile(REBUILD_MEMO.format("(-?[0-9]+)"))
 _SHORT_DIGEST: Final = 12  # characters; they only tell apart entries with the same id
 _LONGEST_SCRIPT: Final = 1000  # a key that expires during a script still exists for it
 
@@ -40,6 +45,7 @@ class Row(NamedTuple):
     balance: int | None
     expires_at: int | None
     request: str | None
+    memo: str | None
 
     @property
     def name(self) -> Name:
@@ -57,9 +63,22 @@ class Row(NamedTuple):
         return self.action in ("init", "create", "delete")
 
     @property
-    def closes_gaps(self) -> bool:
-        """Whether somebody has decided about the total, so that earlier gaps no longer matter."""
+    def replaces_total(self) -> bool:
+        """Whether a person, a program or a rebuild has decided about the total."""
         return self.action in ("init", "delete")
+
+    @property
+    def rebuilt_from(self) -> int | None:
+        """The `--before` of the rebuild that has written this row, if one has."""
+        found = _REBUILD_MEMO_PATTERN.fullmatch(self.memo or "") if self.replaces_total else None
+        return int(found[1]) if found else None
+
+    def closes(self, gap: Gap) -> bool:
+        """Return whether this `init` or `delete` corrects an earlier gap.
+
+        A rebuild trusts the balances up to its `--before`, so it corrects only the gaps after this time.
+        """
+        return self.rebuilt_from is None or (gap.row.at or 0) > self.rebuilt_from
 
 
 class Gap(NamedTuple):
@@ -88,8 +107,14 @@ class State(NamedTuple):
         ends_at = row.expires_at if row.action in ("init", "create", "expire") else self.ends_at
         return State(total, ends_at, has_rows=True)
 
-    def gap_at(self, row: Row) -> Gap | None:
-        """Return the gap that the next row shows, if any. The row must be no `init` or `delete`."""
+    def update_gaps(self, gaps: list[Gap], row: Row) -> None:
+        """Add the gap that the next row shows to the account's gaps, or remove those that it closes."""
+        if row.replaces_total:
+            gaps[:] = [gap for gap in gaps if not row.closes(gap)]
+        elif gap := self._gap_at(row):
+            gaps.append(gap)
+
+    def _gap_at(self, row: Row) -> Gap | None:
         if row.action == "create":
             return None if self.has_ended(row.at or 0) else Gap("opened_again", row, self.total)
         if row.action == "expire" and self.has_rows and self.has_ended((row.at or 0) - _LONGEST_SCRIPT):

@@ -7,6 +7,9 @@ import threading
 import pytest
 import redis
 from shared.processes.command_line import OK, invoke
+from shared.relay.random_calls import after
+from shared.relay.rebuilds import now, write
+from shared.relay.relay_steps import finish, make_backup, restore
 
 import redislock
 from redislock._relay.relay import Relay
@@ -90,6 +93,46 @@ def audit(own_server, database, relay, running):
         return [(each["problem"], each["account"], each["redis"], each["table"]) for each in differences]
 
     return run
+
+
+@pytest.fixture
+def rebuild(own_server, database, relay, running):
+    """Run `redislock rebuild --write` while the relay works. Return what `write` returns."""
+
+    def run(before_loss, *arguments):
+        with running(relay):
+            return write(own_server.url, database, before_loss, *arguments)
+
+    return run
+
+
+@pytest.fixture
+def history(bank, without_stream, relay, raw):
+    """Run the steps of the tests of the rebuild. Return the named time."""
+
+    def play(steps):
+        backup, times = {}, []
+        actions = {
+            "|": lambda: times.append(now()),
+            "backup": lambda: backup.update(make_backup(raw)),
+            "loss": lambda: restore(raw, backup),
+            "init": lambda amount: bank.init("ann", int(amount)),
+            "create": lambda amount: bank.create("ann", int(amount)),
+            "deposit": lambda amount, key=None: bank.deposit("ann", int(amount), idempotency_key=key),
+            "withdraw": lambda amount, key=None: bank.withdraw("ann", int(amount), idempotency_key=key),
+            "refund": lambda key: bank.refund("ann", key, idempotency_key="undo"),
+            "reserve": lambda amount: bank.reserve("ann", int(amount), "job", hold=600),
+            "flush": raw.flushall,
+            "hole": lambda amount: without_stream.deposit("ann", int(amount)),
+            "delete": lambda: bank.delete("ann"),
+            "expire": lambda: bank.expire("ann", after(-1)),
+        }
+        for name, *arguments in map(str.split, steps.split(";")):
+            actions[name](*arguments)
+            finish(relay)
+        return times[0]
+
+    return play
 
 
 @pytest.fixture

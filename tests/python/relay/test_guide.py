@@ -7,7 +7,7 @@ from collections import Counter
 
 from shared.examples import changes_guide as guide
 from shared.relay.random_calls import RandomCalls, after
-from shared.relay.rebuilds import now, rebuild, state
+from shared.relay.rebuilds import now, state
 from shared.relay.relay_steps import STREAM, changes, execute, finish, on_both_databases
 from shared.servers.sql_query import query
 
@@ -114,7 +114,7 @@ def test_sample_rows_and_index(bank, relay, database):
 
 
 @on_both_databases
-def test_existing_balances_are_recorded(bank, without_stream, relay, raw, database):
+def test_existing_balances_are_recorded(bank, without_stream, relay, raw, rebuild):
     without_stream.init("ann", 100)
     without_stream.init("coupon", 5, expires_at=after(3600))
     without_stream.stock("tee").set(3)
@@ -125,7 +125,7 @@ def test_existing_balances_are_recorded(bank, without_stream, relay, raw, databa
     assert state(bank, expected) == expected
     finish(relay)
     raw.flushall()
-    assert rebuild(bank.url, database, now()) == {
+    assert rebuild(now()) == {
         "ann": "init",
         "coupon": "init",
         "tee": "init",
@@ -135,7 +135,7 @@ def test_existing_balances_are_recorded(bank, without_stream, relay, raw, databa
 
 
 @on_both_databases
-def test_deleting_old_rows_keeps_totals_and_expiry(bank, relay, raw, database, audit):
+def test_deleting_old_rows_keeps_totals_and_expiry(bank, relay, raw, database, rebuild, audit):
     bank.create("idle", 100, expires_at=after(3600))
     for _ in range(3):
         bank.withdraw("idle", 1)
@@ -152,7 +152,7 @@ def test_deleting_old_rows_keeps_totals_and_expiry(bank, relay, raw, database, a
     rows = changes(database, "account, balance")
     assert [balance for account, balance in rows if account == "idle"] == [None, 97]
     raw.flushall()
-    assert "by_hand" not in rebuild(bank.url, database, now()).values()
+    assert "by_hand" not in rebuild(now()).values()
     assert state(bank, expected) == expected
 
 
@@ -166,12 +166,13 @@ def test_deleting_old_rows_after_the_clock_has_stepped_back(raw, relay, database
     assert changes(database, "at") == [(10,), (50,), (20,), (30,)]
 
 
-def test_command_of_the_rebuild(bank, relay, raw, database, cli):
+def test_command_of_the_rebuild(bank, relay, running, raw, database, cli):
     bank.init("ann", 100)
     finish(relay)
     raw.flushall()
     _, *arguments = shlex.split(guide.REBUILD.strip().splitlines()[-1])
-    cli(*arguments, "--database", database, "--before", now(), "--write")
+    with running(relay):
+        cli(*arguments, "--database", database, "--before", now(), "--write")
     assert bank.balance("ann") == 100
 
 

@@ -12,7 +12,7 @@ from shared.examples import changes_guide as guide
 from shared.examples.acl_rules import documented_rule
 from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_message, invoke
 from shared.relay.random_calls import RandomCalls, after
-from shared.relay.rebuilds import now, plan, rebuild, run, state
+from shared.relay.rebuilds import listed, now, plan, run, skipping, state, write
 from shared.relay.relay_steps import (
     STREAM,
     before_next,
@@ -33,15 +33,6 @@ from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import TemporaryServer
 
 
-def listed(mark, url, database, before_loss):
-    """Return the entry of each row that the printed plan has with this mark."""
-    return re.findall(rf"(?m)^{mark}: (\S+)", run(url, database, before_loss).stdout)
-
-
-def skipping(entries):
-    return [f"--skip={entry}" for entry in entries]
-
-
 def entry(at, user, action, amount, balance, request=""):
     fields = {"strategy": action, "at": at, "id": request, "user": user, "amount": amount, "balance": balance}
     return parse_entry(f"{at}-0", [str(word) for field in fields.items() for word in field])
@@ -55,41 +46,12 @@ def add_user(name, url, servers, *rights):
     return url.replace("://", f"://{name}:{name}-password@")
 
 
-@pytest.fixture
-def history(bank, without_stream, relay, raw):
-    """Run the steps of the tests of the rebuild. Return the named time."""
-
-    def play(steps):
-        backup, times = {}, []
-        actions = {
-            "|": lambda: times.append(now()),
-            "backup": lambda: backup.update(make_backup(raw)),
-            "loss": lambda: restore(raw, backup),
-            "init": lambda amount: bank.init("ann", int(amount)),
-            "create": lambda amount: bank.create("ann", int(amount)),
-            "deposit": lambda amount, key=None: bank.deposit("ann", int(amount), idempotency_key=key),
-            "withdraw": lambda amount, key=None: bank.withdraw("ann", int(amount), idempotency_key=key),
-            "refund": lambda key: bank.refund("ann", key, idempotency_key="undo"),
-            "reserve": lambda amount: bank.reserve("ann", int(amount), "job", hold=600),
-            "flush": raw.flushall,
-            "hole": lambda amount: without_stream.deposit("ann", int(amount)),
-            "delete": lambda: bank.delete("ann"),
-            "expire": lambda: bank.expire("ann", after(-1)),
-        }
-        for name, *arguments in map(str.split, steps.split(";")):
-            actions[name](*arguments)
-            finish(relay)
-        return times[0]
-
-    return play
-
-
 # ---- The totals
 
 
 @on_both_databases
 @pytest.mark.parametrize("has_backup", [False, True])
-def test_balances_are_rebuilt(bank, relay, raw, database, has_backup):
+def test_balances_are_rebuilt(bank, relay, raw, database, rebuild, has_backup):
     calls = RandomCalls(bank)
     others = ["deleted", "expired", "expiring", "reserving"]
     for name in others:
@@ -109,7 +71,7 @@ def test_balances_are_rebuilt(bank, relay, raw, database, has_backup):
     restore(raw, backup)
     for _ in range(2):  # it can be repeated
         finish(relay)
-        assert "by_hand" not in rebuild(bank.url, database, before_loss).values()
+        assert "by_hand" not in rebuild(before_loss).values()
         assert state(bank, expected) == expected
     assert bank.balance("reserving") == 49
     guide.check_table(database, bank, expected)
@@ -124,10 +86,10 @@ def test_repeated_confirmation_with_another_price_is_listed(bank, relay, raw, da
     assert len(listed("check", bank.url, database, before_loss)) == 1
 
 
-def test_name_with_a_zero_byte_gives_no_money_to_another_name(bank, relay, database):
+def test_name_with_a_zero_byte_gives_no_money_to_another_name(bank, relay, rebuild):
     bank.init("a\0b", 70)
     finish(relay)
-    assert rebuild(bank.url, database, now()) == {"a\\0b": "by_hand"}
+    assert rebuild(now()) == {"a\\0b": "by_hand"}
     assert bank.balance("a\\0b") is None
 
 
@@ -151,30 +113,38 @@ def test_name_with_a_zero_byte_gives_no_money_to_another_name(bank, relay, datab
         ("create 0; deposit 500; |; loss; create 0; deposit 500", 1000, 0),
         ("create 0; deposit 500 a; |; loss; create 0; deposit 500 b", 1000, 0),
         ("init 100; withdraw 30 a; |; refund a; loss", 100, 1),
-        ("init 100; hole 7; deposit 20; |; loss; create 0", 127, 0),
     ],
 )
-def test_rebuild_adds_the_amounts_after_the_named_time(history, bank, database, audit, steps, total, checks):
+def test_rebuild_adds_the_amounts_after_the_named_time(
+    history, bank, database, rebuild, audit, steps, total, checks
+):
     before_loss = history(steps)
     assert len(listed("check", bank.url, database, before_loss)) == checks
     [account] = plan(bank.url, database, before_loss)["accounts"]
     assert account["planned"]["total"] == total
-    assert "by_hand" not in rebuild(bank.url, database, before_loss).values()
+    assert "by_hand" not in rebuild(before_loss).values()
     assert bank.balance("ann") == total
     assert audit() == []
 
 
 @on_both_databases
-def test_loss_before_the_named_time_remains_in_the_audit(history, bank, database, audit):
+def test_hole_before_the_named_time_counts_and_remains_in_the_audit(history, bank, rebuild, audit):
+    rebuild(history("init 100; hole 7; deposit 20; |; loss; create 0"))
+    assert bank.balance("ann") == 127
+    assert audit() == [("hole", "ann", 127, 120)]
+
+
+@on_both_databases
+def test_loss_before_the_named_time_remains_in_the_audit(history, bank, database, rebuild, audit):
     too_late = history("init 500; loss; create 0; |; deposit 20")
     assert listed("check", bank.url, database, too_late) == []
-    assert rebuild(bank.url, database, too_late) == {}
+    assert rebuild(too_late) == {}
     assert bank.balance("ann") == 20
     assert audit() == [("opened_again", "ann", 0, 500)]
 
 
 @on_both_databases
-def test_rebuild_skips_only_the_repetitions_that_a_person_confirms(history, bank, relay, database):
+def test_rebuild_skips_only_the_repetitions_that_a_person_confirms(history, bank, relay, database, rebuild):
     bank.create("bob")
     before_loss = history("create 0; deposit 500 a; |")
     for steps in ("loss; create 0; deposit 500 a", "deposit 20"):
@@ -183,18 +153,20 @@ def test_rebuild_skips_only_the_repetitions_that_a_person_confirms(history, bank
         history(f"|; {steps}")
     entries = listed("check", bank.url, database, before_loss)
     assert len(entries) == 3  # the deposit, and both sides of the transfer
-    rebuild(bank.url, database, before_loss, *skipping(entries))
+    rebuild(before_loss, *skipping(entries))
     assert (bank.balance("ann"), bank.balance("bob")) == (420, 100)
 
 
 @pytest.mark.ci
-def test_key_that_was_used_again_after_its_expiry_is_listed_but_counts(history, own_server, bank, database):
+def test_key_that_was_used_again_after_its_expiry_is_listed_but_counts(
+    history, own_server, bank, database, rebuild
+):
     before_loss = history("create 0; |")
     with redislock.Client(own_server.url, change_stream=True, idempotency_ttl=1) as client:
         client.deposit("ann", 500, idempotency_key="monthly")
         wait_until(lambda: not client.deposit("ann", 500, idempotency_key="monthly").replayed)
     history("|; loss")
-    rebuild(bank.url, database, before_loss)
+    rebuild(before_loss)
     assert len(listed("check", bank.url, database, before_loss)) == 1
     assert bank.balance("ann") == 1000
 
@@ -202,43 +174,47 @@ def test_key_that_was_used_again_after_its_expiry_is_listed_but_counts(history, 
 @pytest.mark.parametrize(
     "call", [lambda bank: bank.deposit("ann", 200), lambda bank: bank.expire("ann", None)]
 )
-def test_rebuild_lists_changes_of_an_account_that_should_have_ended(history, bank, relay, database, call):
+def test_rebuild_lists_changes_of_an_account_that_should_have_ended(
+    history, bank, relay, database, rebuild, call
+):
     before_loss = history("init 500; backup; expire; |; loss")
     assert call(bank)
     finish(relay)
-    rebuild(bank.url, database, before_loss)
+    rebuild(before_loss)
     assert len(listed("ignored", bank.url, database, before_loss)) == 1
     assert bank.balance("ann") is None
 
 
-def test_rebuild_with_a_prefix_and_own_keys(own_server, make_relay, raw, database):
+def test_rebuild_with_a_prefix_and_own_keys(own_server, make_relay, running, raw, database):
     keys = {"prefix": "eu", "balance_key": "credits:{user}", "stock_key": "units:{sku}"}
     with redislock.Client(own_server.url, change_stream=True, **keys) as client:
         client.init("ann", 100)
         client.stock("ann").set(3)
-    finish(make_relay(prefix="eu"))
+    relay = make_relay(prefix="eu")
+    finish(relay)
     raw.flushall()
     assert "--prefix" in error_message(run(own_server.url, database, now(), code=FAULT), FAULT)
-    rebuild(own_server.url, database, now(), *(f"--{name.replace('_', '-')}={keys[name]}" for name in keys))
+    with running(relay):
+        write(own_server.url, database, now(), *(f"--{name.replace('_', '-')}={keys[name]}" for name in keys))
     assert raw.mget("credits:ann", "units:ann") == ["100", "3"]
 
 
-def test_rebuild_ignores_the_expiry_of_a_second_create(history, bank, relay, database):
+def test_rebuild_ignores_the_expiry_of_a_second_create(history, bank, relay, rebuild):
     before_loss = history("init 500; |; loss")
     bank.create("ann", expires_at=after(3600))
     finish(relay)
-    rebuild(bank.url, database, before_loss)
+    rebuild(before_loss)
     assert state(bank, ["ann"]) == {"ann": (500, None)}
 
 
-def test_rebuild_does_not_guess_a_total_from_before_the_stream(history, bank, without_stream, database):
+def test_rebuild_does_not_guess_a_total_from_before_the_stream(history, bank, without_stream, rebuild):
     without_stream.init("ann", 100)
     before_loss = history("|; deposit 20; loss; create 0; deposit 5")
-    assert rebuild(bank.url, database, before_loss) == {"ann": "by_hand"}
+    assert rebuild(before_loss) == {"ann": "by_hand"}
     assert bank.balance("ann") == 5
 
 
-def test_rebuild_distrusts_all_rows_after_the_clock_has_stepped_back(bank, raw, relay, database):
+def test_rebuild_distrusts_all_rows_after_the_clock_has_stepped_back(bank, raw, relay, rebuild):
     for at, action, amount, balance in [
         (10, "init", 500, 500),
         (50, "lua", -1, 499),
@@ -246,11 +222,11 @@ def test_rebuild_distrusts_all_rows_after_the_clock_has_stepped_back(bank, raw, 
     ]:
         raw.xadd(STREAM, {"strategy": action, "at": at, "user": "ann", "amount": amount, "balance": balance})
     finish(relay)
-    rebuild(bank.url, database, datetime.fromtimestamp(0.03, UTC))
+    rebuild(datetime.fromtimestamp(0.03, UTC))
     assert bank.balance("ann") == 519
 
 
-def test_skip_leaves_out_one_of_several_entries_with_the_same_id(bank, relay, database):
+def test_skip_leaves_out_one_of_several_entries_with_the_same_id(bank, relay, database, rebuild):
     steps = [(10, "init", 0, 0), (20, "deposit", 5, 5, "a"), (40, "deposit", 5, 10, "a")]
     relay.database.insert(
         to_rows(STREAM, [entry(at, user, *rest) for at, *rest in steps for user in ("ann", "bob")])
@@ -262,22 +238,22 @@ def test_skip_leaves_out_one_of_several_entries_with_the_same_id(bank, relay, da
         result = run(bank.url, database, before_loss, "--write", "--skip", unknown, code=USAGE)
         assert "--skip" in error_message(result)
     assert list(bank.accounts()) == []
-    rebuild(bank.url, database, before_loss, "--skip", entries["ann"])
+    rebuild(before_loss, "--skip", entries["ann"])
     assert (bank.balance("ann"), bank.balance("bob")) == (5, 10)
 
 
-def test_masters_with_different_clocks(bank, relay, database):
+def test_masters_with_different_clocks(bank, relay, database, rebuild):
     """Bob's master is 30 s ahead. The named time is that of the slowest clock, as the audit prints it."""
     steps = [(1000, "create", 50, 50), (2000, "lua", -1, 49), (4000, "create", 0, 0), (5000, "deposit", 5, 5)]
     for user, ahead in (("ann", 0), ("bob", 30_000)):
         relay.database.insert(to_rows(STREAM, [entry(at + ahead, user, *rest) for at, *rest in steps]))
-    rebuild(bank.url, database, datetime.fromtimestamp(3, UTC))
+    rebuild(datetime.fromtimestamp(3, UTC))
     assert (bank.balance("ann"), bank.balance("bob")) == (54, 54)
 
 
-def test_request_that_is_repeated_after_the_rebuild_is_listed(history, bank, database):
+def test_request_that_is_repeated_after_the_rebuild_is_listed(history, bank, database, rebuild):
     before_loss = history("create 0; deposit 500 a; |; loss")
-    rebuild(bank.url, database, before_loss)
+    rebuild(before_loss)
     history("|; deposit 500 a")
     assert len(listed("check", bank.url, database, before_loss)) == 1
 
@@ -293,15 +269,17 @@ def test_plan_shows_both_totals_and_writes_nothing(history, bank, raw, database)
     assert make_backup(raw) == data
 
 
-def test_balances_are_recorded_again_after_the_table_has_lost_rows(history, bank, raw, database, audit):
+def test_balances_are_recorded_again_after_the_table_has_lost_rows(
+    history, bank, raw, database, rebuild, audit
+):
     history("|; init 100; deposit 20")
     execute(database, "DELETE FROM redislock_account_changes WHERE action = 'deposit'")
     guide.function("record_balances")(bank, [])
     recorded_at = now()
     assert audit("--since", recorded_at) == []
-    assert rebuild(bank.url, database, recorded_at) == {}
+    assert rebuild(recorded_at) == {}
     raw.flushall()
-    rebuild(bank.url, database, recorded_at)
+    rebuild(recorded_at)
     assert bank.balance("ann") == 120
 
 
@@ -343,10 +321,11 @@ def test_loss_of_one_master(stack, make_relay, running, database):
     assert {difference["account"] for difference in audit(REFUSED)["differences"]} == lost
     old_url = shop_url.replace("+cluster", "").partition(",")[0]
     assert "redis+cluster://" in error_message(run(old_url, database, before_loss, "--write", code=USAGE))
-    assert rebuild(shop_url, database, before_loss) == dict.fromkeys(lost, "init")
-    assert rebuild(shop_url, database, before_loss) == {}
+    assert write(shop_url, database, before_loss) == dict.fromkeys(lost, "init")
+    assert write(shop_url, database, before_loss) == {}
     audit(OK)
-    assert changes(database, "memo").count(("rebuild",)) == len(lost)
+    milliseconds = round(datetime.fromisoformat(before_loss).timestamp() * 1000)
+    assert changes(database, "memo").count((f"redislock:rebuild:{milliseconds}",)) == len(lost)
     for name, budget in budgets.items():
         found = shop.reservations(budget)
         assert (found.balance, found.reserved) == ((99, 0) if name in lost else (69, 30))
@@ -354,7 +333,7 @@ def test_loss_of_one_master(stack, make_relay, running, database):
 
 
 @pytest.mark.ci
-def test_expiry_times_within_a_second_are_equal(stack, make_relay, database):
+def test_expiry_times_within_a_second_are_equal(stack, make_relay, running, database):
     server = stack.enter_context(TemporaryServer(port=0))
     url = add_user("shop", server.url, [server])
     shop = stack.enter_context(redislock.Client(url, change_stream=True, timeout=30))
@@ -362,30 +341,30 @@ def test_expiry_times_within_a_second_are_equal(stack, make_relay, database):
     end = after(3600)
     for number in range(1000):
         shop.init(f"user-{number}", 5, expires_at=end)
-    finish(make_relay(server.url))
+    stack.enter_context(running(make_relay(server.url)))
     for name, shift in (("user-0", 100), ("user-1", 2000), ("user-2", -2000)):
         raw.pexpireat(shop.keys(name)["balance"], int(end.timestamp() * 1000) + shift)
     raw.persist(shop.keys("user-3")["balance"])
-    assert rebuild(url, database, now()).keys() == {"user-1", "user-2", "user-3"}
+    assert write(url, database, now()).keys() == {"user-1", "user-2", "user-3"}
 
 
-def test_account_with_many_reservations_is_compared(history, bank, database):
+def test_account_with_many_reservations_is_compared(history, bank, rebuild):
     before_loss = history("init 5000; |")
     for number in range(1100):
         assert bank.reserve("ann", 1, f"job-{number}", hold=600)
-    assert rebuild(bank.url, database, before_loss) == {}
+    assert rebuild(before_loss) == {}
     assert bank.reservations("ann").reserved == 1100
     history("|; hole 1")
-    assert rebuild(bank.url, database, before_loss) == {"ann": "init"}
+    assert rebuild(before_loss) == {"ann": "init"}
     assert bank.balance("ann") == 5000
 
 
-def test_skipped_deposit_does_not_return_in_a_later_rebuild(history, bank, database):
+def test_skipped_deposit_does_not_return_in_a_later_rebuild(history, bank, database, rebuild):
     """Redis has the right total, and the reservation hides the hole. Only the table's total is wrong."""
     before_loss = history("init 100; reserve 1; backup; |; deposit 500 a; loss; deposit 500 a")
     skip = skipping(listed("check", bank.url, database, before_loss))
-    assert rebuild(bank.url, database, before_loss, *skip) == {"ann": "init"}
-    assert rebuild(bank.url, database, history("|")) == {}
+    assert rebuild(before_loss, *skip) == {"ann": "init"}
+    assert rebuild(history("|")) == {}
     assert bank.balance("ann") == 600
 
 
@@ -400,27 +379,27 @@ def test_skipped_deposit_does_not_return_in_a_later_rebuild(history, bank, datab
         ("init 100; |; delete", {}),
     ],
 )
-def test_right_account_is_written_only_after_a_late_gap(history, bank, database, audit, steps, actions):
+def test_right_account_is_written_only_after_a_late_gap(history, bank, rebuild, audit, steps, actions):
     before_loss = history(steps)
     balance = bank.balance("ann")
-    assert rebuild(bank.url, database, before_loss) == actions
+    assert rebuild(before_loss) == actions
     assert bank.balance("ann") == balance
     assert audit("--since", before_loss) == []
-    assert rebuild(bank.url, database, before_loss) == {}
+    assert rebuild(before_loss) == {}
 
 
 @pytest.mark.parametrize("command", ["SET", "LPUSH"])
-def test_unreadable_balance_is_replaced(history, bank, raw, database, command):
+def test_unreadable_balance_is_replaced(history, bank, raw, rebuild, command):
     before_loss = history("init 100; |; loss")
     raw.execute_command(command, bank.keys("ann")["balance"], "text")
-    rebuild(bank.url, database, before_loss)
+    rebuild(before_loss)
     assert bank.balance("ann") == 100
 
 
-def test_account_that_has_expired_only_by_the_servers_clock_is_deleted(history, bank, database, monkeypatch):
+def test_account_that_has_expired_only_by_the_servers_clock_is_deleted(history, bank, rebuild, monkeypatch):
     before_loss = history("init 100; backup; |; expire; loss")
     monkeypatch.setattr("time.time_ns", lambda: 0)
-    assert rebuild(bank.url, database, before_loss) == {"ann": "init"}
+    assert rebuild(before_loss) == {"ann": "init"}
     assert bank.balance("ann") is None
 
 
@@ -451,19 +430,20 @@ def test_write_is_refused_after_a_new_change(history, bank, relay, database, mon
 
 @pytest.mark.ci
 @pytest.mark.parametrize("is_copied", [False, True])
-def test_interrupted_rebuild_can_be_repeated(history, bank, relay, database, monkeypatch, is_copied):
+def test_interrupted_rebuild_can_be_repeated(
+    history, bank, relay, running, stack, database, monkeypatch, is_copied
+):
     """The server has no replica, so the `acks` of the URL end the first run after one write."""
     bank.init("bob", 50)
     before_loss = history("create 0; deposit 500 a; |; loss; create 0; deposit 500 a; deposit 20")
     skip = skipping(listed("check", bank.url, database, before_loss))
     result = run(f"{bank.url}?acks=1&change_stream=no", database, before_loss, "--write", *skip, code=FAULT)
-    assert "same arguments" in error_message(result, FAULT)
+    assert "repeat the command with --before" in error_message(result, FAULT)
     assert bank.balance("bob") is None
     if is_copied:
         finish(relay)
-    else:
-        before_next(monkeypatch, time, "sleep", lambda: finish(relay))  # when the command has to wait
-    assert rebuild(bank.url, database, before_loss, *skip) == {"bob": "init"}
+    before_next(monkeypatch, time, "sleep", lambda: stack.enter_context(running(relay)))  # at its first wait
+    assert write(bank.url, database, before_loss, *skip) == {"bob": "init"}
     assert (bank.balance("ann"), bank.balance("bob")) == (520, 50)
 
 

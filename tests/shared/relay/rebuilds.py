@@ -1,6 +1,7 @@
 """Run `redislock rebuild`, and read what it should restore."""
 
 import json
+import re
 import time
 from datetime import UTC, datetime
 
@@ -30,7 +31,16 @@ def plan(url, database, before_loss, *arguments):
     return json.loads(run(url, database, before_loss, "--json", *arguments).stdout)
 
 
-def rebuild(url, database, before_loss, *arguments):
-    """Write the totals. Return the action for each account that was not kept."""
+def listed(mark, url, database, before_loss):
+    """Return the entry of each row that the printed plan has with this mark."""
+    return re.findall(rf"(?m)^{mark}: (\S+)", run(url, database, before_loss).stdout)
+
+
+def skipping(entries):
+    return [f"--skip={entry}" for entry in entries]
+
+
+def write(url, database, before_loss, *arguments):
+    """Write the totals; a relay must run. Return the action for each account that was not kept."""
     accounts = plan(url, database, before_loss, "--write", *arguments)["accounts"]
     return {account["account"]: account["action"] for account in accounts if account["action"] != "keep"}

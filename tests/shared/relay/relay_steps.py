@@ -58,7 +58,7 @@ def restore(raw, backup):
     """Replace all data of a server."""
     raw.flushall()
     for key, value in backup.items():
-        raw.restore(key, 0, value)
+        raw.restore(key, 0, value, replace=True)  # a running relay may have written its status
 
 
 def changes(database, columns):
