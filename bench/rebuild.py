@@ -1,8 +1,10 @@
-"""Measure the memory and time of `redislock rebuild`, with more and more rows before its time.
+"""Measure the memory and time of `redislock rebuild`.
 
-    python -m bench.rebuild    measure for about a minute, and write rebuild.json
+    python -m bench.rebuild    measure for about two minutes, and write rebuild.json
 
-Each row is a deposit with its own idempotency key. The command prints the plan in a process of its own.
+The plan is printed with more and more rows before its time. `--write` restores all accounts on an empty
+server with the recommended settings, while a relay runs. Each row is a deposit with its own idempotency key.
+The command and the relay have their own processes.
 """
 
 from __future__ import annotations
@@ -17,7 +19,9 @@ import time
 from pathlib import Path
 from typing import Final
 
+import redislock
 from bench import machine, report
+from bench.runner import SERVERS
 from redislock._relay.database import Database
 from redislock._relay.schema import account_changes
 from redislock.testing import TemporaryServer
@@ -25,6 +29,8 @@ from redislock.testing import TemporaryServer
 RESULT: Final = Path(__file__).with_suffix(".json")
 ACCOUNTS: Final = 1000
 ROWS: Final = (100_000, 300_000, 1_000_000)
+WRITTEN_ACCOUNTS: Final = 50_000
+_REDISLOCK: Final = (sys.executable, "-m", "redislock")
 _FILL: Final = """
 WITH RECURSIVE numbers(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM numbers LIMIT :rows)
 INSERT OR IGNORE INTO redislock_account_changes
@@ -35,31 +41,55 @@ FROM numbers
 """
 
 
-def measure(url: str, database: str, rows: int) -> dict[str, float]:
-    """Extend a table on SQLite to so many rows. Return the command's largest resident size, and its time."""
+def fill(database: str, rows: int, accounts: int) -> None:
+    """Extend a table on SQLite to so many rows."""
     with (
         contextlib.closing(Database(database, 30, account_changes)) as table,
         table.transaction() as connection,
     ):
-        connection.exec_driver_sql(_FILL, {"rows": rows, "accounts": ACCOUNTS})
-    arguments = ["rebuild", "--url", url, "--database", database, "--before", "2000-01-01"]
+        connection.exec_driver_sql(_FILL, {"rows": rows, "accounts": accounts})
+
+
+def run_rebuild(url: str, database: str, *options: str) -> dict[str, float]:
+    """Return the command's largest resident size, and its time."""
+    arguments = ["rebuild", "--url", url, "--database", database, "--before", "2000-01-01", *options]
     start = time.monotonic()
-    with subprocess.Popen(
-        [sys.executable, "-m", "redislock", *arguments], stdout=subprocess.DEVNULL
-    ) as process:
+    with subprocess.Popen([*_REDISLOCK, *arguments], stdout=subprocess.DEVNULL) as process:
         _, status, usage = os.wait4(process.pid, 0)
     if status != 0:
         raise RuntimeError(f"the rebuild ended with {os.waitstatus_to_exitcode(status)}")
     peak = usage.ru_maxrss * (1 if sys.platform == "darwin" else 1024)
-    return {"rows": rows, "megabytes": round(peak / 1e6, 1), "seconds": round(time.monotonic() - start, 1)}
+    return {"megabytes": round(peak / 1e6, 1), "seconds": round(time.monotonic() - start, 1)}
+
+
+def measure_plan(url: str, database: str, rows: int) -> dict[str, float]:
+    fill(database, rows, ACCOUNTS)
+    return {"rows": rows, **run_rebuild(url, database)}
+
+
+def measure_write(database: str, accounts: int) -> dict[str, float]:
+    fill(database, accounts, accounts)
+    with SERVERS["replicated disk"]() as servers:
+        url = f"{servers.master.url}?acks=1"
+        command = [*_REDISLOCK, "relay", "--url", url, "--database", database]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as relay:
+            try:
+                figures = run_rebuild(url, database, "--write")
+            finally:
+                relay.terminate()
+        with redislock.Client(url) as client:
+            if len(set(client.accounts())) != accounts:
+                raise RuntimeError("the rebuild has not written all accounts")
+    return {"accounts": accounts, **figures}
 
 
 def main() -> None:
     commit = report.current_commit()
     with TemporaryServer(port=0) as server, tempfile.TemporaryDirectory() as folder:
-        runs = [measure(server.url, f"sqlite:///{folder}/changes.db", rows) for rows in ROWS]
-    conditions = f"SQLite; {ACCOUNTS:,} accounts; {machine.describe(pins=False)}"
-    text = json.dumps({"commit": commit, "conditions": conditions, "runs": runs}, indent=1)
+        plans = [measure_plan(server.url, f"sqlite:///{folder}/plan.db", rows) for rows in ROWS]
+        write = measure_write(f"sqlite:///{folder}/write.db", WRITTEN_ACCOUNTS)
+    conditions = f"SQLite; {ACCOUNTS:,} accounts in the plans; {machine.describe(pins=False)}"
+    text = json.dumps({"commit": commit, "conditions": conditions, "plans": plans, "write": write}, indent=1)
     RESULT.write_text(f"{text}\n", encoding="utf-8")
     print(text)
 
