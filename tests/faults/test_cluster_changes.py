@@ -210,6 +210,47 @@ def test_acks_in_a_slot_that_is_being_migrated(cluster, client):
     assert call.result(10).balance == 3
 
 
+def test_acks_beside_a_slot_that_is_being_migrated(cluster, client):
+    """Concurrent calls share one WAIT. The helper key before it is in the slot of the first call."""
+    moving, other = names_of(client, 0, 2)
+    slot = slot_of(client, moving)
+    source, replica, [target, _] = find_pair(cluster, slot)
+    for each in (moving, other):
+        client.init(each, 10)
+    # An earlier call has left the helper key. This one does not expire, so that a pause cannot remove it.
+    helper_key = f"{client.keys(moving)['balance']}:redislock:t:replicated"
+    send_command(source.socket, f"SET {helper_key} 1")
+
+    async def withdraw_together():
+        async with redislock.asyncio.Client(cluster.url, acks=1, acks_timeout=30, timeout=60) as caller:
+            await caller.withdraw(other, 1)  # connects, and loads the script
+            pause(replica)  # so the next WAIT lasts until both later calls are queued
+            try:
+                calls = [asyncio.create_task(caller.withdraw(other, 1))]
+                await asyncio.to_thread(
+                    wait_until, lambda: read_info(source, "INFO clients")["blocked_clients"] == "1"
+                )
+                calls += [
+                    asyncio.create_task(caller.withdraw(each, 1, idempotency_key="shared"))
+                    for each in (moving, other)
+                ]
+                await asyncio.sleep(0)
+            finally:
+                resume(replica)
+            try:
+                return await calls[-1]
+            finally:
+                send_command(source.socket, f"CLUSTER SETSLOT {slot} STABLE")
+                await asyncio.gather(*calls, return_exceptions=True)
+
+    send_command(
+        source.socket, f"CLUSTER SETSLOT {slot} MIGRATING {send_command(target.socket, 'CLUSTER MYID')}"
+    )
+    assert asyncio.run(withdraw_together()).balance == 7
+    assert client.balance(moving) == 9
+    assert send_command(source.socket, f"PTTL {helper_key}") != -1  # it was the right key
+
+
 def test_health_of_other_masters(cluster, client):
     master, _, others = find_pair(cluster, 0)
     client.health()

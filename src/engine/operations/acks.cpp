@@ -8,9 +8,13 @@
 namespace redislock::engine {
 namespace {
 
-// A full server refuses SET, except in a script that has already called a command that writes.
+// A full server refuses SET, except in a script that has already called a command that writes. DEL is such a
+// command. It comes only after a refusal, because a script cannot set a deleted key while its slot moves.
 constexpr std::string_view write_script =
-    "redis.call('DEL', KEYS[1]) return redis.call('SET', KEYS[1], '1', 'PX', '1000')";
+    "local reply = redis.pcall('SET', KEYS[1], '1', 'PX', '1000') "
+    "if not reply.err then return reply end "
+    "redis.call('DEL', KEYS[1]) "
+    "return redis.call('SET', KEYS[1], '1', 'PX', '1000')";
 
 error not_replicated(const std::string& reason) {
     return {errc::not_replicated,
