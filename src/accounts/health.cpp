@@ -178,8 +178,8 @@ void add_migration_warnings(health_report& report, const wire::reply& nodes, ski
         if (!slot) continue;
         report.warnings.push_back("slot " + std::to_string(*slot) + " is " +
                                   (word.starts_with('>') ? "MIGRATING" : "IMPORTING") +
-                                  ": calls for its keys can time out; if no resharding is running, run "
-                                  "redis-cli --cluster fix");
+                                  ": calls for its keys can time out; if no resharding is running, follow "
+                                  "'If the rebalancing is interrupted' in docs/how-to/move-to-a-cluster.md");
     }
 }
 

@@ -156,8 +156,9 @@ def test_health_names_a_half_moved_slot(cluster, client):
         for warning, node, state in zip(
             added, (migration.source, migration.target), ("MIGRATING", "IMPORTING"), strict=True
         ):
-            for part in (f":{node.port}", f"slot {SLOT} ", state, "redis-cli --cluster fix"):
+            for part in (f":{node.port}", f"slot {SLOT} ", state, "move-to-a-cluster.md"):
                 assert part in warning
+            assert "--cluster fix" not in warning
         forbid(cluster, "cluster")
         for each in cluster.nodes:
             send_command(each.socket, "ACL SETUSER default +cluster|slots")

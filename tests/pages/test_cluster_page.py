@@ -4,6 +4,7 @@ A full rebalancing takes minutes, so it needs REDISLOCK_LONG=1. Otherwise each a
 100 slots. The lowest slots move first, and half of the accounts are in them.
 """
 
+import asyncio
 import binascii
 import collections
 import contextlib
@@ -14,6 +15,7 @@ import shutil
 import threading
 
 import pytest
+import redis
 from shared.examples import changes_guide
 from shared.examples.procedures import MOVE, SERVER_PORT, Operator, blocks, poll
 from shared.processes import programs
@@ -22,7 +24,7 @@ from shared.relay.relay_steps import STREAM, changes
 from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background
 
-import redislock
+import redislock.asyncio
 
 [CLUSTER_CONF] = blocks(MOVE, "text")
 RELAY, AUDIT, HEALTH, EXPORT_URL = blocks(MOVE, "sh")
@@ -31,6 +33,7 @@ NAMES = [f"customer-{number}" for number in range(1600)]
 IN_LOW_SLOTS = [name for name in NAMES[30:] if binascii.crc_hqx(name.encode(), 0) % 16384 < 320]
 ACCOUNTS = ["ann", *NAMES[:30], *IN_LOW_SLOTS]
 BALANCE, PRICE = 10**6, 3
+SLOT = 2326  # of ann; the guide's example of a half-moved slot
 PATIENT = "&timeout=60&acks_timeout=30"
 
 pytestmark = pytest.mark.ci
@@ -83,6 +86,12 @@ class ClusterOperator(Operator):
         self.perform("Restart as a cluster")
         return self.perform("Restart as a cluster", part=1).by("GET").strip()
 
+    def move(self):
+        """Turn the two servers into a cluster with one master."""
+        self.perform("Prepare the move")
+        self.restart_as_cluster()
+        self.start_relays()
+
     def add_master(self):
         self._third, replica = self.machines[2 * len(self.pairs) :][:2]
         self.pairs.append((self._third, replica))
@@ -107,6 +116,7 @@ class ClusterOperator(Operator):
 
     def _places(self):
         return super()._places() | {
+            "On the migrating master": [self.master],
             "On one server": [self.master],
             "On every server": list(itertools.chain(*self.pairs)),
             "On both added servers": self.pairs[-1],
@@ -265,6 +275,62 @@ def test_each_payment_has_one_row_after_the_move_and_crashes(operator, database)
             assert client.withdraw(account, PRICE, idempotency_key=key)
     check_each_payment_counts_once(operator, database, customers.paid)
     retire_stream(operator)
+
+
+def pay_as_ann(operator, keys):
+    """Make or repeat these payments, and return them."""
+
+    async def pay():
+        async with redislock.asyncio.Client(operator.url(EXPORT_URL) + PATIENT) as client:
+            assert all(
+                await asyncio.gather(*(client.withdraw("ann", PRICE, idempotency_key=key) for key in keys))
+            )
+
+    asyncio.run(pay())
+    return [("ann", key) for key in keys]
+
+
+def interrupt_rebalancing(operator, remaining):
+    """Leave ann's slot half moved. The stored results of the `remaining` idempotency keys stay behind."""
+    (source, _), (target, _) = operator.pairs
+    source_id, target_id = (each.strip() for each in operator.run_on_masters("redis-cli CLUSTER MYID"))
+    operator.run(f"redis-cli CLUSTER SETSLOT {SLOT} IMPORTING {source_id}", target)
+    operator.run(f"redis-cli CLUSTER SETSLOT {SLOT} MIGRATING {target_id}", source)
+    with redis.Redis("127.0.0.1", source.ports[SERVER_PORT], password=operator.password) as raw:
+        keys = {key.encode() for key in raw.execute_command("CLUSTER GETKEYSINSLOT", SLOT, 10**6)}
+        left = [key for key in keys if key.decode().partition(":once:")[2] in remaining]
+        assert len(left) == len(remaining)
+        address = "127.0.0.1", target.ports[SERVER_PORT]
+        raw.migrate(*address, keys.difference(left), 0, 60_000, auth=operator.password)
+        # After a timeout of MIGRATE, a key can be on both masters.
+        raw.migrate(*address, left[0], 0, 60_000, copy=True, auth=operator.password)
+
+
+@pytest.mark.timeout(300)
+def test_repeated_payments_count_once_after_an_interrupted_rebalancing(operator, database):
+    operator.move()
+    operator.add_master()
+    keys = [f'ann\'s "order" {number}' for number in range(1500)]
+    paid = pay_as_ann(operator, keys)
+    remaining = keys[1000:]
+    customers, repaired = Customers(), threading.Event()
+
+    def repeat():
+        while not repaired.is_set():
+            pay_as_ann(operator, remaining)
+
+    with customers.paying(operator.url(EXPORT_URL)):
+        interrupt_rebalancing(operator, remaining)
+        repeating = in_background(repeat)
+        try:
+            printed = operator.perform("If the rebalancing is interrupted", last=3)
+        finally:
+            repaired.set()
+        repeating.result(programs.LIMIT)
+        operator.perform("If the rebalancing is interrupted", first=4)
+    pay_as_ann(operator, keys)
+    check_each_payment_counts_once(operator, database, paid + customers.paid)
+    assert printed.by("COUNTKEYSINSLOT") == "0\n"
 
 
 @pytest.mark.timeout(300)

@@ -135,10 +135,10 @@ class Operator:
         """Return the result of the command that the page shows for monitoring."""
         return self._invoke(HEALTH)
 
-    def perform(self, title, part=0, first=1):
+    def perform(self, title, part=0, first=1, last=None):
         """Perform a procedure and those that it leads to. Return what its own commands have printed."""
         printed = {}
-        for step in steps_of(title, part)[first - 1 :]:
+        for step in steps_of(title, part)[first - 1 : last]:
             if link := re.match(r"(?:Continue with|Follow) \[(.+?)\]\S+(?: from its step (\d+))?", step):
                 self.perform(link[1], first=int(link[2] or 1))
             elif command := COMMAND.search(step):
