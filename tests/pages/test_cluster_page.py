@@ -12,12 +12,13 @@ import itertools
 import re
 import shlex
 import shutil
+import signal
 import threading
 
 import pytest
 import redis
 from shared.examples import changes_guide
-from shared.examples.procedures import MOVE, SERVER_PORT, Operator, blocks, poll
+from shared.examples.procedures import MOVE, SERVER_PORT, Operator, blocks, bytes_to_remove, poll
 from shared.processes import programs
 from shared.processes.command_line import OK, invoke
 from shared.relay.relay_steps import STREAM, changes
@@ -28,6 +29,7 @@ import redislock.asyncio
 
 [CLUSTER_CONF] = blocks(MOVE, "text")
 RELAY, AUDIT, HEALTH, EXPORT_URL = blocks(MOVE, "sh")
+FIRST_ROW, SECOND_ROW = re.findall(r"(?m)^\| .+ \| \[(.+?)\]", MOVE)  # the procedures in the guide's table
 [DELETE_STREAM] = re.findall(r"`(redis-cli --scan .+?)`", changes_guide.PAGE)
 NAMES = [f"customer-{number}" for number in range(1600)]
 IN_LOW_SLOTS = [name for name in NAMES[30:] if binascii.crc_hqx(name.encode(), 0) % 16384 < 320]
@@ -48,6 +50,7 @@ class ClusterOperator(Operator):
         self.relays = []
         self._database, self._log = database, folder / "relays.log"
         self._failed_pair = ()
+        self._findings = None
         self.actions |= {
             "Give the clients this URL": lambda: None,
             "Stop the application": lambda: None,
@@ -57,6 +60,7 @@ class ClusterOperator(Operator):
             "Add these lines": self._add_cluster_settings,
             "Copy the master's": self._copy_settings,
             "Run the audit and": self.check,
+            "Do steps 4 to 6 of [After a crash]": self._examine_servers,
         }
 
     def start_relays(self, block=RELAY, count=1):
@@ -98,12 +102,32 @@ class ClusterOperator(Operator):
         self.perform("Add a master")
 
     def crash_master_and_relays(self, number):
-        master, replica = self._failed_pair = self.pairs[number]
-        master.kill()
+        self.pairs[number][0].kill()
         self.kill_relays()
         self.start_relays()
-        self.perform("When a master fails")
-        self.pairs[number] = replica, master
+        self.replace_master(number, "When a master fails")
+
+    def replace_master(self, number, title):
+        """Perform a procedure after which the replica is the master."""
+        self._failed_pair = self.pairs[number]
+        self.perform(title)
+        self.pairs[number] = self._failed_pair[::-1]
+
+    def examine_first_pair(self):
+        """Return the findings that select a row of the guide's table."""
+        self._failed_pair = self.pairs[0]
+        keys = self.perform("If the replica does not take over").by("DBSIZE")
+        assert "role:slave" in self._findings.by("INFO")
+        return {
+            "synced": "master_link_down_since_seconds:-1" not in self._findings.by("INFO"),
+            "empty": keys == "0\n",
+            "usable": bytes_to_remove(self._findings) < 1000,
+        }
+
+    def wait_for_files_of_replica(self):
+        """After a full copy, the replica's files are old until it has written them again."""
+        expected = ["master_link_status:up", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"]
+        poll(lambda: self._shows("redis-cli INFO", self.pairs[0][1], expected))
 
     def run_on_masters(self, command):
         return [self.run(command, master) for master, _ in self.pairs]
@@ -115,15 +139,19 @@ class ClusterOperator(Operator):
         return self.run(command + weight, machine, seconds=1000)
 
     def _places(self):
+        master, replica = self._failed_pair or (self.master, self.replica)
         return super()._places() | {
+            "On the master": [master],
+            "On the replica": [replica],
+            "On both servers": [replica, master],
             "On the migrating master": [self.master],
             "On one server": [self.master],
             "On every server": list(itertools.chain(*self.pairs)),
             "On both added servers": self.pairs[-1],
             "On the added master": self.pairs[-1][:1],
             "On the added replica": self.pairs[-1][1:],
-            "On the failed server": self._failed_pair[:1],
-            "On its replica": self._failed_pair[1:],
+            "On the failed server": [master],
+            "On its replica": [replica],
         }
 
     def _start_block(self, block, **options):
@@ -131,6 +159,9 @@ class ClusterOperator(Operator):
         _, *arguments, _ = shlex.split(block.splitlines()[1])
         command = programs.redislock_command(*arguments, self._database)
         return programs.start(command, REDISLOCK_URL=self.url(block), **options)
+
+    def _examine_servers(self):
+        self._findings = self.perform("After a crash", first=4, last=6)
 
     def _add_cluster_settings(self):
         for machine in self.pairs[0]:
@@ -331,6 +362,110 @@ def test_repeated_payments_count_once_after_an_interrupted_rebalancing(operator,
     pay_as_ann(operator, keys)
     check_each_payment_counts_once(operator, database, paid + customers.paid)
     assert printed.by("COUNTKEYSINSLOT") == "0\n"
+
+
+def stall_first_master(operator):
+    """Let the master stall until it is replaced. It returns as a replica that writes a new AOF."""
+    master, replica = operator.pairs[0]
+    master.processes[SERVER_PORT].send_signal(signal.SIGSTOP)
+    poll(lambda: "role:master" in operator.run("redis-cli INFO replication", replica))
+    master.processes[SERVER_PORT].send_signal(signal.SIGCONT)
+    poll(lambda: "master_link_status:up" in operator.run("redis-cli INFO replication", master))
+    # A full copy does this, too, but whether the server needs one is a matter of chance.
+    for setting in ("appendonly no", "rdb-key-save-delay 400000", "appendonly yes"):
+        operator.run(f"redis-cli CONFIG SET {setting}", master)
+
+
+def cut_power(operator, key):
+    """Kill the first master and its replica just after a payment, and return this payment."""
+    operator.wait_for_files_of_replica()
+    paid = pay_as_ann(operator, [key])
+    # A replica acknowledges a change before it has written it. After this command, it has.
+    operator.run("redis-cli PING", operator.pairs[0][1])
+    for machine in reversed(operator.pairs[0]):
+        machine.kill()
+    return paid
+
+
+def cut_off(machine, key):
+    """Let the server's files end within a payment."""
+    file = machine.newest_aof()
+    content = file.read_bytes()
+    file.write_bytes(content[: content.index(key.encode())])
+
+
+@pytest.mark.timeout(300)
+def test_stalled_master_has_all_payments_after_a_later_restart_and_failover(operator, database):
+    operator.move()
+    operator.add_master()
+    operator.add_master()
+    operator.perform("Rebalance")
+    stalled = operator.master
+    customers = Customers()
+    with customers.paying(operator.url(EXPORT_URL)):
+        stall_first_master(operator)
+        operator.replace_master(0, "When a master fails")
+
+    paid = cut_power(operator, "last")
+    file = operator.pairs[0][0].newest_aof()
+    file.write_bytes(file.read_bytes().replace(b"\r\n*3\r\n", b"\r\n?3\r\n", 1))
+    assert operator.examine_first_pair() == {"synced": False, "empty": False, "usable": False}
+    operator.replace_master(0, SECOND_ROW)
+    assert operator.pairs[0][0] is stalled
+    check_each_payment_counts_once(operator, database, customers.paid + paid)
+
+
+def restart_with_old_replica(operator, key):
+    paid = cut_power(operator, key)
+    cut_off(operator.pairs[0][1], key)
+    operator.run("find /var/lib/redis -name '*.aof' -exec redis-check-aof --fix {} \\;", operator.pairs[0][1])
+    assert operator.examine_first_pair() == {"synced": False, "empty": False, "usable": True}
+    assert key in operator.perform(FIRST_ROW).by("LRANGE")
+    return paid
+
+
+def restart_with_empty_replica(operator, key):
+    paid = cut_power(operator, key)
+    master, replica = operator.pairs[0]
+    operator.run("rm -rf /var/lib/redis/appendonly* /var/lib/redis/dump.rdb", replica)
+    with master.newest_aof().open("ab") as file:
+        file.write(bytes(4096))
+    assert operator.examine_first_pair() == {"synced": False, "empty": True, "usable": False}
+    assert key in operator.perform(FIRST_ROW).by("LRANGE")
+    return paid
+
+
+def restart_with_old_master(operator, key):
+    paid = cut_power(operator, key)
+    cut_off(operator.pairs[0][0], key)
+    assert operator.examine_first_pair() == {"synced": False, "empty": False, "usable": True}
+    history = operator.perform(FIRST_ROW, last=5).by("LRANGE")
+    assert f"-{PRICE} " in history
+    assert key not in history
+    operator.replace_master(0, SECOND_ROW)
+    return paid
+
+
+def crash_only_master(operator, key):
+    paid = pay_as_ann(operator, [key])
+    operator.pairs[0][0].kill()
+    assert operator.examine_first_pair() == {"synced": True, "empty": False, "usable": True}
+    operator.replace_master(0, SECOND_ROW)
+    return paid
+
+
+@pytest.mark.timeout(300)
+def test_no_payment_is_lost_if_the_replica_does_not_take_over(operator, database):
+    operator.move()
+    paid = []
+    for failure in (
+        restart_with_old_replica,
+        restart_with_empty_replica,
+        restart_with_old_master,
+        crash_only_master,
+    ):
+        paid += failure(operator, failure.__name__)
+    check_each_payment_counts_once(operator, database, paid)
 
 
 @pytest.mark.timeout(300)

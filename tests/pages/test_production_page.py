@@ -22,6 +22,7 @@ from shared.examples.procedures import (
     SET_UP,
     Operator,
     blocks,
+    bytes_to_remove,
     poll,
 )
 from shared.processes import programs
@@ -161,17 +162,9 @@ def charged_orders(operator, application):
     return charged
 
 
-def newest_aof(machine):
-    return max(machine.data.rglob("*.aof"), key=lambda file: file.stat().st_mtime)
-
-
 def lose_files(machine):
     shutil.rmtree(machine.data)
     machine.data.mkdir()
-
-
-def bytes_to_remove(printed):
-    return max(map(int, re.findall(r"diff=(\d+)", printed.by("redis-check-aof"))))
 
 
 def restart_replica(operator, application):
@@ -200,7 +193,7 @@ def crash_both_and_lose_files_of_replica(operator, _):
     operator.master.kill()
     operator.replica.kill()
     lose_files(operator.replica)
-    with newest_aof(operator.master).open("ab") as file:
+    with operator.master.newest_aof().open("ab") as file:
         file.write(b"*1\r\n$5\r\nMULTI\r\n*3\r\n$6\r\nDEC")
     printed = operator.perform("After a crash")
     assert "master_link_down_since_seconds:-1" in printed.by("INFO")
@@ -220,7 +213,7 @@ def set_up_sentinels(operator, application):
 def crash_master_and_damage_its_files(operator, application):
     key = pay_as_ann(operator)
     operator.master.kill()
-    file = newest_aof(operator.master)
+    file = operator.master.newest_aof()
     file.write_bytes(file.read_bytes().replace(b"\r\n*3\r\n", b"\r\n?3\r\n", 1))
     printed = operator.perform("After a crash")
     assert re.search(r"master_link_down_since_seconds:\d", printed.by("INFO"))

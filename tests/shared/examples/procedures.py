@@ -88,6 +88,9 @@ class Machine:
         self.processes[SERVER_PORT].kill()
         self.processes[SERVER_PORT].wait()
 
+    def newest_aof(self):
+        return max(self.data.rglob("*.aof"), key=lambda file: file.stat().st_mtime)
+
 
 class Operator:
     """Follows the pages. The master is always `10.0.0.1`, as it is there."""
@@ -187,6 +190,8 @@ class Operator:
     def _perform_step(self, step, command, machine):
         if "if it is stopped" in step and machine.runs(port_of(command)):
             return ""
+        if "wait until the process has ended" in step:
+            return self._stop(command, machine) if machine.runs() else ""
         if "wait until" in step:
             expected = re.findall(r"`(.+?)`", step.partition(" shows ")[2])
             assert expected
@@ -226,6 +231,11 @@ class Operator:
         poll(lambda: self._shows(f"redis-cli -p {port} PING", machine, ["PONG"]))
         return ""
 
+    def _stop(self, command, machine):
+        self.run(command, machine)
+        machine.processes[SERVER_PORT].wait(programs.LIMIT)
+        return ""
+
     def _invoke(self, command):
         command = self.localize(command, self.master).replace("admin-password", self.password)
         variable, _, *arguments = shlex.split(command)
@@ -250,6 +260,11 @@ class Printed(dict):
     def by(self, word):
         [output] = [output for command, output in self.items() if word in command]
         return output
+
+
+def bytes_to_remove(printed):
+    """Return the largest `diff` that the check of the master's files has shown."""
+    return max(map(int, re.findall(r"diff=(\d+)", printed.by("redis-check-aof"))))
 
 
 def port_of(command):
