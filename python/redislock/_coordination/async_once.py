@@ -160,7 +160,6 @@ class Once(BaseOnce[T]):
         """Decorate a coroutine function so that it runs once, and all calls return this result."""
         once_of = self._make_selector(function, awaits=ASYNC)
 
-        @for_caller
         @functools.wraps(function)
         async def run(*args: P.args, **kwargs: P.kwargs) -> R:
             return (await once_of(*args, **kwargs).run(function, *args, **kwargs)).value

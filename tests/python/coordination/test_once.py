@@ -1,6 +1,7 @@
 """`once` in every API and on every backend: one caller runs the function, the others get its result."""
 
 import enum
+import inspect
 import time
 from types import SimpleNamespace
 
@@ -125,6 +126,7 @@ def test_decorator(client, user):
     once = client.client.once(user + ":{order}", ttl=60)
     charged = once(charge_async if is_async(client) else charge)
     assert charged.__doc__ == "Charges."
+    assert inspect.iscoroutinefunction(charged) == is_async(client)  # otherwise task queues do not await it
     results = [client.run(call(charged, *args)) for args in ((1, 5), (1, 6), (2, 7))]
     assert (results, calls) == ([5, 5, 7], [(1, 5), (2, 7)])
     assert client.make("once", f"{user}:2", ttl=60).peek() == (7, False)
