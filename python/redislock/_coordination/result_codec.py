@@ -14,6 +14,8 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
+from redislock._base.status import Status
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -25,6 +27,7 @@ _MARKED: Final[dict[type, tuple[str, Callable[[Any], Any], Callable[[Any], Any]]
     timedelta: ("$timedelta", lambda it: [it.days, it.seconds, it.microseconds], lambda it: timedelta(*it)),
     Decimal: ("$decimal", str, Decimal),
     UUID: ("$uuid", str, UUID),
+    Status: ("$status", str, Status),
     bytes: ("$bytes", lambda it: b64encode(it).decode(), b64decode),
     tuple: ("$tuple", list, tuple),
     set: ("$set", list, set),

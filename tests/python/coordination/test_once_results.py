@@ -17,7 +17,7 @@ import pytest
 from shared.clients.adapters import call
 from shared.clients.once_functions import adapt, is_async
 
-from redislock import WrongTypeError
+from redislock import Status, WrongTypeError
 
 BERLIN = dt.timezone(dt.timedelta(hours=1))
 
@@ -95,6 +95,20 @@ def test_plain_values_keep_their_types(client, once, value):
 def test_nan(client, once):
     once.run(adapt(client, lambda: math.nan))
     assert math.isnan(once.peek().value)
+
+
+def test_status_keeps_its_type(blocking_client, user):
+    once = blocking_client.once(user, ttl=60)
+    once.run(lambda: Status.insufficient)
+    assert once.peek().value is Status.insufficient
+
+
+def test_result_of_a_payment_can_be_stored_as_a_dict(blocking_client, user):
+    blocking_client.init(user, 100)
+    once = blocking_client.once(f"{user}-job", ttl=60)
+    fields = once.run(lambda: blocking_client.reserve(user, 30, "order").confirm().as_dict()).value
+    assert once.peek().value == fields
+    assert once.peek().value["status"] is Status.ok
 
 
 def subclass_of(base, *arguments):
