@@ -68,6 +68,15 @@ async def test_end_of_block_releases_the_permit_of_its_own_caller(rt, name):
         assert first.remaining > 0
 
 
+def test_inner_block_of_a_semaphore_releases_its_own_permit(blocking_client, name):
+    semaphore = blocking_client.semaphore(name, 2)
+    with semaphore as outer:
+        with semaphore as inner:
+            pass
+        [listed] = blocking_client.locks(name)
+        assert [each.owner.token for each in listed.holders] == [outer.token] != [inner.token]
+
+
 async def start_generator(rt, lock):
     """Start a generator that pauses in a block. Return its held lock, and the function that closes it."""
 
