@@ -180,18 +180,20 @@ class Run:
         if self.accounts is None:
             raise ConsistencyError("the run ended before its accounts were created")
         changed = list(self.records.changes)
+        unchecked = [account for account in changed if account not in self.accounts]
         check = self.accounts.check(self.records) if self.accounts else None
         if check is not None and not check:
             lost = f"{check.summary}: "  # the detail repeats it if only one account is wrong
             self._conclude(lost + check.detail.replace(lost, ""), check)
-        elif self.accounts and changed and not any(account in self.accounts for account in changed):
+        elif self.accounts and changed and unchecked == changed:
             raise ConsistencyError(
                 f"the calls changed only accounts like {min(changed)}; add them to `accounts`"
             )
         elif self.records.withdrawals == {False}:
             raise ConsistencyError("no withdrawal succeeded")
         elif check is not None:
-            self._conclude(check.summary, check)
+            note = f", but changed accounts like {min(unchecked)} were not checked" if unchecked else ""
+            self._conclude(check.summary + note, check)
 
     def _conclude(self, conclusion: str, check: Consistency | None = None) -> None:
         self.conclusion, self.check = conclusion, check

@@ -98,8 +98,10 @@ def test_check_is_not_possible_if_only_other_accounts_have_changed(run_task, pro
     assert re.match(r"not possible: .*\bbob\b", run.check)
 
 
-def test_check_passes_if_other_accounts_have_changed_too(run_task):
-    assert run_task("self.client.create('bob', 0); self.client.transfer('ann', 'bob', 3)").check == "passed"
+@in_one_and_two_processes
+def test_check_passes_and_names_a_changed_account_that_it_has_not_checked(run_task, processes):
+    task = f"self.client.create('shop', 0); {WITHDRAW}; self.client.deposit_naive('shop', 3)"
+    assert re.match(r"passed, .*\bshop\b.* not checked", run_task(task, *processes).check)
 
 
 HTTP_USER = """
