@@ -80,6 +80,9 @@ def _call_for(run: Run, method: Callable[[], None], environment: Environment, **
 def _on_init(environment: Environment, **_: object) -> None:
     if not checked_classes(environment):
         return
+    # gevent's timers count from its clock, which is outdated after the imports. Locust's command updates the
+    # clock, but Locust as a library does not.
+    gevent.get_hub().loop.update_now()
     if message := find_error(environment):
         sys.stderr.write(f"redislock: {message}\n")
         if isinstance(environment.runner, WorkerRunner):  # the master already counts on it

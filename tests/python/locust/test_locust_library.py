@@ -55,6 +55,23 @@ def test_program_gets_the_check(server, user, method, program, code, text):
 
 
 @pytest.mark.ci
+def test_time_of_the_imports_does_not_shorten_the_run(server, user):
+    program = """
+gevent.sleep(0.001)
+gevent.monkey.get_original("time", "sleep")(1)  # like an import, it does not let gevent update its clock
+environment = Environment(user_classes=[Buyer], events=locust.events)
+runner = environment.create_local_runner()
+begin = time.monotonic()
+environment.events.init.fire(environment=environment, runner=runner)
+runner.start(1, spawn_rate=1)
+gevent.spawn_later(1, runner.quit).join()
+print(time.monotonic() - begin)
+"""
+    source = buyer("self.client.health()", more=LIBRARY + program)
+    assert run_program(source, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user) > 0.9
+
+
+@pytest.mark.ci
 def test_program_with_a_master_and_a_worker(server, user, tmp_path):
     program = """
 master = Environment(user_classes=[Buyer], events=locust.events).create_master_runner("127.0.0.1", 0)
