@@ -55,6 +55,7 @@ def admit_change(run: Run) -> None:
     if run.is_stopping:
         _receive_pending_kill()
         if not run.accepts_changes:
+            run.records.was_cut |= not run.users_have_stopped  # otherwise a greenlet has outlived its user
             _stop_user()
 
 

@@ -75,6 +75,8 @@ class Records:
         """The lowest balance that any call has allowed."""
         self.withdrawals: set[bool] = set()
         """Contains True if a withdrawal has succeeded, and False if one has failed."""
+        self.was_cut = False
+        """Whether the stop has refused a change of a user."""
         # These two contain an account and an idempotency key.
         self._counted: OrderedDict[tuple[str, str], None] = OrderedDict()  # the oldest first
         self._replayed: dict[tuple[str, str], int] = {}  # amounts of repetitions that were not counted here
@@ -154,6 +156,7 @@ class Records:
                 "unanswered": self.unanswered,
                 "floor": self.floor,
                 "withdrawals": list(self.withdrawals),
+                "was_cut": self.was_cut,
                 "counted": list(self._counted),
                 "replayed": list(self._replayed.items()),
             }
@@ -171,5 +174,6 @@ class Records:
         self.unanswered += other["unanswered"]
         self.floor = min(self.floor, other["floor"])
         self.withdrawals.update(other["withdrawals"])
+        self.was_cut |= other["was_cut"]
         self._counted.update(dict.fromkeys(map(tuple, other["counted"])))
         self._replayed.update({(account, key): amount for (account, key), amount in other["replayed"]})

@@ -58,6 +58,8 @@ class Results:
         self.stopped_at: float | None = None
         self.strategies: Sequence[str] = ()
         """The strategies that take turns, in their order."""
+        self.was_cut = False
+        """Whether ``--stop-timeout`` was too short for the changes of a user."""
 
     @property
     def _turns(self) -> list[str]:
@@ -129,6 +131,11 @@ class Results:
             reasons.append(
                 f"the mean latency of {' and '.join(slow)} exceeds a tenth of a turn, so calls take time "
                 "from the next strategy, and the rates are wrong; run each strategy alone, with --strategies."
+            )
+        if self.was_cut:
+            reasons.append(
+                "the stop has ended a task or on_stop before its next change; set --stop-timeout to the "
+                "duration of your longest task and on_stop, plus 5 seconds."
             )
         return " Also, ".join(reasons)
 

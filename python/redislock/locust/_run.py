@@ -153,6 +153,7 @@ class Run:
 
     def _use_records(self) -> None:
         """Check the accounts, and report the check as a request."""
+        self.results.was_cut = self.records.was_cut and not self.conclusion  # an abort has its own message
         begin = time.time()
         try:
             self._check()

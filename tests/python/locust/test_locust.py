@@ -134,7 +134,8 @@ def test_refusals_are_reported(server, user, processes):
 @in_one_and_two_processes
 def test_prefix_amount_and_jitter_are_used(server, user, processes):
     variables = {"USER_ID": user, "KEY_PREFIX": "shop", "WITHDRAW_AMOUNT": 2, "AMOUNT_JITTER": 4}
-    run = run_locust(*ONLY_LUA, *processes, until={"requests": 300}, REDIS_CONN=server.url, **variables)
+    arguments = (*ONLY_LUA, "--stop-timeout", "30", *processes)  # so that a pause causes no warning
+    run = run_locust(*arguments, until={"requests": 300}, REDIS_CONN=server.url, **variables)
     assert "warning: " not in run.log
     assert balance_of(server, user) is None
     with redislock.Client(server.url, prefix="shop") as client:

@@ -85,7 +85,18 @@ def test_in_the_last_five_seconds_only_reads_releases_and_ends_of_reservations_a
         assert not [lock for lock in client.locks() if lock.holders]
 
 
-def test_change_in_on_start_after_the_stop_ends_the_user_quietly(run_task):
+@in_one_and_two_processes
+@pytest.mark.parametrize("rest", [WITHDRAW, f"self.clean_up = lambda: {WITHDRAW}"], ids=["task", "on_stop"])
+def test_one_warning_says_that_the_stop_has_refused_changes(run_task, processes, rest):
+    more = f"{STOPPING}Buyer.on_stop = lambda self: self.clean_up()\nBuyer.clean_up = lambda self: None"
+    task = f"{WITHDRAW}; stopping.wait(); {rest}"
+    run = run_task(task, "--stop-timeout", "5", *processes, more=more, until={"requests": 8})
+    assert run.requests == {"withdraw_lua": 8}
+    assert len(re.findall("(?m)^warning: .*--stop-timeout", run.log)) == run.log.count("--stop-timeout") == 1
+    assert run.check == "passed"
+
+
+def test_change_in_on_start_after_the_stop_ends_the_user_without_an_error(run_task):
     more = f"""{STOPPING}
 def on_start(self):
     self.client.health()
@@ -115,6 +126,7 @@ Buyer.fixed_count = 2
         task, "--stop-timeout", "30", "-r", "2", *processes, more=more, users=3, until=False, code=1
     )
     assert run.requests == {"health": 2}
+    assert "--stop-timeout" not in run.log  # a longer one would not help
     assert balance_of(server, "ann", prefix=user) == START
 
 
@@ -135,7 +147,9 @@ def test_greenlet_that_ignores_all_errors_does_not_block_the_end(run_task, call)
         gevent.spawn(loop)
         raise gevent.GreenletExit
     """
-    assert run_task(task, more="import contextlib", users=64).check == "passed"
+    run = run_task(task, "--stop-timeout", "30", more="import contextlib", users=64)
+    assert run.check == "passed"
+    assert "--stop-timeout" not in run.log  # Locust would not wait for these greenlets
 
 
 # Stops the server just before the users are stopped.

@@ -88,6 +88,7 @@ def test_task_finishes_after_the_stop_and_on_stop_cleans_up(run_task, server, us
     """
     run = run_task(task, "--stop-timeout", "30", *processes, more=more, until={"requests": 16})
     assert run.check == "passed"
+    assert "--stop-timeout" not in run.log
     assert balance_of(server, "ann", prefix=user) == START
     assert run.table()["deposit"]["rate"] <= 16 / 1.2  # the time after the stop counts
 

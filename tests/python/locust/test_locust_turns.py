@@ -16,14 +16,15 @@ from locust import task
 from redislock.locust import RedisLockUser
 
 class Buyer(RedisLockUser):
+    def on_start(self):
+        self.account, self.due = f"{self.environment.parsed_options.user_id}-{time.time_ns()}", time.time()
+        self.client.init(self.account, 10**6)
+
     @task
     def buy(self):
-        account, due = f"{self.environment.parsed_options.user_id}-{time.time_ns()}", time.time()
-        self.client.init(account, 10**6)
-        while True:
-            self.client.withdraw(account, 1, strategy=self.take_turns(["lua", "watch"]))
-            due += 0.05
-            time.sleep(max(0, due - time.time()))
+        self.client.withdraw(self.account, 1, strategy=self.take_turns(["lua", "watch"]))
+        self.due += 0.05
+        time.sleep(max(0, self.due - time.time()))
 """
 
 
