@@ -75,8 +75,12 @@ def _refuse_invalid_settings(find_error: Callable[[Mapping[str, str]], str | Non
 
 
 def _wait_for_check(run: Run) -> None:
-    """Locust's page requests no more statistics once it has seen the stop. So these must have the check."""
-    if flask.request.path.endswith(_STATISTICS):
+    """During a stop, delay the requests that must follow the check.
+
+    A start would set the balances again. And Locust's page requests no more statistics once it has seen the
+    stop, so these must have the check.
+    """
+    if flask.request.path.endswith(("/swarm", _STATISTICS)):
         run.wait_if_stopping()
 
 

@@ -174,6 +174,52 @@ def test_worker_that_reads_start_and_stop_together(start, blocking_client, user)
     stop_and_check(site, blocking_client, user)
 
 
+# The users cannot end until the master receives a request for a start during its stop.
+STOP_UNTIL_NEXT_START = """
+import pathlib
+import flask, gevent, locust.runners
+from locust import events
+from redislock.locust import RedisLockUser
+
+locust.runners.WORKER_REPORT_INTERVAL = 0.05
+may_end = pathlib.Path(__file__).with_name("may_end")
+
+def on_stop(self):
+    while not may_end.exists():
+        gevent.sleep(0.01)
+    for _ in range(100):
+        self.withdraw()
+
+RedisLockUser.on_stop = on_stop
+
+@events.init.add_listener
+def on_init(runner, **_):
+    def on_request(_):
+        if flask.request.path == "/swarm" and runner.state == "stopping":
+            may_end.touch()
+
+    flask.request_started.connect(on_request, weak=False)
+
+@events.test_stop.add_listener
+def wait_for_worker(environment):  # it registers again after a stop; until then, Locust would ignore a start
+    while environment.web_ui and not environment.runner.clients.ready:
+        gevent.sleep(0.01)
+"""
+
+
+def test_start_during_a_stop_waits_for_the_check(start, locustfile_with, blocking_client, user):
+    files = locustfile_with(STOP_UNTIL_NEXT_START)
+    site = start(*ONLY_LUA, "--stop-timeout", "30", "--loglevel", "DEBUG", workers=1, locustfile=files)
+    site.post("/swarm", user_count=2, spawn_rate=2)
+    wait_until(lambda: site.get("/stats/requests")["state"] == "running" and site.ok("withdraw_lua"))
+    stopping = waiting.in_background(lambda: site.post("/stop"))
+    wait_until(lambda: "Sending stop message" in site.log.read_text())
+    assert site.post("/swarm", user_count=2, spawn_rate=2)["success"]
+    stop_and_check(site, blocking_client, user)
+    stopping.result()
+    assert re.findall("consistency check: (.*)", site.log.read_text()) == ["passed", "passed"]
+
+
 SLOW_STOP = """
 import gevent
 from locust import events
