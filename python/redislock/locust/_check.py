@@ -111,6 +111,9 @@ class Accounts:
         declared = [(user_class, accounts) for user_class, accounts in declared if accounts]
         if declared and (difference := different_locations(environment)):
             raise ConsistencyError(f"{difference}; give all user classes the same host and prefix")
+        self._locations: set[Location] = set()
+        if declared:
+            self.note_location()
         for user_class, accounts in declared:
             balances = {str(enum_value(user)): balance for user, balance in accounts.items()}
             new = [user for user in balances if user not in self]
@@ -123,6 +126,10 @@ class Accounts:
 
     def __contains__(self, user: str) -> bool:
         return user in self._starts
+
+    def note_location(self) -> None:
+        """Remember the present server and prefix. The web UI can change them during a run."""
+        self._locations.update(each._location(self._environment) for each in self._classes)
 
     def _create(self, client: Balances, user: str, balance: int | None) -> int:
         """Return the total of the new account."""
@@ -137,6 +144,9 @@ class Accounts:
 
     def check(self, records: Records) -> Consistency:
         """Compare the balances with the records. Raise ConsistencyError if this is not possible."""
+        self.note_location()
+        if len(self._locations) > 1:
+            raise ConsistencyError("the host or prefix has changed during the run; change them between runs")
         if records.unanswered:
             raise ConsistencyError(
                 f"{records.unanswered:,} calls of confirm, refund, move or change have no result, "

@@ -48,6 +48,7 @@ def extend(run: Run, find_error: Callable[[Mapping[str, str]], str | None]) -> N
     ui.app.before_request(_refuse_other_sites)
     ui.app.before_request(lambda: _refuse_invalid_settings(find_error))
     ui.app.before_request(lambda: _wait_for_check(run))
+    ui.app.before_request(lambda: _note_location_before_edit(run))
     ui.app.after_request(lambda response: _add_rows_of_tab(response, run, f"{base_path}/withdrawals"))
     structure = [{"key": key, "title": title} for key, title in _COLUMNS.items()]
     ui.template_args.setdefault("extended_tabs", []).append({"key": _TAB, "title": "Withdrawals"})
@@ -82,6 +83,12 @@ def _wait_for_check(run: Run) -> None:
     """
     if flask.request.path.endswith(("/swarm", _STATISTICS)):
         run.wait_if_stopping()
+
+
+def _note_location_before_edit(run: Run) -> None:
+    """Users keep the server and prefix that they have started with, even if "Edit" restores earlier ones."""
+    if flask.request.path.endswith("/swarm") and run.running and run.accounts:
+        run.accounts.note_location()
 
 
 def _refuse_other_sites() -> flask.Response | None:

@@ -188,6 +188,22 @@ def test_button_resets_the_table_but_not_the_consistency_check(start, server, us
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize(("workers", "changes_back"), [(0, False), (0, True), (1, False)])
+def test_check_is_not_possible_after_edit_has_changed_the_prefix(start, server, user, workers, changes_back):
+    site = start("--key-prefix", user, workers=workers, source=TEN_CALLS)
+    site.post("/swarm", user_count=1, spawn_rate=1)
+    wait_until(lambda: site.ok("withdraw_lua") == 10)
+    with redislock.Client(server.url, prefix=f"{user}-new") as client:
+        client.init(user, 100)
+    site.post("/swarm", user_count=2, spawn_rate=2, key_prefix=f"{user}-new")
+    wait_until(lambda: site.ok("withdraw_lua") == 20)
+    if changes_back:
+        site.post("/swarm", user_count=2, spawn_rate=2, key_prefix=user)
+    site.post("/stop")
+    assert re.match("not possible: .*prefix", site.get("/withdrawals/data")["consistency"])
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("workers", [0, 2])
 def test_every_start_counts_from_zero(start, server, user, workers):
     site = start(*ONLY_LUA, workers=workers)
