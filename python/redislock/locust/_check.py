@@ -5,6 +5,8 @@ Only one process does this: the master, or the only process if there is no maste
 
 from __future__ import annotations
 
+import inspect
+from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypeVar
 
@@ -18,7 +20,7 @@ from redislock.load._consistency import AccountRecord, Consistency, check_accoun
 from redislock.locust._workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable
     from contextlib import AbstractContextManager
 
     from locust.env import Environment
@@ -72,6 +74,21 @@ class CheckedUser:
         raise NotImplementedError
 
     @classmethod
+    def _declared_accounts(cls, environment: Environment) -> Mapping[str, int | None]:
+        """Return the result of `accounts`. Raise TypeError if the class defines it wrongly."""
+        try:
+            inspect.signature(cls.accounts).bind(environment)
+        except TypeError:
+            raise TypeError(
+                f"{cls.__name__}.accounts must be a class method: write @classmethod, and below it "
+                "def accounts(cls, environment): return {'alice': 1000}"
+            ) from None
+        accounts: Any = cls.accounts(environment)
+        if not isinstance(accounts, Mapping):
+            raise TypeError(f"{cls.__name__}.accounts must return a mapping, not {accounts!r}")
+        return accounts
+
+    @classmethod
     def _connect(cls, environment: Environment) -> AbstractContextManager[Balances]:
         """Return a client whose calls are neither measured nor recorded."""
         raise NotImplementedError
@@ -107,7 +124,7 @@ class Accounts:
         self._environment = environment
         self._classes = checked_classes(environment)
         self._starts: dict[str, int] = {}  # the initial totals
-        declared = [(each, dict(each.accounts(environment))) for each in self._classes]
+        declared = [(each, each._declared_accounts(environment)) for each in self._classes]
         declared = [(user_class, accounts) for user_class, accounts in declared if accounts]
         if declared and (difference := different_locations(environment)):
             raise ConsistencyError(f"{difference}; give all user classes the same host and prefix")

@@ -102,7 +102,7 @@ class Run:
 
     def admits(self, user_class: type[CheckedUser]) -> bool:
         """Return whether a new user of this class may run."""
-        if not self.id and user_class.accounts(self.environment):
+        if not self.id and user_class._declared_accounts(self.environment):
             self.abort("no run has created the accounts; pass events=locust.events to the Environment")
         return not self.is_stopping
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import collections.abc
 import time
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
@@ -129,9 +128,7 @@ class RedisLockUser(locust.User, CheckedUser):
             raise ValueError(
                 f"{cls.__name__}.failure_statuses: unknown status {unknown[0]}; known are {known}"
             )
-        accounts: Any = cls.accounts(environment)
-        if not isinstance(accounts, collections.abc.Mapping):
-            raise TypeError(f"{cls.__name__}.accounts must return a mapping, not {accounts!r}")
+        accounts = cls._declared_accounts(environment)
         with cls.make_client(environment) as client:
             check_redis_host(client.url)  # it may come from an environment variable
             for user, balance in accounts.items():

@@ -86,6 +86,8 @@ def test_invalid_argument_is_reported(command, expected):
         ('accounts = lambda *_: {"a": "5"}', "not '5'"),
         ('accounts = lambda *_: {"": 5}', "user must not be empty"),
         ('accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
+        ('accounts = {"a": 5}', r"Wrong.accounts .*@classmethod.*def accounts\(cls, environment\)"),
+        ("def accounts(self, environment): return {}", "Wrong.accounts .*@classmethod"),
         ('failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
     ],
 )
