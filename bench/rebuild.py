@@ -1,6 +1,6 @@
 """Measure the memory and time of `redislock rebuild`.
 
-    python -m bench.rebuild    measure for about two minutes, and write rebuild.json
+    python -m bench.rebuild    measure for about a minute, and write rebuild.json
 
 The plan is printed with more and more rows before its time. `--write` restores all accounts on an empty
 server with the recommended settings, while a relay runs. Each row is a deposit with its own idempotency key.

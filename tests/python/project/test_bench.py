@@ -268,6 +268,14 @@ def test_growth_runs_all_calls_of_its_saved_result(bench):
     assert list(map(list, measured.values())) == list(map(list, saved.values()))
 
 
+def test_rebuild_measures_the_figures_of_its_saved_result(bench, tmp_path):
+    rebuild = bench("rebuild")
+    saved = json.loads(rebuild.RESULT.read_bytes())["write"]
+    assert rebuild.measure_write(f"sqlite:///{tmp_path}/changes.db", 10).keys() == saved.keys()
+    guide = (TOP / "docs" / "how-to" / "changes.md").read_text(encoding="utf-8")
+    assert f"{saved['accounts']:,} accounts in {saved['seconds']:.0f} seconds" in guide
+
+
 def test_the_table_of_growth_shows_the_saved_result(bench):
     growth = bench("growth")
     saved = json.loads(growth.RESULT.read_text(encoding="utf-8"))
