@@ -13,6 +13,7 @@ from redislock._base import options
 
 PAGE: Final = Path(__file__).with_name("settings.md")
 MARKERS: Final = re.compile(r"(?<=<!-- settings -->\n).*?(?=<!-- settings end -->)", re.DOTALL)
+IN_URL: Final = (*options.CONNECTION_OPTIONS, "change_stream", "history_limit", "idempotency_ttl")
 
 
 def documented() -> dict[str, str]:
@@ -33,7 +34,7 @@ def rows():
         meaning, _, default = text.partition("Default: ")
         yield (
             f"`{name}`",
-            "yes" if name in (*options.CONNECTION_OPTIONS, "change_stream") else "no",
+            "yes" if name in IN_URL else "no",
             default.removesuffix("."),
             meaning.strip(),
         )

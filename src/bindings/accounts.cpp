@@ -313,11 +313,9 @@ void register_accounts(py::module_& m) {
                           const py::object&, const py::object&, const py::object&, const py::object&,
                           const py::object&, const py::object&, const py::object&, const py::object&>(),
                  "options"_a, "prefix"_a = defaults::prefix, "balance_key"_a = "", "stock_key"_a = "",
-                 "history_limit"_a = settings.history_limit,
-                 "idempotency_ttl"_a = seconds(settings.idempotency_ttl),
-                 "max_retries"_a = settings.max_retries, "lock_wait"_a = seconds(settings.lock_wait),
-                 "lock_lease"_a = seconds(settings.lock_lease), "floor"_a = settings.floor,
-                 "change_stream"_a = none, "backlog"_a = none);
+                 "history_limit"_a = none, "idempotency_ttl"_a = none, "max_retries"_a = settings.max_retries,
+                 "lock_wait"_a = seconds(settings.lock_wait), "lock_lease"_a = seconds(settings.lock_lease),
+                 "floor"_a = settings.floor, "change_stream"_a = none, "backlog"_a = none);
     define_changes(type);
     type.def("balance", &accounts_factory::balance, "user"_a, "timeout"_a = none,
              "Read the balance. The result is None if the account does not exist.")

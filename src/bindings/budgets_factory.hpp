@@ -42,8 +42,11 @@ public:
             change_stream.is_none() ? options.server.change_stream : change_stream.cast<bool>();
         settings_.client = accounts::make_client_state(
             std::move(scheme), has_stream, options.server.deployment == wire::deployment::cluster);
-        settings_.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
-        override_setting(settings_, "ttl", idempotency_ttl);
+        settings_.history_limit = options.server.history_limit;
+        if (!history_limit.is_none())
+            settings_.history_limit = to_count(history_limit, "history_limit", allowed::history_limit);
+        settings_.idempotency_ttl = options.server.idempotency_ttl;
+        if (!idempotency_ttl.is_none()) override_setting(settings_, "ttl", idempotency_ttl);
         override_setting(settings_, "max_retries", max_retries);
         settings_.lock_wait = to_nanos(lock_wait, "lock_wait", true);
         settings_.lock_lease = to_expiry(lock_lease, "lock_lease");

@@ -77,7 +77,8 @@ result<client> client::open(std::string_view url, const client_settings& setting
     rules.client =
         accounts::make_client_state(*scheme, settings.change_stream.value_or(server->change_stream),
                                     server->deployment == wire::deployment::cluster);
-    rules.history_limit = settings.history_limit;
+    rules.history_limit = settings.history_limit.value_or(server->history_limit);
+    rules.idempotency_ttl = server->idempotency_ttl;
     if (auto checked = accounts::check_settings(rules); !checked) return checked.error();
     auto reactor = engine::reactor::make(
         make_backend_factory(*server, is_in_memory ? memory::server::named(server->path) : nullptr,

@@ -28,13 +28,13 @@ struct whole_number {
 /// They have the names, the meaning and the defaults of Python's `ClientOptions`.
 struct client_settings {
     std::string prefix{defaults::prefix};
-    std::uint32_t history_limit = defaults::history_limit;
-    std::optional<bool> change_stream = {};  ///< default: as in the URL
+    std::optional<std::uint32_t> history_limit = {};  ///< default: as in the URL
+    std::optional<bool> change_stream = {};           ///< default: as in the URL
 };
 
 struct change_options {
     /// A unique name for this change. A second call with it changes nothing and returns the first result.
-    /// The server remembers it for one day.
+    /// The server remembers it for the URL's `idempotency_ttl`, by default for one day.
     std::optional<std::string> idempotency_key = {};
     whole_number floor = 0;  ///< the lowest balance that may be left: -500 is a credit limit of 500
     std::string memo = {};   ///< a note for the history, at most 256 bytes

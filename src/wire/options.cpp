@@ -49,6 +49,21 @@ result<done> set_db(options& settings, std::string_view text) {
     return set;
 }
 
+result<done> set_history_limit(options& settings, std::string_view text) {
+    return set_integer(settings.history_limit, text, allowed::history_limit.min, allowed::history_limit.max,
+                       "history_limit must be a number of entries from 0 to 1000000, e.g. 1000");
+}
+
+// `parse_seconds` is for timeouts, and allows less than 12 days.
+result<done> set_idempotency_ttl(options& settings, std::string_view text) {
+    std::int64_t seconds = 0;
+    auto set = set_integer(
+        seconds, text, 1, 100'000'000,
+        "idempotency_ttl must be a whole number of seconds from 1 to 100 million, e.g. 604800 for 7 days");
+    if (set) settings.idempotency_ttl = seconds * second;
+    return set;
+}
+
 result<done> set_cert_reqs(options& settings, std::string_view text) {
     // CERT_... are the names in Celery's URLs.
     if (text == "required" || text == "CERT_REQUIRED") settings.tls.verify_peer = true;
@@ -159,6 +174,8 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
     if (name == "db") return set_db(settings, value);
     if (name == "client_name") return set_client_name(settings, value);
     if (name == "address_map") return set_address_map(settings, value);
+    if (name == "history_limit") return set_history_limit(settings, value);
+    if (name == "idempotency_ttl") return set_idempotency_ttl(settings, value);
     if (name == "max_connections") {
         return set_integer(settings.max_connections, value, 1, 10'000,
                            "max_connections must be an integer from 1 to 10000");
@@ -182,9 +199,9 @@ result<done> set_option(options& settings, std::string_view name, std::string_vi
     return configuration_error(
         "unknown option '" + std::string(name) +
         "'; known are timeout, connect_timeout, username, password, db, client_name, max_connections, "
-        "fail_fast, acks, acks_timeout, change_stream, cluster, address_map, ssl_ca_certs, ssl_ca_path, "
-        "ssl_certfile, ssl_keyfile, ssl_cert_reqs, ssl_check_hostname, sentinel_username, "
-        "sentinel_password and sentinel_ssl_*");
+        "fail_fast, acks, acks_timeout, change_stream, history_limit, idempotency_ttl, cluster, address_map, "
+        "ssl_ca_certs, ssl_ca_path, ssl_certfile, ssl_keyfile, ssl_cert_reqs, ssl_check_hostname, "
+        "sentinel_username, sentinel_password and sentinel_ssl_*");
 }
 
 options options::for_server(const server_address& address) const {
@@ -207,6 +224,8 @@ options options::destination() const {
     found.acks = defaults.acks;
     found.acks_timeout = defaults.acks_timeout;
     found.change_stream = defaults.change_stream;
+    found.history_limit = defaults.history_limit;
+    found.idempotency_ttl = defaults.idempotency_ttl;
     return found;
 }
 

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "types/clock.hpp"
+#include "types/defaults.hpp"
 #include "types/result.hpp"
 #include "wire/credentials.hpp"
 #include "wire/topology.hpp"
@@ -67,9 +68,13 @@ struct options {
     std::uint32_t acks = 0;              ///< replicas that must acknowledge each change
     nanos acks_timeout = 1 * second;     ///< how long to wait for them
     bool fail_fast = false;              ///< see `engine::request_wait::fail_if_down`
-    bool change_stream = false;          ///< the default for the accounts of this client
     tls_options tls;
     std::shared_ptr<tls_context> shared_tls;  ///< of all event loops of a client; null: each has its own
+
+    // The defaults for the accounts of this client.
+    bool change_stream = false;
+    std::uint32_t history_limit = defaults::history_limit;
+    nanos idempotency_ttl = defaults::idempotency_ttl;
 
     nanos effective_connect_timeout() const noexcept {
         return connect_timeout > 0 ? connect_timeout : timeout;

@@ -9,11 +9,12 @@ import re
 import shlex
 import shutil
 import uuid
+from urllib.parse import parse_qsl
 
 import pytest
 import redis
 from shared.examples import changes_guide, payer
-from shared.examples.acl_rules import documented_rule
+from shared.examples.acl_rules import DOCS, documented_rule
 from shared.examples.procedures import (
     EXPORT_SENTINEL_URL,
     EXPORT_URL,
@@ -358,6 +359,27 @@ def test_procedures_keep_every_payment_that_the_pages_promise_to_keep(
     assert charged_orders(operator, application) == set(application.events["paid"]) - application.undone
     assert not [error for error in application.events["error"] if "PermissionDenied" in error]
     change_passwords(operator)
+
+
+def test_key_of_a_command_lasts_as_long_as_that_of_the_application(operator, monkeypatch):
+    [deposit] = re.findall(r"`redislock (deposit .+?)`", SET_UP)
+    # Without the URL's parameters, because the program must not depend on them.
+    monkeypatch.setenv("REDISLOCK_URL", operator.url().partition("?")[0])
+    payments = {}
+    exec(PAYMENTS, payments)
+    with payments["client"]:
+        payments["open_account"]("ann")
+        command(operator, *deposit.split())
+        assert payments["charge"]("ann", 1, 17)
+    for key in (deposit.split()[-1], "order-17"):
+        seconds = int(operator.run(f"redis-cli TTL 'redislock:{{ann}}:once:{key}'", operator.master))
+        assert seconds == pytest.approx(7 * 86_400, abs=600)
+
+
+def test_all_urls_of_the_application_keep_keys_for_the_same_time():
+    pages = "".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
+    queries = re.findall(r"://shop:shop-password@[^?']+\??(.*)'", pages)
+    assert {dict(parse_qsl(query)).get("idempotency_ttl") for query in queries} == {str(7 * 86_400)}
 
 
 def test_switching_the_aof_on_waits_for_a_rewrite_that_is_only_scheduled(operator):

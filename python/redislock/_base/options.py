@@ -81,9 +81,10 @@ class ClientOptions(TypedDict, total=False):
     ``{stock:product:123}:stock:``. No key may match both this and `balance_key`. Default: keys like
     ``redislock:{ticket}:stock``."""
     history_limit: int | None
-    """Entries to keep in the history of an account. Default: 100."""
+    """Entries to keep in the history of an account. Default: from the URL, else 100."""
     idempotency_ttl: Seconds | None
-    """How long the outcome of a request with an idempotency key is stored. Default: a day."""
+    """How long the outcome of a request with an idempotency key is stored. In the URL, it is a whole number
+    of seconds, as in ``?idempotency_ttl=604800``. Default: from the URL, else a day."""
     max_retries: int | None
     """Retries of the strategy ``watch``. Default: ``REDISLOCK_MAX_RETRIES``, else 20."""
     lock_wait: Seconds | None

@@ -8,6 +8,7 @@ import resource
 from typing import Any, Final
 
 from redislock import Client, _core
+from redislock._base.options import DEFAULT_HISTORY
 from redislock.load._processes import connect_to_parent
 from redislock.load._settings import LoadSettings
 
@@ -26,6 +27,7 @@ def open_client(url: str | None, settings: LoadSettings) -> Client:
         timeout=settings.timeout,
         acks=settings.acks or None,  # None: from the URL
         change_stream=False,  # the stream of the URL is for real changes
+        history_limit=DEFAULT_HISTORY,  # as the load generator and the consistency check expect
         max_connections=_max_connections(url, settings),
     )
 

@@ -48,6 +48,26 @@ TEST(options, change_stream_is_a_boolean) {
     EXPECT_EQ(url_error(start + std::string(1025, 'a')).code, errc::configuration);
 }
 
+TEST(options, history_limit_is_a_number_of_entries) {
+    const std::string start = "redis://h?history_limit=";
+    EXPECT_EQ(parse("redis://h").history_limit, 100U);
+    EXPECT_EQ(parse(start + "0").history_limit, 0U);
+    EXPECT_EQ(parse(start + "1000000").history_limit, 1'000'000U);
+    EXPECT_TRUE(parse(start + "5").destination() == parse("redis://h").destination());
+    for (const auto* value : {"", "-1", "1000001", "4294967297", "1.5", "all"})
+        EXPECT_TRUE(url_error(start + value).message.starts_with("history_limit")) << value;
+}
+
+TEST(options, idempotency_ttl_is_a_whole_number_of_seconds) {
+    const std::string start = "redis://h?idempotency_ttl=";
+    EXPECT_EQ(parse("redis://h").idempotency_ttl, 86'400 * second);
+    EXPECT_EQ(parse(start + "1").idempotency_ttl, second);
+    EXPECT_EQ(parse(start + "100000000").idempotency_ttl, 100'000'000 * second);
+    EXPECT_TRUE(parse(start + "5").destination() == parse("redis://h").destination());
+    for (const auto* value : {"", "0", "-1", "100000001", "99999999999999999999", "1.5", "1e6", "7d"})
+        EXPECT_TRUE(url_error(start + value).message.starts_with("idempotency_ttl")) << value;
+}
+
 TEST(options, cluster_url_has_several_nodes) {
     const auto settings = parse("rediss+cluster://bob:s3cret@a:7000,b,[::1]:7002?acks=2&acks_timeout=0.5");
     EXPECT_EQ(settings.deployment, deployment::cluster);

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from redislock import Client, ConfigurationError, Error, OutcomeUnknownError
 from redislock._base.arguments import check_integer
 from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
-from redislock._base.options import environment_prefix
+from redislock._base.options import DEFAULT_HISTORY, environment_prefix
 from redislock._base.strategies import ON_REDIS, or_list
 from redislock._probe import delete_keys
 from redislock._servers.resp import decode
@@ -88,7 +88,9 @@ def run(
     race = Race(strategy, balance, amount, name_buyers(buyers), lost_reply=lost_reply)
     base = environment_prefix() if prefix is None else prefix
     working_prefix = f"{base}:explain-{secrets.token_hex(6)}"
-    with Client(url, prefix=working_prefix, timeout=timeout, change_stream=False) as client:
+    with Client(
+        url, prefix=working_prefix, timeout=timeout, change_stream=False, history_limit=DEFAULT_HISTORY
+    ) as client:
         check_url(client.url)
         # This loads the script, and writes nothing, because the account does not exist yet.
         client.withdraw_lua(USER, amount)

@@ -1,0 +1,76 @@
+"""`history_limit` and `idempotency_ttl` in the URL, for commands and scripts beside an application."""
+
+import json
+
+import pytest
+from shared.processes.command_line import OK, error_message, invoke
+from shared.processes.programs import run_python
+
+import redislock
+
+DAY = 86_400
+MONTH = 30 * DAY
+PARAMETERS = f"history_limit=1000&idempotency_ttl={MONTH}"
+ENTRIES = 120  # a client with the default limit would shorten this history
+
+
+@pytest.fixture
+def retention(server, raw, user):
+    """Give `user` a long history. Return a function for its length, and for how long the key "k" lasts."""
+    with redislock.Client(server.url, history_limit=1000) as application:
+        application.create(user)
+        for _ in range(ENTRIES):
+            application.deposit(user, 1)
+        keys = application.keys(user)
+    return lambda: (raw.llen(keys["history"]), pytest.approx(raw.ttl(keys["once"] + "k"), abs=600))
+
+
+@pytest.mark.parametrize("command", ["deposit", "withdraw -s lua", "withdraw -s lock", "withdraw -s watch"])
+def test_command_follows_the_url(server, user, retention, command):
+    url = f"{server.url}?{PARAMETERS}"
+    invoke(*command.split(), user, 1, "--idempotency-key", "k", REDISLOCK_URL=url, code=OK)
+    assert retention() == (ENTRIES + 1, MONTH)
+
+
+def test_script_follows_the_url(server, user, retention):
+    script = f"import redislock; assert redislock.withdraw_lua({user!r}, 1, idempotency_key='k')"
+    run_python(script, REDISLOCK_URL=f"{server.url}?{PARAMETERS}")
+    assert retention() == (ENTRIES + 1, MONTH)
+
+
+@pytest.mark.parametrize(
+    ("keywords", "expected"),
+    [
+        ({"history_limit": None, "idempotency_ttl": None}, (ENTRIES + 1, MONTH)),
+        ({"history_limit": 100}, (100, MONTH)),
+        ({"history_limit": 0}, (ENTRIES, MONTH)),
+        ({"idempotency_ttl": DAY}, (ENTRIES + 1, DAY)),
+    ],
+)
+def test_keyword_overrides_the_url(server, user, retention, keywords, expected):
+    with redislock.Client(f"{server.url}?{PARAMETERS}", **keywords) as client:
+        assert client.withdraw(user, 1, idempotency_key="k")
+    assert retention() == expected
+
+
+@pytest.mark.parametrize(("name", "value"), [("idempotency_ttl", "7d"), ("history_limit", "all")])
+def test_invalid_value_is_reported_with_an_example(name, value):
+    url = f"redis://127.0.0.1:1?{name}={value}"
+    with pytest.raises(redislock.ConfigurationError, match=rf"{name} .*e\.g\. \d+"):
+        redislock.Client(url)
+    assert name in error_message(invoke("deposit", "ann", 1, REDISLOCK_URL=url))
+
+
+@pytest.mark.parametrize("limit", [0, 5, 1000])
+def test_compare_keeps_the_default_history_limit(server, user, limit):
+    command = "compare --strategies lua --count 300 --warmup 0 --users 4"
+    url = f"{server.url}?history_limit={limit}"
+    assert "passed" in invoke(*command.split(), "--url", url, REDISLOCK_PREFIX=user, code=OK).stdout
+
+
+@pytest.mark.parametrize("limit", [0, 1])
+def test_explain_keeps_the_default_history_limit(server, limit):
+    def explain(url):
+        return json.loads(invoke("explain", "watch", "--json", "--url", url, code=OK).stdout)
+
+    assert explain(f"{server.url}?history_limit={limit}") == explain(server.url)
