@@ -274,7 +274,8 @@ def refund(
     arguments: it never refunds twice.
 
     Exit code 1 if nothing or less than AMOUNT is left, if a receiver cannot pay back, if no such request is
-    stored, or if an account or a stock no longer exists.
+    stored, or if an account or a stock no longer exists. If --balance-key or --stock-key differs from the
+    application's, the command refunds nothing, and also exits with 1.
 
     Examples:
         redislock refund alice order-1042 2 --idempotency-key return-1
@@ -282,7 +283,10 @@ def refund(
         redislock refund tee web-1043 --stock --idempotency-key return-3
     """
     budget = client.stock(name) if stock else name
-    part = amount if amount is None or _has_receiver(client.outcome(budget, request_id)) else {budget: amount}
+    found = client.outcome(budget, request_id)
+    if found is not None and (refusal := _refuse_other_keys(client, found, request_id)):
+        return refusal
+    part = amount if amount is None or _has_receiver(found) else {budget: amount}
     result = client.refund(budget, request_id, part, idempotency_key=idempotency_key, memo=memo)
     back = [
         f"{account} {'got' if n > 0 else 'paid'} {abs(n):,} back"
@@ -307,6 +311,25 @@ def refund(
         if result.refused_by
         else f"{request_id} of {budget} {state}",
     )
+
+
+def _refuse_other_keys(client: redislock.Client, found: redislock.Result, request_id: str) -> Output | None:
+    """Return a refusal if the client has the wrong keys for an account or a stock of the request.
+
+    `Client.refund` would treat it as deleted, and count its amount as refunded. The stored result shows the
+    difference, because it outlasts a deletion. In a tuple, only the last member has a stored result, and
+    `balances` names only this member.
+    """
+    for budget in found.balances:
+        kind = budget.kind if isinstance(budget, redislock.BudgetName) else "account"
+        pattern_option = {"account": "--balance-key", "stock": "--stock-key"}.get(kind)
+        if pattern_option and client.outcome(budget, request_id) is None:
+            error = (
+                f"nothing was refunded: {request_id} includes {budget}, but its stored result was not found "
+                f"there. Pass the same {pattern_option} and --prefix as the application uses"
+            )
+            return Output({"status": "missing", "refused_by": str(budget)}, "", error)
+    return None
 
 
 def _has_receiver(found: redislock.Result | None) -> bool:

@@ -8,6 +8,8 @@ from shared.processes.command_line import FAULT, OK, REFUSED, USAGE, error_messa
 import redislock
 
 UNDO = ("--idempotency-key", "undo")
+PATTERNS = {"--balance-key": "shop:{user}:credit", "--stock-key": "stock:{sku}"}
+WITH_PATTERNS = [f"{option}={pattern}" for option, pattern in PATTERNS.items()]
 
 
 @pytest.fixture
@@ -15,6 +17,16 @@ def application(server, user):
     """A client. The account `user` has 100."""
     with redislock.Client(server.url) as client:
         client.init(user, 100)
+        yield client
+
+
+@pytest.fixture
+def shop(server, user):
+    """A client with its own patterns of keys. The account `user` has 100, and the stock `user` has 10."""
+    patterns = {"balance_key": PATTERNS["--balance-key"], "stock_key": PATTERNS["--stock-key"]}
+    with redislock.Client(server.url, **patterns) as client:
+        client.create(user, 100)
+        client.stock(user).create(10)
         yield client
 
 
@@ -144,3 +156,60 @@ def test_refund_of_one_item_does_not_restock_the_others(cli, application, user):
     check(cli("refund", "SKU", "order", *one), OK, f"ok: stock of {user} got 1 back (")
     assert "several stocks" in error_message(cli("refund", "SKU", "sale", *one), USAGE)
     assert (caps.level(), tees.level(), application.balance(user)) == (9, 8, 101)
+
+
+@pytest.mark.parametrize("amount", [[], ["1"]], ids=["all", "part"])
+@pytest.mark.parametrize(
+    ("kind", "given", "forgotten"),
+    [(["--stock"], "--stock-key", "--balance-key"), ([], "--balance-key", "--stock-key")],
+)
+def test_refund_without_one_pattern_changes_nothing(cli, shop, user, amount, kind, given, forgotten):
+    stock = shop.stock(user)
+    assert shop.reserve({stock: 2, user: 30}, "order").confirm()
+    incomplete = ("refund", user, "order", *amount, *kind, *UNDO, given, PATTERNS[given])
+    message = error_message(cli(*incomplete), REFUSED)
+    assert forgotten in message
+    assert given not in message
+    assert json.loads(cli(*incomplete, "--json", code=REFUSED).stdout)["status"] == "missing"
+    assert (stock.level(), shop.balance(user)) == (8, 70)
+
+    cli("refund", user, "order", *kind, *UNDO, *WITH_PATTERNS, code=OK)
+    assert (stock.level(), shop.balance(user)) == (10, 100)
+
+
+def test_refund_does_not_pay_another_account_with_the_same_name(cli, shop, application, user):
+    assert shop.move({shop.stock(user): -2, user: -30}, idempotency_key="order")
+    cli("refund", "SKU", "order", "--stock", "--stock-key", PATTERNS["--stock-key"], *UNDO, code=REFUSED)
+    assert (application.balance(user), shop.balance(user)) == (100, 70)
+
+
+@pytest.mark.parametrize("kind", [[], ["--stock"]], ids=["account", "stock"])
+def test_refund_of_an_order_with_a_tuple_a_quota_and_a_limit(cli, shop, user, kind):
+    stock, bonus = shop.stock(user), f"{user}-bonus"
+    shop.create(bonus, 20)
+    order = {stock: 2, (bonus, user): 30, stock.limit(user, 2): 2, shop.quota(user, 1, None): 1}
+    assert shop.reserve(order, "order").confirm()
+    cli("refund", user, "order", *kind, *UNDO, *WITH_PATTERNS, code=OK)
+    assert (stock.level(), shop.balance(bonus), shop.balance(user)) == (10, 20, 100)
+    assert shop.reserve(order, "next order")
+
+
+@pytest.mark.parametrize("end", ["expired", "deleted"])
+def test_refund_returns_the_stock_if_the_account_no_longer_exists(cli, shop, raw, user, end):
+    stock = shop.stock(user)
+    assert shop.reserve({stock: 2, user: 30}, "order").confirm()
+    if end == "expired":
+        assert raw.pexpireat(shop.keys(user)["balance"], 1)
+    else:
+        assert shop.delete(user)
+    result = cli("refund", "SKU", "order", "--stock", *UNDO, *WITH_PATTERNS)
+    check(result, REFUSED, f"partial: stock of {user} got 2 back; {user} no longer exists to get 30")
+    assert (stock.level(), shop.balance(user)) == (10, None)
+
+
+def test_refund_returns_the_money_if_the_stock_was_deleted(cli, shop, user):
+    stock = shop.stock(user)
+    assert shop.reserve({stock: 2, user: 30}, "order").confirm()
+    stock.delete()
+    check(cli("refund", "USER", "order", *UNDO, *WITH_PATTERNS), REFUSED, f"partial: {user} got 30 back; ")
+    assert (stock.level(), shop.balance(user)) == (None, 100)
