@@ -6,6 +6,7 @@ Only one process does this: the master, or the only process if there is no maste
 from __future__ import annotations
 
 import inspect
+import logging
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypeVar
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from locust.env import Environment
 
     from redislock.locust._records import Records
+
+logger = logging.getLogger("redislock.locust")
 
 R = TypeVar("R")
 
@@ -76,6 +79,14 @@ class CheckedUser:
     @classmethod
     def _declared_accounts(cls, environment: Environment) -> Mapping[str, int | None]:
         """Return the result of `accounts`. Raise TypeError if the class defines it wrongly."""
+        cls._check_signature_of_accounts(environment)
+        return cls.accounts(environment)
+
+    @classmethod
+    def _check_signature_of_accounts(cls, environment: Environment) -> None:
+        """Raise TypeError if `accounts` cannot be called. Do not call it: its data may not be loaded yet."""
+        if hasattr(cls.accounts, "__wrapped__"):  # a decorator may supply further arguments
+            return
         try:
             inspect.signature(cls.accounts).bind(environment)
         except TypeError:
@@ -83,10 +94,13 @@ class CheckedUser:
                 f"{cls.__name__}.accounts must be a class method: write @classmethod, and below it "
                 "def accounts(cls, environment): return {'alice': 1000}"
             ) from None
-        accounts: Any = cls.accounts(environment)
+
+    @classmethod
+    def _check_accounts(cls, environment: Environment, accounts: Any) -> None:
+        """Raise ValueError or TypeError if this result of `accounts` is invalid."""
+        del environment
         if not isinstance(accounts, Mapping):
             raise TypeError(f"{cls.__name__}.accounts must return a mapping, not {accounts!r}")
-        return accounts
 
     @classmethod
     def _connect(cls, environment: Environment) -> AbstractContextManager[Balances]:
@@ -124,7 +138,7 @@ class Accounts:
         self._environment = environment
         self._classes = checked_classes(environment)
         self._starts: dict[str, int] = {}  # the initial totals
-        declared = [(each, each._declared_accounts(environment)) for each in self._classes]
+        declared = [(each, _load_accounts(each, environment)) for each in self._classes]
         declared = [(user_class, accounts) for user_class, accounts in declared if accounts]
         if declared and (difference := different_locations(environment)):
             raise ConsistencyError(f"{difference}; give all user classes the same host and prefix")
@@ -197,6 +211,25 @@ class Accounts:
             unknown_count=change.unknown,
             floor=min(floor, start),  # a debt may be older than the run
         )
+
+
+def _load_accounts(user_class: type[CheckedUser], environment: Environment) -> Mapping[str, int | None]:
+    """Return the result of `accounts`. Raise ConsistencyError if the method fails, or its result is invalid.
+
+    Only the log gets the cause, because it may contain a secret, and Locust's reports show the error.
+    """
+    method = f"{user_class.__name__}.accounts"
+    try:
+        accounts = user_class._declared_accounts(environment)
+        try:
+            user_class._check_accounts(environment, accounts)
+        except (TypeError, ValueError) as error:
+            logger.error("invalid accounts: %s", error)  # noqa: TRY400 - a traceback would show only our code
+        else:
+            return accounts
+    except Exception:
+        logger.exception("%s has raised an exception", method)
+    raise ConsistencyError(f"{method} has failed; see the log")
 
 
 def _map_in_pool(function: Callable[..., R], *arguments: Iterable[Any]) -> list[R]:

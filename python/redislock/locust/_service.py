@@ -190,7 +190,7 @@ class ServiceUser(FastHttpUser, CheckedUser):
     @classmethod
     def _check_settings(cls, environment: Environment, form: Mapping[str, str] | None) -> None:
         Workload.of(environment, form)
-        cls._declared_accounts(environment)
+        cls._check_signature_of_accounts(environment)
         parse_codes(environment, form)
         if (send_as := SEND_AS.text(environment, form)) not in ("json", "query"):
             raise ValueError(f"{SEND_AS.shown} must be json or query, not {send_as!r}")

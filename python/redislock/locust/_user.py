@@ -85,6 +85,13 @@ class RedisLockUser(locust.User, CheckedUser):
         They are created once for all processes. The changes of all user classes count, so all of them must
         have the same server and prefix. Other programs must not change the accounts during the run. If the
         balance is None, an existing account keeps its balance, and a new one gets 1,000,000,000.
+
+        The master, or the only process, calls this method at the start of each run, after the listeners of
+        ``init`` and ``test_start``. So read a file into a list: a `csv.reader` would be empty in the second
+        run. Workers never call the method, so they must load the same names themselves.
+
+        If the method raises an exception or returns something invalid, the run fails before a user starts,
+        and the log shows the cause.
         """
         del environment
         return {}
@@ -128,9 +135,14 @@ class RedisLockUser(locust.User, CheckedUser):
             raise ValueError(
                 f"{cls.__name__}.failure_statuses: unknown status {unknown[0]}; known are {known}"
             )
-        accounts = cls._declared_accounts(environment)
+        cls._check_signature_of_accounts(environment)
         with cls.make_client(environment) as client:
             check_redis_host(client.url)  # it may come from an environment variable
+
+    @classmethod
+    def _check_accounts(cls, environment: Environment, accounts: Any) -> None:
+        super()._check_accounts(environment, accounts)
+        with cls.make_client(environment) as client:
             for user, balance in accounts.items():
                 client.keys(user)
                 if balance is not None and (type(balance) is not int or abs(balance) > MAX_BALANCE):

@@ -80,18 +80,18 @@ def test_invalid_argument_is_reported(command, expected):
 
 
 @pytest.mark.parametrize(
-    ("body", "expected"),
+    ("body", "code", "expected"),
     [
-        ('accounts = lambda *_: {"a": -(2**53)}', "Wrong.accounts: the balance of a"),
-        ('accounts = lambda *_: {"a": "5"}', "not '5'"),
-        ('accounts = lambda *_: {"": 5}', "user must not be empty"),
-        ('accounts = lambda *_: ["a"]', "Wrong.accounts must return a mapping"),
-        ('accounts = {"a": 5}', r"Wrong.accounts .*@classmethod.*def accounts\(cls, environment\)"),
-        ("def accounts(self, environment): return {}", "Wrong.accounts .*@classmethod"),
-        ('failure_statuses = {"konflict"}', "Wrong.failure_statuses: .*konflict; known are ok,"),
+        ('accounts = lambda *_: {"a": -(2**53)}', 1, "Wrong.accounts: the balance of a"),
+        ('accounts = lambda *_: {"a": "5"}', 1, "not '5'"),
+        ('accounts = lambda *_: {"": 5}', 1, "user must not be empty"),
+        ('accounts = lambda *_: ["a"]', 1, "Wrong.accounts must return a mapping"),
+        ('accounts = {"a": 5}', 2, r"Wrong.accounts .*@classmethod.*def accounts\(cls, environment\)"),
+        ("def accounts(self, environment): return {}", 2, "Wrong.accounts .*@classmethod"),
+        ('failure_statuses = {"konflict"}', 2, "Wrong.failure_statuses: .*konflict; known are ok,"),
     ],
 )
-def test_invalid_user_class_is_reported_before_anything_starts(body, expected):
+def test_invalid_user_class_is_reported_before_anything_starts(body, code, expected):
     source = f"""
         from redislock.locust import RedisLockUser
 
@@ -99,7 +99,11 @@ def test_invalid_user_class_is_reported_before_anything_starts(body, expected):
             tasks = [print]
             {body}
     """
-    assert re.search(expected, run_locust(file=None, source=source, code=2).message())
+    run = run_locust(file=None, source=source, code=code)
+    assert "Wrong object" not in run.output  # which the task would print
+    if code == 1:
+        assert run.check == "not possible: Wrong.accounts has failed; see the log"
+    assert re.search(expected, run.log if code == 1 else run.message())
 
 
 def test_locustfile_can_have_its_own_option_strategies(server):

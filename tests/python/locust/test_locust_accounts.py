@@ -1,0 +1,100 @@
+"""The method `accounts`, with test data from files, listeners and databases."""
+
+import re
+
+import pytest
+from shared.locust.locust_runs import balance_of, in_one_and_two_processes, needs_locust
+from shared.locust.locust_site import START
+
+pytestmark = needs_locust
+
+WITHDRAW = "self.client.withdraw('ann', 3)"
+
+
+@in_one_and_two_processes
+@pytest.mark.parametrize("event", ["init", "test_start"])
+def test_listener_loads_the_names_but_not_in_workers(run_task, server, user, processes, event):
+    more = f"""
+        names = None
+
+        @events.{event}.add_listener
+        def load_names(environment, **_):
+            global names
+            if not isinstance(environment.runner, WorkerRunner):
+                names = ["ann"]
+    """
+    run = run_task(WITHDRAW, *processes, accounts=f"dict.fromkeys(names, {START})", more=more)
+    assert run.check == "passed"
+    assert balance_of(server, "ann", prefix=user) < START
+
+
+def test_loss_is_found_in_accounts_from_a_csv_reader(run_task, tmp_path):
+    file = tmp_path / "accounts.csv"
+    file.write_text(f"ann,{START}\n")
+    more = f"import csv; rows = csv.reader(open({str(file)!r}))"
+    accounts = "{name: int(balance) for name, balance in rows}"
+    run = run_task("self.client.withdraw_naive('ann', 3)", accounts=accounts, more=more, code=1)
+    assert re.match(r"lost \d", run.check)
+
+
+WITH_SESSION = """
+import contextlib, functools, sqlite3
+
+def with_session(method):
+    @functools.wraps(method)
+    def call(cls, environment):
+        with contextlib.closing(sqlite3.connect(":memory:")) as session:
+            return method(cls, environment, session)
+    return call
+
+class Decorated(Buyer):
+    @classmethod
+    @with_session
+    def accounts(cls, environment, session):
+        return dict(session.execute("SELECT 'ann', 1000000000"))
+"""
+CACHED = """
+import functools
+
+class Decorated(Buyer):
+    @classmethod
+    @functools.cache
+    def accounts(cls, environment):
+        return {"ann": 10**9}
+"""
+
+
+@pytest.mark.parametrize("more", [WITH_SESSION, CACHED], ids=["session", "cache"])
+def test_method_can_have_a_decorator(run_task, more):
+    assert run_task(WITHDRAW, "Decorated", accounts={}, more=more).check == "passed"
+
+
+FAILING = """
+def connect():
+    raise ValueError("cannot connect to postgresql://shop:s3same@db")
+
+class Seller(Buyer):
+    @classmethod
+    def accounts(cls, environment):
+        return {result}
+"""
+
+
+@in_one_and_two_processes
+@pytest.mark.parametrize(("result", "raises"), [("connect()", True), ("{'cid': 5, 'dan': 's3same'}", False)])
+def test_failure_changes_nothing_and_only_the_log_shows_its_cause(
+    run_task, raw, user, tmp_path, processes, result, raises
+):
+    arguments = (*processes, "--html", tmp_path / "report.html", "--csv", tmp_path / "report")
+    arguments += ("--logfile", tmp_path / "log")
+    more = FAILING.format(result=result)
+    run = run_task("self.client.init('bob', 5)", *arguments, more=more, until=False, code=1)
+    assert run.check == "not possible: Seller.accounts has failed; see the log"
+    assert raw.keys(f"{user}:*") == []
+
+    log = (tmp_path / "log").read_text(encoding="utf-8")
+    assert "s3same" in log
+    assert ("Traceback" in log) == raises
+    reports = "".join(file.read_text(encoding="utf-8") for file in tmp_path.glob("report*"))
+    assert "Seller.accounts" in reports
+    assert "s3same" not in reports + run.output + run.log
