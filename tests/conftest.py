@@ -14,7 +14,7 @@ import sys
 import pytest
 import redis
 from shared.processes import programs
-from shared.servers.server_version import find_redis_6
+from shared.servers.server_version import find_redis
 from shared.suite import (
     bytecode,  # noqa: F401
     hypothesis_profile,  # noqa: F401
@@ -246,7 +246,7 @@ def module_server():
 def start_server(request):
     """Start servers that only this test uses. The arguments are those of TemporaryServer."""
     started = []
-    defaults = {"program": find_redis_6()} if request.node.get_closest_marker("redis_6") else {}
+    defaults = {"program": find_redis(6, 2)} if request.node.get_closest_marker("redis_6") else {}
 
     def start(**wanted):
         fresh = TemporaryServer(**defaults | wanted)

@@ -22,6 +22,7 @@ from shared.examples.procedures import MOVE, SERVER_PORT, Operator, blocks, byte
 from shared.processes import programs
 from shared.processes.command_line import OK, invoke
 from shared.relay.relay_steps import STREAM, changes
+from shared.servers.server_version import find_redis
 from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background
 
@@ -30,6 +31,10 @@ import redislock.asyncio
 [CLUSTER_CONF] = blocks(MOVE, "text")
 RELAY, AUDIT, HEALTH, EXPORT_URL = blocks(MOVE, "sh")
 FIRST_ROW, SECOND_ROW = re.findall(r"(?m)^\| .+ \| \[(.+?)\]", MOVE)  # the procedures in the guide's table
+# How to recognize and stop a server that has lost its nodes.conf.
+[(SHOW_NODES, ALONE, STOP_SERVER)] = re.findall(
+    r"(?s)lost its `nodes.conf`.+? run `(.+?)`.+?`(.+?)`.+?`(.+?)`", MOVE
+)
 [DELETE_STREAM] = re.findall(r"`(redis-cli --scan .+?)`", changes_guide.PAGE)
 NAMES = [f"customer-{number}" for number in range(1600)]
 IN_LOW_SLOTS = [name for name in NAMES[30:] if binascii.crc_hqx(name.encode(), 0) % 16384 < 320]
@@ -49,8 +54,9 @@ class ClusterOperator(Operator):
         self.pairs = [(self.master, self.replica)]  # each master with its replica
         self.relays = []
         self._database, self._log = database, folder / "relays.log"
-        self._failed_pair = ()
+        self._failed_pair = self._added = ()
         self._findings = None
+        self._last_payment = None  # its idempotency key
         self.actions |= {
             "Give the clients this URL": lambda: None,
             "Stop the application": lambda: None,
@@ -97,7 +103,7 @@ class ClusterOperator(Operator):
         self.start_relays()
 
     def add_master(self):
-        self._third, replica = self.machines[2 * len(self.pairs) :][:2]
+        self._third, replica = self._added = self.machines[2 * len(self.pairs) :][:2]
         self.pairs.append((self._third, replica))
         self.perform("Add a master")
 
@@ -113,16 +119,29 @@ class ClusterOperator(Operator):
         self.perform(title)
         self.pairs[number] = self._failed_pair[::-1]
 
-    def examine_first_pair(self):
+    def examine_first_pair(self, last_payment):
         """Return the findings that select a row of the guide's table."""
-        self._failed_pair = self.pairs[0]
-        keys = self.perform("If the replica does not take over").by("DBSIZE")
+        self._failed_pair, self._last_payment = self.pairs[0], last_payment
+        printed = self.perform("If the replica does not take over")
         assert "role:slave" in self._findings.by("INFO")
-        return {
+        findings = {
             "synced": "master_link_down_since_seconds:-1" not in self._findings.by("INFO"),
-            "empty": keys == "0\n",
+            "empty": printed.by("DBSIZE") == "0\n",
+            "old": last_payment not in printed.by("KEYS"),
             "usable": bytes_to_remove(self._findings) < 1000,
         }
+        return {name for name, applies in findings.items() if applies}
+
+    def continue_with_survivor(self, role):
+        """Follow the steps for a first pair of which only the "master" or the "replica" is left."""
+        self._failed_pair = self.pairs[0]
+        survivor = self._failed_pair[role == "replica"]
+        [(first, last, title)] = re.findall(
+            rf"the {role} has survived, do steps (\d) to (\d) of \[(.+?)\]", MOVE
+        )
+        self.perform("If the replica does not take over", last=2)
+        self.perform(title, first=int(first), last=int(last))
+        self._replace_lost_machine(survivor)
 
     def wait_for_files_of_replica(self):
         """After a full copy, the replica's files are old until it has written them again."""
@@ -133,6 +152,7 @@ class ClusterOperator(Operator):
         return [self.run(command, master) for master, _ in self.pairs]
 
     def _perform_step(self, step, command, machine):
+        command = command.replace(":once:order-17", f":once:{self._last_payment}")
         if "--cluster rebalance" not in command:
             return super()._perform_step(step, command, machine)
         weight = "" if LONG else " --cluster-weight $(redis-cli CLUSTER MYID)=150"
@@ -147,7 +167,7 @@ class ClusterOperator(Operator):
             "On the migrating master": [self.master],
             "On one server": [self.master],
             "On every server": list(itertools.chain(*self.pairs)),
-            "On both added servers": self.pairs[-1],
+            "On both added servers": self._added,
             "On the added master": self.pairs[-1][:1],
             "On the added replica": self.pairs[-1][1:],
             "On the failed server": [master],
@@ -160,6 +180,13 @@ class ClusterOperator(Operator):
         command = programs.redislock_command(*arguments, self._database)
         return programs.start(command, REDISLOCK_URL=self.url(block), **options)
 
+    def _replace_lost_machine(self, survivor):
+        """Give the cluster's only master a new replica."""
+        self.master = self._third = survivor
+        self.replica = next(machine for machine in self.machines if not machine.processes)
+        self.pairs, self._added = [(self.master, self.replica)], [self.replica]
+        self.perform("Add a master", last=5)
+
     def _examine_servers(self):
         self._findings = self.perform("After a crash", first=4, last=6)
 
@@ -170,7 +197,7 @@ class ClusterOperator(Operator):
 
     def _copy_settings(self):
         text = (self.master.etc / "redis.conf").read_text()
-        for machine in self.pairs[-1]:
+        for machine in self._added:
             own = re.sub(r"(?m)^port \d+", f"port {machine.ports[SERVER_PORT]}", text)
             (machine.etc / "redis.conf").write_text(own.replace(str(self.master.root), str(machine.root)))
 
@@ -230,6 +257,8 @@ def operator(request, tmp_path, database):
     server = None
     if request.param == "valkey":
         server = shutil.which("valkey-server") or pytest.skip("needs valkey-server")
+    elif request.param == "redis-7.0":
+        server = find_redis(7, 0).path
     operator = ClusterOperator(tmp_path, database, server)
     operator.set_up_servers()
     if int(re.search(r"redis_version:(\d+)", operator.run("redis-cli INFO", operator.master))[1]) < 7:
@@ -394,6 +423,11 @@ def cut_off(machine, key):
     file.write_bytes(content[: content.index(key.encode())])
 
 
+def append_zeros(machine):
+    with machine.newest_aof().open("ab") as file:
+        file.write(bytes(4096))
+
+
 @pytest.mark.timeout(300)
 def test_stalled_master_has_all_payments_after_a_later_restart_and_failover(operator, database):
     operator.move()
@@ -409,7 +443,7 @@ def test_stalled_master_has_all_payments_after_a_later_restart_and_failover(oper
     paid = cut_power(operator, "last")
     file = operator.pairs[0][0].newest_aof()
     file.write_bytes(file.read_bytes().replace(b"\r\n*3\r\n", b"\r\n?3\r\n", 1))
-    assert operator.examine_first_pair() == {"synced": False, "empty": False, "usable": False}
+    assert operator.examine_first_pair("last") == set()
     operator.replace_master(0, SECOND_ROW)
     assert operator.pairs[0][0] is stalled
     check_each_payment_counts_once(operator, database, customers.paid + paid)
@@ -418,8 +452,7 @@ def test_stalled_master_has_all_payments_after_a_later_restart_and_failover(oper
 def restart_with_old_replica(operator, key):
     paid = cut_power(operator, key)
     cut_off(operator.pairs[0][1], key)
-    operator.run("find /var/lib/redis -name '*.aof' -exec redis-check-aof --fix {} \\;", operator.pairs[0][1])
-    assert operator.examine_first_pair() == {"synced": False, "empty": False, "usable": True}
+    assert operator.examine_first_pair(key) == {"old", "usable"}
     assert key in operator.perform(FIRST_ROW).by("LRANGE")
     return paid
 
@@ -428,9 +461,18 @@ def restart_with_empty_replica(operator, key):
     paid = cut_power(operator, key)
     master, replica = operator.pairs[0]
     operator.run("rm -rf /var/lib/redis/appendonly* /var/lib/redis/dump.rdb", replica)
-    with master.newest_aof().open("ab") as file:
-        file.write(bytes(4096))
-    assert operator.examine_first_pair() == {"synced": False, "empty": True, "usable": False}
+    append_zeros(master)
+    assert operator.examine_first_pair(key) == {"empty", "old"}
+    assert key in operator.perform(FIRST_ROW).by("LRANGE")
+    return paid
+
+
+def restart_with_old_replica_and_zeros_on_master(operator, key):
+    paid = cut_power(operator, key)
+    master, replica = operator.pairs[0]
+    cut_off(replica, key)
+    append_zeros(master)
+    assert operator.examine_first_pair(key) == {"old"}
     assert key in operator.perform(FIRST_ROW).by("LRANGE")
     return paid
 
@@ -438,7 +480,7 @@ def restart_with_empty_replica(operator, key):
 def restart_with_old_master(operator, key):
     paid = cut_power(operator, key)
     cut_off(operator.pairs[0][0], key)
-    assert operator.examine_first_pair() == {"synced": False, "empty": False, "usable": True}
+    assert operator.examine_first_pair(key) == {"usable"}
     history = operator.perform(FIRST_ROW, last=5).by("LRANGE")
     assert f"-{PRICE} " in history
     assert key not in history
@@ -449,7 +491,7 @@ def restart_with_old_master(operator, key):
 def crash_only_master(operator, key):
     paid = pay_as_ann(operator, [key])
     operator.pairs[0][0].kill()
-    assert operator.examine_first_pair() == {"synced": True, "empty": False, "usable": True}
+    assert operator.examine_first_pair(key) == {"synced", "usable"}
     operator.replace_master(0, SECOND_ROW)
     return paid
 
@@ -461,11 +503,42 @@ def test_no_payment_is_lost_if_the_replica_does_not_take_over(operator, database
     for failure in (
         restart_with_old_replica,
         restart_with_empty_replica,
+        restart_with_old_replica_and_zeros_on_master,
         restart_with_old_master,
         crash_only_master,
     ):
         paid += failure(operator, failure.__name__)
     check_each_payment_counts_once(operator, database, paid)
+
+
+@pytest.mark.timeout(300)
+def test_replica_without_its_nodes_conf_does_not_replace_the_master(operator, database):
+    operator.move()
+    replica = operator.replica
+    assert ALONE not in operator.run(SHOW_NODES, replica).split()
+    paid = cut_power(operator, "last")
+    operator.run("rm -r /var/lib/redis/*", replica)
+    operator.run("redis-server /etc/redis/redis.conf", replica)
+
+    operator.perform("When a master fails", last=1)  # the replica shows role:master
+    assert ALONE in operator.run(SHOW_NODES, replica).split()
+    operator.run(STOP_SERVER, replica)
+    poll(lambda: not replica.runs())
+    operator.continue_with_survivor("master")
+    check_each_payment_counts_once(operator, database, paid + pay_as_ann(operator, ["next"]))
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    ("operator", "key"), [("default", "last"), ("redis-7.0", "file-upload-7")], indirect=["operator"]
+)
+def test_surviving_replica_takes_over_after_an_incomplete_write(operator, database, key):
+    operator.move()
+    paid = cut_power(operator, key)
+    operator.run("rm -r /var/lib/redis/*", operator.master)
+    operator.replica.append_incomplete_write()
+    operator.continue_with_survivor("replica")
+    check_each_payment_counts_once(operator, database, paid + pay_as_ann(operator, ["next"]))
 
 
 @pytest.mark.timeout(300)

@@ -29,6 +29,7 @@ from shared.examples.procedures import (
 from shared.processes import programs
 from shared.processes.command_line import OK, REFUSED, invoke
 from shared.relay.relay_steps import STREAM, changes
+from shared.servers.server_version import find_redis
 from shared.timing.waiting import in_background
 
 import redislock
@@ -194,8 +195,7 @@ def crash_both_and_lose_files_of_replica(operator, _):
     operator.master.kill()
     operator.replica.kill()
     lose_files(operator.replica)
-    with operator.master.newest_aof().open("ab") as file:
-        file.write(b"*1\r\n$5\r\nMULTI\r\n*3\r\n$6\r\nDEC")
+    operator.master.append_incomplete_write()
     printed = operator.perform("After a crash")
     assert "master_link_down_since_seconds:-1" in printed.by("INFO")
     assert 0 < bytes_to_remove(printed) < 1000
@@ -380,6 +380,30 @@ def test_all_urls_of_the_application_keep_keys_for_the_same_time():
     pages = "".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
     queries = re.findall(r"://shop:shop-password@[^?']+\??(.*)'", pages)
     assert {dict(parse_qsl(query)).get("idempotency_ttl") for query in queries} == {str(7 * 86_400)}
+
+
+def test_files_are_repaired_although_redis_7_0_takes_them_for_manifests(tmp_path):
+    key = "file-upload-7"
+    operator = Operator(tmp_path, server=find_redis(7, 0).path)
+    operator.set_up_servers()
+    operator.export_url = changes_guide.EXPORT_APPLICATION_URL
+    command(operator, "init", "ann", 100)
+    command(operator, "withdraw", "ann", 1, "--idempotency-key", key)
+    operator.run("redis-cli PING", operator.replica)  # it has then written the payment
+    for machine in (operator.replica, operator.master):
+        machine.kill()
+        machine.append_incomplete_write()
+        assert "Invalid AOF manifest" in operator.run(
+            "redis-check-aof /var/lib/redis/*/*.aof", machine, check=False
+        )
+
+    printed = operator.perform("After a crash")
+    assert 0 < bytes_to_remove(printed) < 1000
+    assert key in printed.by("LRANGE")
+    assert key in operator.perform("Find the newest copy").by("LRANGE")
+    # Without its last step, whose `health` would report that no relay runs.
+    assert key in operator.perform("Use the master's files", last=5).by("LRANGE")
+    assert command(operator, "balance", "ann") == "99\n"
 
 
 def test_switching_the_aof_on_waits_for_a_rewrite_that_is_only_scheduled(operator):

@@ -26,6 +26,9 @@ SERVER_PORT, TRIAL_PORT, SENTINEL_PORT = "6379", "6380", "26379"
 COMMAND = re.compile(
     r"`((?:redis-cli|redis-server|REDISLOCK_URL=\S+|cp|rm|find|grep|sed|printf|export) [^`]+)`"
 )
+# What a step says to do if its command fails.
+OTHER_COMMAND = re.compile(r'If it shows "(?P<message>.+?)", run `(?P<command>.+?)`')
+REPAIR = re.compile(r"If it exits .*repair them as in step (?P<number>\d+) of \[(?P<title>.+?)\]")
 
 
 def blocks(page, language):
@@ -90,6 +93,10 @@ class Machine:
 
     def newest_aof(self):
         return max(self.data.rglob("*.aof"), key=lambda file: file.stat().st_mtime)
+
+    def append_incomplete_write(self):
+        with self.newest_aof().open("ab") as file:
+            file.write(b"*1\r\n$5\r\nMULTI\r\n*3\r\n$6\r\nDEC")
 
 
 class Operator:
@@ -157,7 +164,7 @@ class Operator:
         if command.startswith("REDISLOCK_URL="):
             return poll(lambda: self._invoke(command).exit_code == OK)
         if command.startswith("redis-server "):
-            return self._start(command, machine)
+            return self._start(command, machine, check)
         if command.startswith("export REDISCLI_AUTH="):
             self.password = command.partition("=")[2]
             return ""
@@ -196,7 +203,21 @@ class Operator:
             expected = re.findall(r"`(.+?)`", step.partition(" shows ")[2])
             assert expected
             return poll(lambda: self._shows(command, machine, expected))
-        return self.run(command, machine)
+        if repair := REPAIR.search(step):
+            return self._start_or_repair(
+                command, machine, steps_of(repair["title"])[int(repair["number"]) - 1]
+            )
+        output = self.run(command, machine)
+        if (other := OTHER_COMMAND.search(step)) and other["message"] in output:
+            return self.run(other["command"], machine)
+        return output
+
+    def _start_or_repair(self, command, machine, repair_step):
+        self.run(command, machine, check=False)
+        if not machine.runs():
+            self._perform_step(repair_step, COMMAND.search(repair_step)[1], machine)
+            self.run(command, machine)
+        return ""
 
     def _shows(self, command, machine, expected):
         assert machine.runs(port_of(command)), (machine.root / "log").read_text()
@@ -222,13 +243,15 @@ class Operator:
         command = ["sh", "-c", self.localize(command, machine)]
         return programs.start(command, cwd=machine.root, **variables, **options)
 
-    def _start(self, command, machine):
+    def _start(self, command, machine, check):
         port = port_of(command)
         assert not machine.runs(port)
         with (machine.root / "log").open("a") as log:
             machine.processes[port] = self._shell(f"exec {command}", machine, stdout=log, stderr=log)
         # An operator is slower than the start of a server with few data.
-        poll(lambda: self._shows(f"redis-cli -p {port} PING", machine, ["PONG"]))
+        ping = f"redis-cli -p {port} PING"
+        poll(lambda: not machine.runs(port) or "PONG" in self.run(ping, machine, check=False))
+        assert machine.runs(port) or not check, (machine.root / "log").read_text()
         return ""
 
     def _stop(self, command, machine):

@@ -9,9 +9,13 @@ import pytest
 from redislock._servers.redis import ServerProgram, find_server
 
 
-def is_older_than(*version):
+def default_version():
     found = re.search(r" (\d+)\.(\d+)", find_server().describe())
-    return (int(found[1]), int(found[2])) < version
+    return int(found[1]), int(found[2])
+
+
+def is_older_than(*version):
+    return default_version() < version
 
 
 def require_redis(*version, reason):
@@ -25,14 +29,15 @@ def require_permission_check():
     require_redis(7, reason="redis.acl_check_cmd")
 
 
-def find_redis_6():
-    """Return Redis 6.2, or skip the test. With REDISLOCK_TEST_ALL=1, it fails instead."""
-    if is_older_than(7):
+def find_redis(major, minor):
+    """Return this version of Redis, or skip the test. With REDISLOCK_TEST_ALL=1, it fails instead."""
+    if default_version() == (major, minor):
         return find_server()
-    path = shutil.which("redis-server-6.2")
+    version = f"{major}.{minor}"
+    path = shutil.which(f"redis-server-{version}")
     if path is None:
         end = pytest.fail if os.environ.get("REDISLOCK_TEST_ALL") == "1" else pytest.skip
-        end("needs Redis 6.2 as redis-server-6.2 on the PATH (conda-forge: redis-server=6.2.6)")
+        end(f"needs redis-server-{version} on the PATH (conda-forge: redis-server={version})")
     return ServerProgram(path)
 
 
