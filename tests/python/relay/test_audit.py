@@ -24,13 +24,16 @@ from shared.relay.relay_steps import (
     on_postgres,
     restore,
 )
+from shared.suite.matrix import LONG
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
 from redislock._relay.audit import Audit
 from redislock._servers.sentinel import TemporarySentinel
 
-AUDITS = 100 if os.environ.get("REDISLOCK_LONG") else 5
+# Each audit reads the whole table, which grows meanwhile. So a long run repeats the test with new tables.
+AUDITS = 5
+SEEDS = range(1, 21) if LONG else [1]
 
 
 def report_of(url, database, *arguments, code=OK):
@@ -61,11 +64,12 @@ def repeating(*actions):
 
 
 @on_both_databases
-def test_no_alarm_during_random_calls_with_a_slow_relay(own_server, bank, relay, database, monkeypatch):
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_alarm_during_random_calls_with_a_slow_relay(own_server, bank, relay, database, monkeypatch, seed):
     """The second comparison would hide most mistakes of the first, so the first one must find nothing."""
     compare, found = Audit._compare, []
     monkeypatch.setattr(Audit, "_compare", lambda *arguments: found.extend(compare(*arguments)) or [])
-    calls = RandomCalls(bank)
+    calls = RandomCalls(bank, seed)
     calls.make(50)
 
     def open_short_lived_account():
