@@ -37,6 +37,7 @@ import redislock
 [PAYMENTS] = blocks(SET_UP, "python")
 BALANCE = 10**9
 WITH_STREAM = "&change_stream=yes"
+PATIENT = "&timeout=60&acks_timeout=30"
 
 pytestmark = pytest.mark.ci
 
@@ -144,7 +145,7 @@ def operator(tmp_path):
 
 def command(operator, *arguments):
     """Run a command of redislock with the application's URL."""
-    url = f"{operator.url()}&timeout=60&acks_timeout=30"
+    url = operator.url() + PATIENT
     return invoke(*arguments, REDISLOCK_URL=url, code=OK).output
 
 
@@ -371,9 +372,12 @@ def test_key_of_a_command_lasts_as_long_as_that_of_the_application(operator, mon
         payments["open_account"]("ann")
         command(operator, *deposit.split())
         assert payments["charge"]("ann", 1, 17)
-    for key in (deposit.split()[-1], "order-17"):
+    [with_longer_time] = re.findall(r'`REDISLOCK_URL="(.+?)"`', SET_UP)
+    url = with_longer_time.replace("$REDISLOCK_URL", operator.url() + PATIENT)
+    invoke("deposit", "ann", 1, "--idempotency-key", "webhook", REDISLOCK_URL=url, code=OK)
+    for key, days in {deposit.split()[-1]: 7, "order-17": 7, "webhook": 400}.items():
         seconds = int(operator.run(f"redis-cli TTL 'redislock:{{ann}}:once:{key}'", operator.master))
-        assert seconds == pytest.approx(7 * 86_400, abs=600)
+        assert seconds == pytest.approx(days * 86_400, abs=600)
 
 
 def test_all_urls_of_the_application_keep_keys_for_the_same_time():

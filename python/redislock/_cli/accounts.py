@@ -274,8 +274,10 @@ def refund(
     arguments: it never refunds twice.
 
     Exit code 1 if nothing or less than AMOUNT is left, if a receiver cannot pay back, if no such request is
-    stored, or if an account or a stock no longer exists. If --balance-key or --stock-key differs from the
-    application's, the command refunds nothing, and also exits with 1.
+    stored, or if an account or a stock no longer exists.
+
+    Pass the application's --prefix, --balance-key and --stock-key. If the request is stored for NAME, but not
+    found for another of its accounts or stocks, the command refunds nothing, and exits with 1.
 
     Examples:
         redislock refund alice order-1042 2 --idempotency-key return-1
@@ -325,8 +327,8 @@ def _refuse_other_keys(client: redislock.Client, found: redislock.Result, reques
         pattern_option = {"account": "--balance-key", "stock": "--stock-key"}.get(kind)
         if pattern_option and client.outcome(budget, request_id) is None:
             error = (
-                f"nothing was refunded: {request_id} includes {budget}, but its stored result was not found "
-                f"there. Pass the same {pattern_option} and --prefix as the application uses"
+                f"nothing was refunded: {request_id} also involves {budget}, but is not stored under the "
+                f"keys of {budget}. Pass the same {pattern_option} and --prefix as the application uses"
             )
             return Output({"status": "missing", "refused_by": str(budget)}, "", error)
     return None
