@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypeVar
 
+import gevent
 from gevent.pool import Pool
 from gevent.util import wrap_errors
 
@@ -227,7 +228,7 @@ def _load_accounts(user_class: type[CheckedUser], environment: Environment) -> M
             logger.error("invalid accounts: %s", error)  # noqa: TRY400 - a traceback would show only our code
         else:
             return accounts
-    except Exception:
+    except (Exception, gevent.Timeout):
         logger.exception("%s has raised an exception", method)
     raise ConsistencyError(f"{method} has failed; see the log")
 

@@ -98,3 +98,9 @@ def test_failure_changes_nothing_and_only_the_log_shows_its_cause(
     reports = "".join(file.read_text(encoding="utf-8") for file in tmp_path.glob("report*"))
     assert "Seller.accounts" in reports
     assert "s3same" not in reports + run.output + run.log
+
+
+def test_timeout_of_gevent_in_the_method_ends_the_run(run_task, tmp_path):
+    accounts = "gevent.with_timeout(0.01, time.sleep, 60)"
+    run = run_task(WITHDRAW, "--logfile", tmp_path / "log", accounts=accounts, until=False, code=1)
+    assert run.check == "not possible: Buyer.accounts has failed; see the log"
