@@ -21,6 +21,7 @@ from shared.suite.matrix import LONG, choose_seed
 from redislock import ReservationError
 
 RUNS = 300 if LONG else 10  # at least; more if a case was not reached
+EXTRA_RUNS = 200  # at most; the rarest cases occur in about one run of twelve
 STEPS = 150
 OPTIONS = {"idempotency_ttl": 10**8, "timeout": 60, "history_limit": HISTORY_LIMIT}
 MEMOS = [None, None, "ann", "bob", "a b:=/;%ü"]
@@ -89,7 +90,7 @@ def compare_with_model(connect, set_clock, name):
     """
     seed = f"{name} {choose_seed()}"
     cases = collections.Counter(dict.fromkeys(RESULTS, 0))
-    for run in range(4 * RUNS):
+    for run in range(RUNS + EXTRA_RUNS):
         set_clock(START)
         options = {"floor": -2 * (run % 2), "change_stream": run % 3 == 0}
         with contextlib.closing(connect(**OPTIONS, **options)) as client:
