@@ -109,6 +109,8 @@ def run_locust(*arguments, file="locustfile.py", source="", users=8, until=None,
         if until is not False:
             files.append(Path(__file__).with_name("locust_end.py"))
             variables["END_AT"] = json.dumps(until or {"requests": 50})
+        if "--csv" in arguments:
+            files.append(Path(__file__).with_name("locust_csv.py"))
         command = ["-m", "locust", "-f", ",".join(map(str, files)), "--headless", "--json"]
         if users:
             command += ["-u", str(users), "-r", str(users)]
