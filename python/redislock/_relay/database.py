@@ -65,15 +65,17 @@ class _Connection(psycopg.Connection[Any]):
             raise psycopg.OperationalError(f"no answer for {self.seconds:g} s") from None
 
     def _until_silence(self, exchange: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
-        ready, heard_at = None, time.monotonic()
+        ready, heard_at, is_last_wait = None, time.monotonic(), False
         while True:
             try:
                 ready = yield exchange.send(ready)  # 0 after each 0.1 s without an event
             except StopIteration as end:
                 return end.value
-            is_silent = not ready and time.monotonic() > heard_at + self.seconds
-            if is_silent and not self._is_working():
+            if is_last_wait and not ready:
                 raise TimeoutError
+            is_silent = not ready and time.monotonic() > heard_at + self.seconds
+            # A statement that does not run may have ended just now, so wait once more for its answer.
+            is_last_wait = is_silent and not self._is_working()
             if ready or is_silent:
                 heard_at = time.monotonic()
 

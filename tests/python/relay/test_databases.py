@@ -27,7 +27,7 @@ from shared.servers.standby import start_primary_and_standby, wait_for_standby
 from shared.timing.waiting import wait_until
 
 import redislock
-from redislock._relay.database import _END_FROZEN_RELAYS, _ROWS_FOR_COPY
+from redislock._relay.database import _END_FROZEN_RELAYS, _ROWS_FOR_COPY, _Connection
 from redislock.testing import TemporaryPostgres
 
 # Stops itself inside its transaction: before the commit, or in the middle of COPY.
@@ -106,6 +106,19 @@ def test_two_relays_copy_although_a_statement_takes_three_seconds(
 
 @on_postgres
 def test_slow_statement_is_not_taken_for_silence(make_relay, database, slow_inserts, ann_has_100):
+    finish(make_relay(timeout=2))
+    assert changes(database, "amount") == [(100,)]
+
+
+@on_postgres
+def test_statement_that_ends_during_the_check_is_not_taken_for_silence(
+    make_relay, database, slow_inserts, ann_has_100, monkeypatch
+):
+    def wait_until_the_statement_has_ended():
+        states = "SELECT state FROM pg_stat_activity WHERE datname = current_database()"
+        wait_until(lambda: ("idle in transaction",) in query(database, states))
+
+    before_next(monkeypatch, _Connection, "_is_working", wait_until_the_statement_has_ended)
     finish(make_relay(timeout=2))
     assert changes(database, "amount") == [(100,)]
 
