@@ -20,7 +20,7 @@ jobs:
   everything:
     if: github.event_name != 'schedule' # its versions are fixed
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180 # so that .ci/run stops a hanging step first, and names it
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
