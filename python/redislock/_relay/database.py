@@ -74,7 +74,7 @@ class _Connection(psycopg.Connection[Any]):
             if is_last_wait and not ready:
                 raise TimeoutError
             is_silent = not ready and time.monotonic() > heard_at + self.seconds
-            # A statement that does not run may have ended just now, so wait once more for its answer.
+            # The statement may have ended during this check, so wait another 0.1 s for its answer.
             is_last_wait = is_silent and not self._is_working()
             if ready or is_silent:
                 heard_at = time.monotonic()
