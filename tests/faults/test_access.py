@@ -115,6 +115,23 @@ def test_changed_password_applies_to_new_connections(acl_server, connect, caplog
     assert fresh.balance("alice") == 98
 
 
+def test_call_can_be_repeated_after_a_late_refusal_of_the_password(acl_server, make_proxy, connect):
+    server, raw = acl_server
+    connect(url_of(server, "bob", SECRET)).init("alice", 100)
+    proxy = make_proxy(server)
+    client = connect(proxy.url, username="bob", password=WRONG, timeout=30, connect_timeout=30)
+    proxy.hold("reply")
+    with pytest.raises(redislock.TimeoutError):
+        client.balance("alice", timeout=1.5)
+    proxy.wait_for_bytes("reply", 0)
+    raw.acl_setuser("bob", enabled=True, passwords=[f"+{WRONG}"])
+    proxy.release()
+
+    with pytest.raises(AuthenticationError):  # see "Known limits" in guarantees.md
+        client.withdraw_lua("alice", 1)
+    assert client.withdraw_lua("alice", 1).balance == 99
+
+
 def test_errors_about_invalid_urls_do_not_contain_the_password(connect):
     for url in (
         f"redis://bob:{SECRET}@host:port",

@@ -21,6 +21,7 @@ from shared.servers.passwords import EVERYTHING, SECRET
 from shared.timing.waiting import in_background, wait_until
 
 import redislock
+from redislock._locks import held
 from redislock._servers.redis import HOST, check_port
 
 TIMEOUT = 1.5
@@ -154,7 +155,11 @@ def busy_script(servers):
 def changed_password(servers):
     servers.raw.execute_command("ACL SETUSER", "app", "resetpass", ">another")
     servers.disconnect_clients()
-    yield "WRONGPASS"
+    # A `LockError` waits only 0.2 s for the name of the holder. On a busy machine, WRONGPASS can arrive after
+    # this time, and fail the client's next call ("Known limits" in guarantees.md). So let it wait longer.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(held, "_EXPLAIN_TIMEOUT", TIMEOUT)
+        yield "WRONGPASS"
     servers.raw.execute_command("ACL SETUSER", "app", f">{SECRET}")
 
 
