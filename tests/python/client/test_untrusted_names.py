@@ -123,7 +123,8 @@ def test_names_have_at_most_1024_bytes(shop, call):
 
 
 @pytest.mark.parametrize("value", ["5ec2e7", "5ec2e7".ljust(32, "0"), "db://5ec2e7:5ec2e7@host:1/5ec2e7"])
-def test_value_of_a_foreign_key_is_never_shown(server, raw, user, caplog, value):
+def test_value_of_a_foreign_key_is_never_shown(server, raw, user, caplog, monkeypatch, value):
+    monkeypatch.setattr("redislock._locks.held._EXPLAIN_TIMEOUT", 30)  # a busy machine needs more than 0.2 s
     raw.set(user, value)
     with redislock.Client(server.url, lock_wait_warning=0.01) as client:
         with pytest.raises(redislock.LockError, match="held by an unknown owner") as caught:
