@@ -343,3 +343,24 @@ def test_many_clients(cluster, client, user):
         now - before for one, two in itertools.pairwise(samples) for before, now in zip(one, two, strict=True)
     ]
     assert max(at_once) <= count / 2
+
+
+def port_of_first_master(node):
+    """Return the port of the master that has slot 0, as far as this node knows."""
+    ranges = send_command(node.socket, "CLUSTER SLOTS")
+    return next((master[1] for first, _, master, *_ in ranges if first == 0), None)
+
+
+async def test_many_redirected_calls_count_as_one_failover(caplog):
+    """A failover routes all queued requests again, so one for each MOVED would take quadratic time."""
+    calls = 1000
+    caplog.set_level("INFO", "redislock")
+    with TemporaryCluster(replicas=1) as cluster:
+        _, replica, _ = find_pair(cluster, 0)
+        async with redislock.asyncio.Client(cluster.url, timeout=30) as client:
+            await client.init(TAG, calls)
+            fail_over(replica)
+            wait_until(lambda: all(port_of_first_master(node) == replica.port for node in cluster.nodes))
+            results = await asyncio.gather(*(client.withdraw_lua(TAG, 1) for _ in range(calls)))
+    assert sorted(result.balance for result in results) == list(range(calls))
+    assert caplog.text.count("replaces the master") == 1

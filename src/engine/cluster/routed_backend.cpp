@@ -218,7 +218,11 @@ void routed_backend::on_refusal(endpoint& server, const wire::refusal& refusal) 
         slots_[refusal.slot] = &target;
         moved_.push_back(refusal.slot);
         node* const old_master = nodes_.find(server);
-        if (contains(old_master->replicas, &target)) replace_master(*old_master, target);
+        if (contains(old_master->replicas, &target)) {
+            target.promoted_at = loop_.now();
+            // The old master redirects every request in flight, but only its first reply is a new failover.
+            if (old_master->is_master) replace_master(*old_master, target);
+        }
     }
     if (has_others() && refusal.kind != wire::refusal::kind::ask) discovery_.start();
 }
