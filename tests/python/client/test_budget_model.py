@@ -60,8 +60,8 @@ def test_budgets_behave_like_the_model(api_and_backend, tmp_path):
 @pytest.mark.ci
 @pytest.mark.parametrize("api", ["threads", "asyncio"] if LONG else ["threads"])
 def test_budgets_in_memory_behave_like_the_model(api, tmp_path, monkeypatch):
-    if LONG:  # on a busy machine, the program needs several minutes
-        monkeypatch.setattr("shared.processes.programs.LIMIT", 3000)
+    # With some seeds, the program can need several minutes to reach all rare cases on a busy machine.
+    monkeypatch.setattr("shared.processes.programs.LIMIT", 3000 if LONG else 500)
     # The lifetime of keys in memory depends on the monotonic clock, so this changes all clocks of a process.
     shim = compile_shim(tmp_path, FROM_FILE, clock="clock")
     offset = tmp_path / "offset"
