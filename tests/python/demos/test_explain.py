@@ -3,6 +3,8 @@
 import os
 import re
 import signal
+import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ import redis
 
 import redislock
 from redislock.demos._explain import redis as redis_race
+from redislock.demos._explain.buyer import open_buyers
 
 READ = ("EXISTS reservations", "GET balance", "TIME")
 READS = ("EXISTS reservations", "GET balance", "LLEN history", "TIME")
@@ -130,6 +133,23 @@ def test_unresponsive_server_ends_the_race_at_the_timeout(own_server, user):
             redis_race.run(own_server.url, prefix=user, timeout=0.1)
     finally:
         os.kill(own_server.pid, signal.SIGCONT)
+
+
+def test_unfinished_buyer_ends_with_the_race(server, user):
+    """Otherwise, it would later log the end of its proxy as an outage."""
+    threads = []
+
+    def purchase(client, name):
+        threads.append(threading.current_thread())
+        try:
+            return client.withdraw_lock(name, 1)
+        finally:
+            time.sleep(0.2)  # as on a busy machine
+
+    with open_buyers(server.url, ("A",), prefix=user, timeout=30) as [buyer]:
+        buyer.start(purchase)
+        assert buyer.wait() is not None
+    assert [thread.is_alive() for thread in threads] == [False]
 
 
 def test_server_not_reachable(user):

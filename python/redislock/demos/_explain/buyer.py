@@ -43,6 +43,7 @@ class Buyer:
         """The result of the purchase, once it has ended."""
         self._client, self._proxy, self._server, self._timeout = client, proxy, server, timeout
         self._error: Exception | None = None
+        self._thread: threading.Thread | None = None
 
     def start(self, purchase: Callable[[Client, str], Result]) -> None:
         """Call the function with the client and the name of this buyer, in a new thread."""
@@ -55,7 +56,8 @@ class Buyer:
                 self._error = error
             self._proxy.notify()
 
-        threading.Thread(target=run, name=f"redislock-buyer-{self.name}", daemon=True).start()
+        self._thread = threading.Thread(target=run, name=f"redislock-buyer-{self.name}", daemon=True)
+        self._thread.start()
 
     def wait(self) -> Request | None:
         """Wait for the buyer's next request, and return it. Return None if the purchase has ended."""
@@ -75,8 +77,10 @@ class Buyer:
             raise self._to_error(error) from None
 
     def close(self) -> None:
-        """End the purchase. Its held requests are never sent."""
+        """End the purchase, and wait for its thread. Its held requests are never sent."""
         self._client.close()
+        if self._thread is not None and self._thread.is_alive():
+            self._thread.join(self._timeout)
 
     def _held(self) -> Request | None:
         return next((request for request in self._proxy.held if request.commands != _LIVENESS_CHECK), None)
@@ -111,7 +115,9 @@ def open_buyers(url: str, names: tuple[str, ...], *, prefix: str, timeout: float
                 lock_wait=_WAIT,
                 lock_lease=_LOCK_LEASE,
             )
-            buyers.append(Buyer(name, stack.enter_context(client), proxy, server.url, timeout))
+            buyer = Buyer(name, client, proxy, server.url, timeout)
+            stack.callback(buyer.close)
+            buyers.append(buyer)
         yield buyers
 
 
