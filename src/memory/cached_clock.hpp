@@ -28,18 +28,18 @@ struct clock_sources {
     clock_source wall = wall_now;            ///< for TIME and stream ids
 };
 
-/// Reads each clock at most once between two calls of `refresh`.
+/// Reads both clocks when one of them is first needed, and keeps these times until `refresh`.
 class cached_clock {
 public:
     explicit cached_clock(clock_sources sources) noexcept : sources_(sources) {}
 
-    void refresh() noexcept { now_ = wall_ = not_read; }
+    void refresh() noexcept { now_ = not_read; }
     micros now() noexcept {
-        if (now_ == not_read) now_ = sources_.monotonic() / microsecond;
+        if (now_ == not_read) read_both();
         return now_;
     }
     nanos wall() noexcept {
-        if (wall_ == not_read) wall_ = sources_.wall();
+        if (now_ == not_read) read_both();
         return wall_;
     }
 
@@ -54,11 +54,24 @@ public:
     }
 
 private:
+    // PEXPIREAT and PEXPIRETIME convert between the clocks, so both must show the same instant. If the thread
+    // was paused between the readings, it reads them again. The last attempt counts even if it was paused.
+    void read_both() noexcept {
+        constexpr nanos max_gap = 100 * microsecond;  // too small to change a time in whole milliseconds
+        constexpr int max_attempts = 5;
+        for (int attempt = 0; attempt < max_attempts; ++attempt) {
+            const nanos start = sources_.monotonic();
+            now_ = start / microsecond;
+            wall_ = sources_.wall();
+            if (sources_.monotonic() - start <= max_gap) return;
+        }
+    }
+
     static constexpr micros longest = never / 2;  // can be added to the current time without an overflow
     static constexpr std::int64_t not_read = never;
     clock_sources sources_;
     micros now_ = not_read;
-    nanos wall_ = not_read;
+    nanos wall_ = 0;  // valid once `now_` has been read
 };
 
 }  // namespace redislock::memory
