@@ -22,6 +22,8 @@ namespace redislock::wire {
 struct lost_client {
     std::int64_t id = 0;
     std::string address;  ///< "ip:port" as seen by the server; empty if unknown
+
+    bool operator==(const lost_client&) const = default;
 };
 
 struct handshake_request {

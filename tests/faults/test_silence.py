@@ -188,11 +188,13 @@ def test_short_timeout_does_not_affect_other_callers(proxy, connect, raw, user):
     wait_until(lambda: raw.llen(client.keys(user)["history"]) == 4)  # both changes use the old connection
     with pytest.raises(OutcomeUnknownError):
         client.withdraw_lua(user, 1, timeout=0.15)
-    assert client.withdraw_lua(user, 1, timeout=0.15).status == "ok"  # on a new connection
+    later = in_background(lambda: client.withdraw_lua(user, 1, timeout=10))
     # The old connection stays open beyond the client's default timeout.
     with pytest.raises(concurrent.futures.TimeoutError):
         long_calls[0].result(0.8)
+    assert not later.done()  # it must not overtake the withdrawal that has timed out
     proxy.release()
+    assert later.result(5).status == "ok"
     assert long_calls[0].result(5).status == "ok"
     assert long_calls[1].result(5).status == "ok"
     assert long_calls[2].result(5) is None

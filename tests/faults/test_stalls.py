@@ -71,6 +71,20 @@ def test_repeated_wait_for_replicas_does_not_keep_a_silent_connection_open(fail_
         wait_until(lambda: "ERR arrived" in error_of_a_call(client), 15)
 
 
+def test_connection_is_replaced_if_it_becomes_silent_during_a_repeated_wait(fail_twice):
+    def reply(command):
+        if command[0] == b"WAIT" and command[2] != b"1":  # the WAIT of the handshake takes 1 ms
+            return fail_twice(b":1\r\n")
+        return b"-ERR arrived\r\n" if command[0] == b"EVALSHA" else b":1\r\n"
+
+    with (
+        FakeServer(reply) as peer,
+        redislock.Client(peer.url, timeout=20, acks=1, acks_timeout=0.1) as client,
+    ):
+        assert "ERR arrived" in error_of_a_call(client)
+        assert "ERR arrived" in error_of_a_call(client)
+
+
 @pytest.mark.ci
 def test_slots_of_a_failed_master_are_found_on_a_node_that_was_not_its_replica():
     def reply(command):

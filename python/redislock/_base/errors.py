@@ -52,9 +52,10 @@ class OutcomeUnknownError(Error):
     arguments, or read the result with ``client.outcome(user, key)``. This is safe while the server remembers
     the key: for ``idempotency_ttl`` seconds, by default one day.
 
-    Otherwise, first read the present state, such as the balance or the history. A repeated withdrawal can
-    charge twice. A repeated ``init``, ``set``, ``reset``, ``forget`` or ``delete`` discards what others have
-    changed meanwhile.
+    Otherwise, first read the present state, such as the balance or the history. Use the same client and event
+    loop, and repeat the read until it answers. Another process or a SQL client can miss a change that is
+    still on its way. A repeated withdrawal can charge twice. A repeated ``init``, ``set``, ``reset``,
+    ``forget`` or ``delete`` discards what others have changed meanwhile.
     """
 
     outcome_unknown = True

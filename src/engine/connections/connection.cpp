@@ -26,6 +26,19 @@ nanos silence_before_check(const pending_request& request) noexcept {
                       max_silence_before_check);
 }
 
+bool has_caller(const request_ptr& request) noexcept {
+    return request->listener != nullptr && request->listener->has_caller();
+}
+
+// Acquisitions and releases are idempotent. A few other requests are, too.
+bool may_concern_lock(const request_ptr& request) noexcept {
+    return request->options.cleanup || request->batch.policy == resend::idempotent;
+}
+
+void forget_killed(endpoint& endpoint, const std::vector<wire::lost_client>& killed) {
+    for (const auto& client : killed) std::erase(endpoint.lost, client);
+}
+
 std::string format_seconds(nanos duration) {
     const auto milliseconds = duration / millisecond;
     std::string text = std::to_string(milliseconds / 1000);
@@ -58,6 +71,7 @@ connection::~connection() {
     loop_.stop_listening(*this);
     if (transport_) loop_.poller().remove(token_, transport_->fd());
     if (state_ == state::dead) return;  // endpoint_ may not exist any more
+    if (abandoned_change_sent_at() != never) remember_lost_client();
     std::erase(endpoint_.open, this);
     if (state_ == state::ready) --endpoint_.outage->counts->open;
 }
@@ -163,7 +177,10 @@ void connection::flush() {
 }
 
 void connection::probe_if_idle() {
-    if (!ready() || !empty() || loop_.now() - last_reply_at_ <= idle_before_probe) return;
+    if (ready() && empty() && loop_.now() - last_reply_at_ > idle_before_probe) read_arrived();
+}
+
+void connection::read_arrived() {
     auto received = receive();
     if (state_ != state::dead && !received) fail(add_server_name(received.error()));
 }
@@ -181,9 +198,12 @@ void connection::update_poller() {
 nanos connection::silent_at() const noexcept {
     nanos shortest = never;
     nanos longest_of_changes = 0;
+    const bool holds_others_back = abandoned_change_sent_at() != never;
     for (const auto& request : in_flight_) {
-        // If the server has not answered a repeated request either, it may just need long for this one.
-        if (request->listener == nullptr || request->delivery.in_doubt) continue;
+        // If the server has not answered a repeated request either, it may just need long for this one. But
+        // the duration of WAIT is known, and requests that are held back cannot wait so long.
+        const bool may_take_long = request->delivery.in_doubt && !request->is_wait() && !holds_others_back;
+        if (request->listener == nullptr || may_take_long) continue;
         const nanos silence = silence_before_check(*request);
         if (request->batch.policy == resend::never)
             longest_of_changes = std::max(longest_of_changes, silence);
@@ -208,12 +228,19 @@ void connection::check_silence() {
         next = std::min(next, now + min_silence_before_check);
     }
     if (next != never) loop_.timers().arm(reply_timer_, next);
+    if (abandoned_change_sent_at() == never) return;
+    watch_abandoned_change();
+    owner_->on_overdue(*this);
+}
+
+void connection::watch_abandoned_change() {
+    if (!reply_timer_.timer_is_armed())
+        loop_.timers().arm(reply_timer_, loop_.now() + min_silence_before_check);
 }
 
 bool connection::is_silent() {
     if (!ready()) return false;
-    auto received = receive();
-    if (state_ != state::dead && !received) fail(add_server_name(received.error()));
+    read_arrived();
     return ready() && silent_at() <= loop_.now();
 }
 
@@ -245,13 +272,36 @@ void connection::distrust() {
 }
 
 // Callers that wait keep a retired connection open. All have a timeout, so it is closed eventually. The
-// client's own requests, such as WAIT, have none. If they were repeated, `silent_at` ignores them, too. So
+// client's own requests, such as WAIT, have none. If they were repeated, `silent_at` may ignore them, too. So
 // they do not count here, and are sent again on the next connection.
 bool connection::has_waiters() const noexcept {
     return std::any_of(in_flight_.begin(), in_flight_.end(), [](const request_ptr& request) {
         const bool could_wait_forever = request->delivery.in_doubt && request->options.deadline == never;
         return request->listener != nullptr && !could_wait_forever;
     });
+}
+
+nanos connection::abandoned_change_sent_at() const noexcept {
+    for (const auto& request : in_flight_) {
+        if (request->delivery.abandoned && request->is_change()) return request->delivery.sent_at;
+    }
+    return never;
+}
+
+bool connection::is_abandoned(bool delays_others) const noexcept {
+    const nanos sent_at = abandoned_change_sent_at();
+    if (sent_at == never || std::any_of(in_flight_.begin(), in_flight_.end(), has_caller)) return false;
+    const bool is_overdue = retired_ || loop_.now() - sent_at >= min_silence_before_check;
+    // After a reset, a stopped server may still grant a lock, but not read the release behind it. Then
+    // another connection must send the release.
+    return is_overdue &&
+           (delays_others || std::none_of(in_flight_.begin(), in_flight_.end(), may_concern_lock));
+}
+
+void connection::close_if_abandoned(bool delays_others) {
+    if (!is_abandoned(delays_others)) return;
+    read_arrived();  // the loop of a blocking client has not run since its last call
+    if (is_abandoned(delays_others)) fail({errc::connection_failed, "the server stopped responding"});
 }
 
 void connection::fail(const error& reason) {
@@ -286,11 +336,30 @@ void connection::remember_lost_client() {
         return request->batch.policy == resend::read;
     });
     if (!only_reads) transport_->discard_on_close();
-    if (client_id_ != 0 && !only_reads) lost_clients.push_back({client_id_, client_address_});
+    if (client_id_ != 0 && !only_reads) {
+        lost_clients.push_back({client_id_, client_address_});
+        ++endpoint_.ever_lost;
+    }
     if (!only_reads && (client_id_ == 0 || lost_clients.size() > max_lost_clients))
         ++loop_.unkilled_connections;
     if (lost_clients.size() > max_lost_clients)
         lost_clients.erase(lost_clients.begin(), lost_clients.end() - max_lost_clients);
+}
+
+// The server must not run requests of a lost connection after those that are sent from now on. So each
+// connection kills the lost clients first, until one has the reply. Killing a client twice is harmless.
+void connection::kill_lost_clients() {
+    if (std::exchange(known_lost_, endpoint_.ever_lost) == endpoint_.ever_lost || endpoint_.lost.empty())
+        return;
+    auto kills = loop_.requests().take();
+    kills->batch.policy = resend::read;
+    kills->delivery.abandoned = true;  // not sent again, because the next handshake kills them
+    for (const auto& lost_client : endpoint_.lost) wire::add_kill(kills->batch.commands, lost_client);
+    kills->on_late_replies = [&endpoint = endpoint_, killed = endpoint_.lost](const pending_request&) {
+        forget_killed(endpoint, killed);
+    };
+    ++loop_.unkilled_connections;  // the replies are not checked
+    enqueue(std::move(kills), loop_.now());
 }
 
 // ---- Opening: resolving the host, connecting, and the handshake
@@ -389,9 +458,8 @@ void connection::start_handshake() {
     handshake_.exclusive = exclusive_;
     handshake_.replicated = owner_->needs_wait();
     handshake_.checks_eviction = endpoint_.settings.warns_of_eviction && !endpoint_.ever_connected;
-    // Lost clients stay in endpoint_.lost until this handshake is answered, because another connection must
-    // not repeat a request before they are killed. Killing a client twice is harmless.
-    handshake_.lost = endpoint_.lost;
+    handshake_.lost = endpoint_.lost;  // see `kill_lost_clients`
+    known_lost_ = endpoint_.ever_lost;
     if (authentication_) handshake_.login = authentication_->take();
     const auto handshake = wire::make_handshake(endpoint_.settings, handshake_);
     expected_replies_ = handshake.count();
@@ -441,10 +509,7 @@ void connection::finish_handshake() {
         loop_.log(log_level::warning_once, address + ": " + handshake->eviction_warning);
     }
     if (!handshake_.lost.empty()) loop_.log(log_level::debug, "killed lost connections");
-    std::erase_if(endpoint_.lost, [this](const wire::lost_client& lost_client) {
-        return std::any_of(handshake_.lost.begin(), handshake_.lost.end(),
-                           [&](const wire::lost_client& killed) { return killed.id == lost_client.id; });
-    });
+    forget_killed(endpoint_, handshake_.lost);
     handshake_ = {};
     replies_.clear();
     client_id_ = handshake->client_id;

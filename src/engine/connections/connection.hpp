@@ -31,7 +31,8 @@ struct endpoint {
     std::shared_ptr<wire::tls_context> tls;
     bool resp3 = true;                    ///< false after the server refused HELLO
     bool ever_connected = false;          ///< whether any connection has completed its handshake
-    std::vector<wire::lost_client> lost;  ///< the next handshake kills them on the server
+    std::vector<wire::lost_client> lost;  ///< until the server has answered their CLIENT KILL
+    std::uint64_t ever_lost = 0;          ///< how many clients were added to `lost`
     std::vector<connection*> open;        ///< all connections that have not failed
     liveness_check* liveness = nullptr;   ///< started by connections on which replies are missing
     shared_channel* shared = nullptr;     ///< with `fail_fast`: its attempts show whether the server is down
@@ -62,6 +63,9 @@ public:
     virtual bool on_push(connection& /*connection*/, const wire::reply& reply) {
         return reply.type == wire::reply::kind::push;
     }
+    /// The reply to an abandoned change may be overdue. The owner should call `close_if_abandoned` when it is
+    /// flushed: by then, the interrupted operation has sent what undoes its request.
+    virtual void on_overdue(connection& /*connection*/) {}
     /// The server is neither a master with slots nor a replica of one. The owner may close the connection.
     virtual void on_left_topology(connection& /*connection*/) {}
 
@@ -115,6 +119,17 @@ public:
     /// Call this before destroying a connection because its caller has given up. If it was silent, this
     /// starts a liveness check, because other connections may be lost, too.
     void give_up();
+    /// A change is abandoned if its caller has timed out or was cancelled. Returns when the oldest unanswered
+    /// one was sent; `never` if there is none.
+    nanos abandoned_change_sent_at() const noexcept;
+    /// Call this after a change on this connection was abandoned, so that `on_overdue` follows.
+    void watch_abandoned_change();
+    /// Closes the connection if the reply to an abandoned change is overdue and no caller waits here, so that
+    /// TCP stops sending the change. Reads first what has arrived. Pass true if a ready connection has
+    /// something to send.
+    void close_if_abandoned(bool delays_others);
+    /// Buffers CLIENT KILL if clients were lost since this connection has last sent it.
+    void kill_lost_clients();
     /// Gives the connection to another owner, and cancels `retire`.
     void hand_over(connection_owner& owner) noexcept;
 
@@ -150,7 +165,9 @@ private:
     void update_poller();
     void fail(const error& reason);
     error add_server_name(error reason) const;
+    void read_arrived();
     bool has_waiters() const noexcept;
+    bool is_abandoned(bool delays_others) const noexcept;
     nanos silent_at() const noexcept;
     void check_silence();
     void remember_lost_client();
@@ -189,6 +206,7 @@ private:
     std::vector<wire::reply> replies_;
     std::int64_t client_id_ = 0;
     std::string client_address_;
+    std::uint64_t known_lost_ = 0;  // `endpoint::ever_lost` when this connection last sent CLIENT KILL
     std::deque<request_ptr> in_flight_;
     nanos last_reply_at_ = 0;
     nanos last_active_at_ = 0;

@@ -43,6 +43,7 @@ private:
 
     void flush() override;
     void on_complete(pending_request& request) override;
+    bool has_caller() const noexcept override { return !answered_.empty(); }  // they lack only the WAIT
     void on_confirmed(const pending_request& wait);
     void confirm(answered_request answered, const pending_request& wait);
     static request_ptr reset(answered_request answered);

@@ -11,6 +11,7 @@ namespace {
 constexpr std::size_t early_flush_size = 32;  // requests; 64 tasks need half as many writes as with 16
 constexpr nanos max_reply_delay = 100 * millisecond;  // before a connection counts as unresponsive
 constexpr nanos busy_pause = 50 * millisecond;        // before a refused cleanup request is sent again
+constexpr nanos hold_pause = 2 * millisecond;         // before requests that were held back are tried again
 
 error unanswered_error(const error& reason) {
     return outcome_unknown_error("after the request was written but before the reply arrived (" +
@@ -42,10 +43,11 @@ void shared_channel::flush_early(Flush flush_now) {
 }
 
 void shared_channel::send(request_ptr request) {
+    request->delivery.queued_at = loop_.now();
     pending_.push_back(std::move(request));
     // If there is much to send, the first requests are written while others are still being prepared.
     // Otherwise the server would be idle meanwhile.
-    if (pending_.size() >= early_flush_size && is_ready()) flush_early([this] { flush(); });
+    if (pending_.size() >= early_flush_size && is_ready()) flush_early([this] { send_queued(); });
     else loop_.mark_dirty(*this);
 }
 
@@ -82,36 +84,55 @@ void shared_channel::flush_retired() {
 }
 
 void shared_channel::flush() {
+    close_abandoned();
+    send_queued();
+}
+
+void shared_channel::close_abandoned() {
+    const connection* in_use = has_nothing_to_send() ? nullptr : connection_.get();
+    std::vector<connection*> found;  // a separate list, because closing a connection removes it
+    for (connection* each : endpoint_.open) {
+        if (each != in_use && each->abandoned_change_sent_at() != never) found.push_back(each);
+    }
+    for (connection* each : found) each->close_if_abandoned(is_ready() && !has_nothing_to_send());
+}
+
+void shared_channel::send_queued() {
     if (early_exception_) std::rethrow_exception(std::exchange(early_exception_, nullptr));
     flush_retired();
     if (!needs_connection() || !prepare_connection()) return;
     // The requests in flight may have to be repeated, too (after NOSCRIPT). New requests must not overtake
     // them, so wait for their replies.
     if (!resend_queue_.empty() && !connection_->empty()) return;
-    kill_lost_clients();
+    connection_->kill_lost_clients();
     send_unknown_scripts();
-    const nanos now = loop_.now();
-    for (auto* queue : {&resend_queue_, &pending_}) {
-        while (!queue->empty()) {
-            request_ptr next = std::move(queue->front());
-            queue->pop_front();
-            connection_->enqueue(std::move(next), now);
-        }
-    }
+    const nanos held_from = held_back_from();
+    const bool has_sent_all = enqueue_until(resend_queue_, held_from) && enqueue_until(pending_, held_from);
+    if (!has_sent_all && !timer_is_armed()) loop_.timers().arm(*this, loop_.now() + hold_pause);
     connection_->flush();
 }
 
-// Another connection (replaced or exclusive) can be lost while this one is in use. The server must not run
-// requests of the lost one after those sent from now on, so the lost one is killed first. If there is no
-// current connection, the next handshake does this.
-void shared_channel::kill_lost_clients() {
-    if (endpoint_.lost.empty()) return;
-    auto kills = loop_.requests().take();
-    kills->batch.policy = resend::read;  // so it is sent again if this connection is lost, too
-    for (const auto& lost_client : endpoint_.lost) wire::add_kill(kills->batch.commands, lost_client);
-    endpoint_.lost.clear();
-    ++loop_.unkilled_connections;  // nobody reads the replies
-    connection_->enqueue(std::move(kills), loop_.now());
+// A caller that has abandoned a change may look for it next, and repeat it if it finds nothing. So requests
+// must not overtake such a change on another connection. They wait until it is answered, or its connection is
+// closed and killed. Requests that are older than the change need not wait; otherwise they could starve.
+nanos shared_channel::held_back_from() const noexcept {
+    nanos earliest = never;
+    for (const connection* other : endpoint_.open) {
+        if (other != connection_.get()) earliest = std::min(earliest, other->abandoned_change_sent_at());
+    }
+    return earliest;
+}
+
+// Passes the requests that were queued before `held_from` to the connection. Returns true if none remains.
+bool shared_channel::enqueue_until(std::deque<request_ptr>& queue, nanos held_from) {
+    if (queue.empty()) return true;
+    const nanos now = loop_.now();
+    while (!queue.empty() && queue.front()->delivery.queued_at < held_from) {
+        request_ptr next = std::move(queue.front());
+        queue.pop_front();
+        connection_->enqueue(std::move(next), now);
+    }
+    return queue.empty();
 }
 
 // After SCRIPT FLUSH, thousands of requests in flight may have to be repeated. Only the first one for each
@@ -167,6 +188,7 @@ void shared_channel::on_timer() {
     repeat_refused_cleanups();
     drop_expired();
     if (needs_connection() && !connection_) connect();
+    else loop_.mark_dirty(*this);  // for requests that were held back
 }
 
 void shared_channel::repeat_refused_cleanups() {
@@ -183,7 +205,7 @@ void shared_channel::on_ready(connection& /*connection*/) {
 
 void shared_channel::on_replies(connection& connection, request_ptr request) {
     // `flush` may be waiting for this reply, whatever happens to its request.
-    if (!has_nothing_to_send()) loop_.mark_dirty(*this);
+    if (!has_nothing_to_send() || connection.retired()) loop_.mark_dirty(*this);
     if (request->routing.asking) {
         request->replies.erase(request->replies.begin());
         request->batch.remove_asking();
@@ -367,6 +389,9 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
     request.listener = nullptr;
     if (request.delivery.in_flight) {
         request.delivery.abandoned = true;
+        for (connection* each : endpoint_.open) {
+            if (request.is_change() && each->id() == request.delivery.sent_on) each->watch_abandoned_change();
+        }
     } else {
         for (auto* queue : {&resend_queue_, &pending_}) {
             std::erase_if(
@@ -374,6 +399,7 @@ void shared_channel::abandon(pending_request& request, bool timed_out) {
         }
     }
     replace_if_unresponsive(timed_out);
+    if (!retired_.empty()) loop_.mark_dirty(*this);  // this may have been the last caller that waits there
 }
 
 // A cancelled caller may have stopped for any reason, so the connection gets more time than after a timeout.

@@ -47,6 +47,7 @@ private:
     void on_ready(connection& connection) override;
     void on_replies(connection& connection, request_ptr request) override;
     void on_lost(connection& connection, const error& reason, std::deque<request_ptr> unanswered) override;
+    void on_overdue(connection& /*connection*/) override { loop_.mark_dirty(*this); }
     void on_timer() override;
 
     bool handle_failures(connection& connection, request_ptr& request);
@@ -69,7 +70,10 @@ private:
     template <class Flush>
     void flush_early(Flush flush_now);
     void flush_retired();
-    void kill_lost_clients();
+    void close_abandoned();
+    void send_queued();
+    nanos held_back_from() const noexcept;
+    bool enqueue_until(std::deque<request_ptr>& queue, nanos held_from);
     void send_unknown_scripts();
     void repeat_refused_cleanups();
 

@@ -62,6 +62,8 @@ class request_pool;
 class reply_listener {
 public:
     virtual void on_complete(pending_request& request) = 0;
+    /// False if the listener waits on behalf of callers, and none of them needs the replies at present.
+    virtual bool has_caller() const noexcept { return true; }
 
 protected:
     ~reply_listener() = default;
@@ -112,6 +114,7 @@ public:
 
     /// What connections and their channels did with it.
     struct {
+        nanos queued_at = 0;  ///< when a shared channel received it
         nanos sent_at = 0;
         std::uint64_t sent_on = 0;    ///< id of the connection to which it was written; 0: not written
         bool in_flight = false;       ///< passed to a connection, but not answered yet

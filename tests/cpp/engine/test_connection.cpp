@@ -172,12 +172,13 @@ TEST(connections, unresponsive_connection_is_replaced_but_delivers_late_replies)
     EXPECT_TRUE(harness.logged("stopped responding"));
     auto later = send_command(harness, "LATER", resend::never);
     auto new_connection = harness.accept_handshake(2);
+    EXPECT_EQ(new_connection->commands(), "") << "nothing overtakes the abandoned change";
+    old_connection->reply("+late\r\n");
+    harness.pass(2 * millisecond);
     EXPECT_EQ(new_connection->commands(), "LATER") << "new requests use the new connection";
     new_connection->reply("+3\r\n");
     harness.settle();
     EXPECT_EQ(outcome_of(*later), "+3");
-    old_connection->reply("+late\r\n");  // the reply to the abandoned request
-    harness.settle();
     EXPECT_FALSE(other_request->finished() || old_connection->closed());
     old_connection->reply("+2\r\n");
     harness.settle();

@@ -131,6 +131,18 @@ TEST_F(cluster_of_two, failover_that_another_event_loop_has_noticed_is_applied) 
     EXPECT_EQ(connections[0]->commands(), "SET a 1");
 }
 
+TEST_F(cluster_of_two, change_abandoned_on_a_dead_master_does_not_delay_requests_to_the_new_one) {
+    connect();
+    const auto abandoned = set("a", resend::never);
+    const auto waiting = set("a");  // keeps the old connection open
+    core->cancel(*abandoned);
+    add_failover(*wire::parse_address(address(1)), *wire::parse_address(address(0)), fake_time,
+                 last_failover());
+    set("a");
+    EXPECT_EQ(connections[0]->commands(), "SET a 1");
+    EXPECT_FALSE(connections[1]->closed());
+}
+
 TEST_F(cluster_of_two, outage_of_one_node_is_logged_once) {
     connect();
     core->loop().take_log();

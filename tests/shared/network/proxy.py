@@ -86,6 +86,8 @@ class Proxy:
         """Bytes received from either side, including dropped and held ones."""
         self.last_requests = bytearray()
         """The bytes of the requests since `count_bytes` was called."""
+        self.keeps_held_requests = False
+        """Whether `release` forwards held requests even if their client has closed the connection."""
         self._pairs: list[Pair] = []
         self._cuts: collections.deque[Cut] = collections.deque()
         self._hold_new: set[Direction] = set()  # applied to new connections
@@ -334,6 +336,9 @@ class Proxy:
         if not data:
             if direction in pair.dropped:
                 self._selector.unregister(source.sock)  # the other side is not informed
+            elif self.keeps_held_requests and direction == "request" and direction in pair.held:
+                pair.severed = True
+                self._close_endpoint(pair.client, "fin")
             else:
                 self._close(pair, "fin")
             return
