@@ -98,7 +98,7 @@ def test_readme_locust(shell, server, tmp_path, function, code, check):
     _install, locust = map(shlex.split, in_readme("Locust", "sh").splitlines())
     locust_process = start(locust, **shell)
     with Client(server.url) as client:
-        wait_until(lambda: (client.balance("gina") or 10**9) < 10**9 - 1000, seconds=60)
+        wait_until(lambda: (client.balance("gina") or 10**9) <= 10**9 - 30, seconds=60)
     locust_process.terminate()
     output = finish(locust_process, code).stdout
     assert re.search(rf"{function} +[1-9]\d* +0\(0\.00%\)", output)

@@ -68,8 +68,10 @@ class MeasuredClient:
     """The methods of `redislock.Client`; each call is one request in Locust's statistics.
 
     A request has the name of its method, followed by its status unless that is ``ok``:
-    ``withdraw_watch (conflict)``. A `redislock.Error` is reported as the request's exception, and the method
-    returns None. Invalid arguments are bugs of the locustfile, and raise an exception.
+    ``withdraw_watch (conflict)``. A replayed result with the status ``ok`` has a name like
+    ``withdraw_lua (replayed)``, except from `outcome`. A `redislock.Error` is reported as the request's
+    exception, and the method returns None. Invalid arguments are bugs of the locustfile, and raise an
+    exception.
 
     After the stop of a run, tasks can continue until five seconds before ``--stop-timeout``. Then a new
     change or acquisition of a lock ends the user with `gevent.GreenletExit`. Reads, releases, `confirm`,
@@ -156,7 +158,8 @@ class MeasuredClient:
         )
 
     def stock(self, sku: Id) -> MeasuredStock:
-        """Return the stock of an item, as `redislock.Client.stock` does."""
+        """Return the stock of an item, as `redislock.Client.stock` does. Stock is not checked."""
+        self._meter.note_stock()
         return MeasuredStock(self._target.stock(sku), self._meter)
 
     def lock(self, *arguments: Any, **options: Any) -> MeasuredLock:

@@ -13,7 +13,7 @@ from redislock import Error, Result
 from redislock._base.limits import is_integer
 from redislock.locust._hosts import without_credentials
 from redislock.locust._records import SUCCESSFUL, by_account
-from redislock.locust._results import ERROR, REQUEST_TYPE, TIMEOUT, UNKNOWN, row_name
+from redislock.locust._results import ERROR, REPLAYED, REQUEST_TYPE, TIMEOUT, UNKNOWN, row_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -133,6 +133,10 @@ class Meter:
             name, partial(send, request, sign, None if key is None else str(key)), options
         )
 
+    def note_stock(self) -> None:
+        """Record that the run uses a stock, which the check does not cover."""
+        self._run.records.uses_stock = True
+
     def _move_money(self, name: str, send: Callable[[], Result], options: Mapping[str, Any]) -> Result | None:
         records, result = self._run.records, None
         if options and is_integer(floor := options.get("floor")):
@@ -153,10 +157,14 @@ class Meter:
         status, error = "ok", None
         if isinstance(result, Result) and name != "outcome":  # which returns that of another request
             seconds, status = result.elapsed, result.status.value
+            if status == "ok" and result.replayed:
+                status = REPLAYED
         elif isinstance(result, redislock.Health) and not result.reachable:
             status, error = ERROR, redislock.ConnectionError(result.error)
         elif result is None:
             status = _STATUS_OF_NONE.get(name, "ok")
+        if status in ("ok", REPLAYED):
+            self._run.records.has_success = True
         failed = status != "ok" and status in self._user.failure_statuses
         self._report(name, status, seconds, result, RefusedError(status) if failed else error)
 

@@ -31,6 +31,8 @@ class Change:
     highest: int = 0
     unknown: int = 0
     """The number of calls that may or may not have been applied."""
+    applied: int = 0
+    """The number of calls that were certainly applied."""
 
     def add(self, amount: int) -> None:
         """Add a call that may have changed the balance by `amount`."""
@@ -51,6 +53,7 @@ class Change:
         else:
             self.highest -= amount
         self.unknown -= 1
+        self.applied += applied
 
 
 def by_account(amounts: Mapping[Any, int], factor: int = 1) -> dict[str, int]:
@@ -75,11 +78,20 @@ class Records:
         """The lowest balance that any call has allowed."""
         self.withdrawals: set[bool] = set()
         """Contains True if a withdrawal has succeeded, and False if one has failed."""
+        self.has_success = False
+        """Whether a call of a `RedisLockUser` had the status ``ok``, even if its result was replayed."""
+        self.uses_stock = False
+        """Whether a user has called ``self.client.stock``."""
         self.was_cut = False
         """Whether the stop has refused a change of a user."""
         # These two contain an account and an idempotency key.
         self._counted: OrderedDict[tuple[str, str], None] = OrderedDict()  # the oldest first
         self._replayed: dict[tuple[str, str], int] = {}  # amounts of repetitions that were not counted here
+
+    @property
+    def has_payment(self) -> bool:
+        """Whether a call has certainly changed an account, by any amount. `reserve` and replays do not."""
+        return any(change.applied for change in self.changes.values())
 
     def send(self, request: Callable[[], Result], amounts: Mapping[str, int], key: str | None) -> Result:
         """Make a request that changes accounts by these amounts if it succeeds."""
@@ -156,6 +168,8 @@ class Records:
                 "unanswered": self.unanswered,
                 "floor": self.floor,
                 "withdrawals": list(self.withdrawals),
+                "has_success": self.has_success,
+                "uses_stock": self.uses_stock,
                 "was_cut": self.was_cut,
                 "counted": list(self._counted),
                 "replayed": list(self._replayed.items()),
@@ -165,15 +179,18 @@ class Records:
     def merge(self, text: str) -> None:
         """Add the records of a worker."""
         other = json.loads(text)
-        for account, (lowest, highest, unknown) in other["changes"].items():
+        for account, (lowest, highest, unknown, applied) in other["changes"].items():
             change = self.changes[account]
             change.lowest += lowest
             change.highest += highest
             change.unknown += unknown
+            change.applied += applied
         self.reset.update(other["reset"])
         self.unanswered += other["unanswered"]
         self.floor = min(self.floor, other["floor"])
         self.withdrawals.update(other["withdrawals"])
+        self.has_success |= other["has_success"]
+        self.uses_stock |= other["uses_stock"]
         self.was_cut |= other["was_cut"]
         self._counted.update(dict.fromkeys(map(tuple, other["counted"])))
         self._replayed.update({(account, key): amount for (account, key), amount in other["replayed"]})

@@ -28,6 +28,8 @@ NOTE: Final = (
 )
 
 # A request ends with a status of redislock, or with one of these.
+REPLAYED: Final = "replayed"
+"""The status is ``ok``, but the server has returned the stored result of an earlier request."""
 REFUSED: Final = "refused"
 """By a web service."""
 UNKNOWN: Final = "unknown"
@@ -35,7 +37,7 @@ TIMEOUT: Final = "timeout"
 """Nothing was applied."""
 ERROR: Final = "error"
 
-_STATUSES: Final = (*(status.value for status in Status), REFUSED, UNKNOWN, TIMEOUT, ERROR)
+_STATUSES: Final = (*(status.value for status in Status), REPLAYED, REFUSED, UNKNOWN, TIMEOUT, ERROR)
 _GAVE_UP: Final = ("conflict", "lock_busy", "lock_lost", UNKNOWN, TIMEOUT)
 _ALWAYS_SHOWN: Final = ("request", "ok", ERROR, "gave up")
 _NAME_AND_STATUS: Final = re.compile(rf"(.*) \(({'|'.join(_STATUSES)})\)")

@@ -193,8 +193,20 @@ class Run:
         elif self.records.withdrawals == {False}:
             raise ConsistencyError("no withdrawal succeeded")
         elif check is not None:
-            note = f", but changed accounts like {min(unchecked)} were not checked" if unchecked else ""
-            self._conclude(check.summary + note, check)
+            if not self.records.has_payment and not self.records.has_success:
+                raise ConsistencyError("no call of self.client succeeded")
+            self._conclude(check.summary + self._what_was_not_checked(unchecked), check)
+
+    def _what_was_not_checked(self, unchecked_accounts: list[str]) -> str:
+        """Return the text that follows "passed". It is empty if the check has covered everything."""
+        notes = []
+        if unchecked_accounts:
+            notes.append(f"changed accounts like {min(unchecked_accounts)} were not checked")
+        if not self.records.has_payment:
+            notes.append("no payment or deposit was checked")
+        if self.records.uses_stock:
+            notes.append("stock was not checked")
+        return f", but {', and '.join(notes)}" if notes else ""
 
     def _conclude(self, conclusion: str, check: Consistency | None = None) -> None:
         self.conclusion, self.check = conclusion, check

@@ -9,6 +9,7 @@ from shared.locust.locust_site import START
 pytestmark = needs_locust
 
 WITHDRAW = "self.client.withdraw('ann', 3)"
+NO_PAYMENT = "no payment or deposit was checked"
 
 # A client that the check does not know gives back one withdrawal, as a lost update would.
 LOSE_3 = """
@@ -76,7 +77,7 @@ def test_repeated_keys_count_once_in_all_processes(run_task, processes, more, ch
 def test_repetition_is_unknown_if_no_process_has_seen_the_first_reply(run_task, server, user):
     task = "self.client.withdraw('ann', 3, idempotency_key='a')"
     assert run_task(task, accounts={"ann": None}).check == "passed"
-    assert run_task(task, accounts={"ann": None}).check == "passed, 1 unknown"
+    assert run_task(task, accounts={"ann": None}).check == f"passed, 1 unknown, but {NO_PAYMENT}"
     assert balance_of(server, "ann", prefix=user) == 10**9 - 3
 
 
@@ -104,26 +105,25 @@ with client.reserve("ann", 10**12, name + "-too-much"):
 def test_reservations_orders_refunds_and_transfers_count(run_task, processes):
     accounts = {"ann": START, "bob": 10_000, 7: 0}
     run = run_task(MANY_KINDS, *processes, accounts=accounts, until={"requests": 300, "names": 9})
-    assert run.check == "passed"
+    assert run.check == "passed, but stock was not checked"
     assert run.requests["reserve (insufficient)"]
 
 
 def test_more_than_one_page_of_open_reservations_counts(run_task):
     task = "self.client.reserve('ann', 1, uuid.uuid4().hex, hold=600)"
-    assert run_task(task, until={"requests": 1100}).check == "passed"
+    assert run_task(task, until={"requests": 1100}).check == f"passed, but {NO_PAYMENT}"
 
 
 @pytest.mark.parametrize(
     "task",
     [
         "self.client.balance('ann')",
-        "with self.client.reserve('ann', 3, uuid.uuid4().hex): pass",
         "self.client.create('ann', 7)",
         "self.client.init('bob', 7)",
     ],
 )
-def test_run_without_withdrawals_passes(run_task, task):
-    assert run_task(task).check == "passed"
+def test_run_without_withdrawals_passes_with_a_note(run_task, task):
+    assert run_task(task).check == f"passed, but {NO_PAYMENT}"
 
 
 @pytest.mark.parametrize(
@@ -217,7 +217,7 @@ def test_block_for_a_repeated_id_ends_the_task(run_task, server, user):
         with self.client.reserve("ann", 30, "same"):
             raise AssertionError("the block of a repetition has run")
     """
-    assert set(run_task(task).requests) == {"reserve"}
+    assert set(run_task(task).requests) == {"reserve", "reserve (replayed)"}
     assert balance_of(server, "ann", prefix=user) == START - 30
 
 

@@ -40,7 +40,7 @@ events.test_stopping.add_listener(lambda **_: print(f"lasted {time.monotonic() -
 
 @pytest.mark.ci
 def test_time_of_the_imports_does_not_count_as_run_time(run_task):
-    run = run_task("self.client.health()", "-t", "1s", more=SLOW_IMPORT, until=False)
+    run = run_task("self.client.health()", "-t", "1s", accounts={}, more=SLOW_IMPORT, until=False)
     assert float(re.search(r"lasted (\S+)", run.output)[1]) > 0.9
 
 
@@ -79,7 +79,7 @@ def test_in_the_last_five_seconds_only_reads_releases_and_ends_of_reservations_a
         UNTIL_THE_STOP, "--stop-timeout", "5", *processes, more=STOPPING, users=4, until={"requests": 12}
     )
     assert run.requests == {"lock": 4, "reserve": 8, "extend": 4, "balance": 4, "confirm": 4, "cancel": 4}
-    assert run.check == "passed"
+    assert run.check == "passed, but stock was not checked"
     with redislock.Client(own_server.url, prefix=user) as client:
         assert client.balance("ann") == START - 4 * 5
         assert not [lock for lock in client.locks() if lock.holders]
@@ -136,8 +136,12 @@ def test_listener_of_quitting_can_clean_up(run_task, server, user):
     assert balance_of(server, "ann", prefix=user) == 0
 
 
-@pytest.mark.parametrize("call", [WITHDRAW, "self.client.balance('ann')"])
-def test_greenlet_that_ignores_all_errors_does_not_block_the_end(run_task, call):
+@pytest.mark.parametrize(
+    ("call", "check"),
+    [(WITHDRAW, "passed"), ("self.client.balance('ann')", "passed, but no payment or deposit was checked")],
+    ids=["change", "read"],
+)
+def test_greenlet_that_ignores_all_errors_does_not_block_the_end(run_task, call, check):
     task = f"""
         def loop():
             while True:
@@ -148,7 +152,7 @@ def test_greenlet_that_ignores_all_errors_does_not_block_the_end(run_task, call)
         raise gevent.GreenletExit
     """
     run = run_task(task, "--stop-timeout", "30", more="import contextlib", users=64)
-    assert run.check == "passed"
+    assert run.check == check
     assert "--stop-timeout" not in run.log  # Locust would not wait for these greenlets
 
 

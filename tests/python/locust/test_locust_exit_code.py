@@ -66,6 +66,6 @@ def test_run_without_accounts_says_that_it_has_no_check(run_task):
 
 
 def test_missing_account_is_a_failure(run_task):
-    run = run_task("assert self.client.balance('bob') is None", code=1)
+    run = run_task("self.client.deposit('ann', 1); assert self.client.balance('bob') is None", code=1)
     assert list(run.failures) == ["balance (missing)"]
     assert run.check == "passed"

@@ -37,6 +37,7 @@ def show(environment):
     ("method", "program", "code", "text"),
     [
         ("withdraw_lua", "show(run())", None, "passed$"),
+        ("create", "show(run())", None, "passed$"),
         ("withdraw_naive", "show(run())", 1, "lost "),
         ("withdraw_naive", "show(run(init=True))", 1, "lost "),
         ("withdraw_lua", "first = run(); run(); show(first)", None, "passed$"),
@@ -45,7 +46,7 @@ def show(environment):
         ("init", "show(run())", 1, "error: .*set or deleted"),
         ("withdraw_lua", "show(Environment(user_classes=[Buyer]))", None, "error: .*stop the runner"),
     ],
-    ids=["correct", "loss", "with init", "two runs", "own events", "no server", "reset", "no run"],
+    ids=["correct", "note", "loss", "with init", "two runs", "own events", "no server", "reset", "no run"],
 )
 def test_program_gets_the_check(server, user, method, program, code, text):
     source = buyer(f"self.client.{method}('ann', 3)", {"ann": 10**9}, LIBRARY + program)

@@ -72,8 +72,8 @@ assert not reservation and reservation.result is None
 assert isinstance(events[-1]["exception"], redislock.ConnectionError)
 print(json.dumps([event["name"] for event in events]))
 """)
-    expected = "init reserve extend confirm reserve cancel reserve reserve balance cancel (missing) balance"
-    assert " ".join(names) == f"{expected} reserve (insufficient) reserve (error)"
+    expected = "init reserve extend confirm reserve cancel reserve reserve (replayed) balance"
+    assert " ".join(names) == f"{expected} cancel (missing) balance reserve (insufficient) reserve (error)"
 
 
 def test_each_call_with_a_stock_is_one_request(run_with_buyer, user):

@@ -168,8 +168,10 @@ def test_worker_that_reads_start_and_stop_together(start, blocking_client, user)
     os.kill(site.workers[0].pid, signal.SIGCONT)
     stopping.result()
     wait_for_workers(site, 1)
-    assert site.get("/withdrawals/data")["consistency"] == "passed"
-    assert blocking_client.balance(user) == START - 3 * site.ok("withdraw_lua")  # usually none
+    withdrawals = site.ok("withdraw_lua")  # usually none
+    expected = "passed" if withdrawals else "not possible: no call of self.client succeeded"
+    assert site.get("/withdrawals/data")["consistency"] == expected
+    assert blocking_client.balance(user) == START - 3 * withdrawals
     site.post("/swarm", user_count=2, spawn_rate=2)
     stop_and_check(site, blocking_client, user)
 

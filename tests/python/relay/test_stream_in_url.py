@@ -4,18 +4,17 @@ import json
 import os
 import subprocess
 import sys
-from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 from shared.examples.web_application import serve
+from shared.locust.locust_runs import needs_locust, run_locust
 from shared.processes.command_line import OK, invoke
 from shared.processes.programs import skip_without
 from shared.relay.relay_steps import STREAM, changes
 
 import redislock
 
-LOCUSTFILES = Path(__file__).parents[3] / "locust"
 PROGRAM = """
 import asyncio, redislock, redislock.asyncio
 
@@ -102,10 +101,11 @@ def test_flash_sale_writes_only_to_its_own_stream(own_server, raw):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("name", ["locustfile.py", "bank.py"])
+@pytest.mark.usefixtures("locust_processes")
+@needs_locust
 def test_shipped_load_tests_write_no_entry(own_server, raw, name):
-    duration = "1" if name == "locustfile.py" else "100"  # the bank ends by itself
-    arguments = ("--headless", "-u", "16", "-r", "16", "-t", duration)
-    run_python(own_server, "-m", "locust", "-f", LOCUSTFILES / name, *arguments)
+    until = False if name == "bank.py" else {"requests": 50}  # the bank ends by itself
+    run_locust(file=name, users=16, until=until, REDISLOCK_URL=f"{own_server.url}?change_stream=yes")
     assert raw.keys("*:balance")
     assert not raw.exists(STREAM)
 
