@@ -258,3 +258,22 @@ def test_no_thread_or_socket_remains():
         each.join(LONG)
     assert set(threading.enumerate()) <= threads
     assert len(list(Path("/dev/fd").iterdir())) <= len(files)
+
+
+def test_callers_of_one_client_keep_their_replies_after_noscript(race, r):
+    with redislock.Client(race.url) as client:
+
+        def setup():
+            client.init("ann", 1)
+            client.init("bob", 2)
+
+        def read_after_noscript():
+            with contextlib.suppress(redis.exceptions.NoScriptError):
+                r.evalsha("0" * 40, 0)
+            return client.balance("bob")
+
+        def check(of_ann, of_bob):
+            assert (of_ann, of_bob) == (1, 2)
+
+        callers = lambda: client.balance("ann"), read_after_noscript
+        race(*callers, setup=setup, check=check, order="ABB", timeout=LONG)

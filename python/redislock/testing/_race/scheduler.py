@@ -293,7 +293,9 @@ class Scheduler:
             if not step.wrote and to_text(step.replies).startswith("[NOSCRIPT "):
                 self._proxy.answer(request, replies)
                 self._settle(caller)
-                continue
+                if self._is_ready(caller):
+                    continue
+                return  # another caller's request may precede the next one on its connection
             caller.sent[signature(request.commands)] += 1
             if step.move.fault == LOST_REPLY:
                 caller.sent.clear()  # a retry is no poll
