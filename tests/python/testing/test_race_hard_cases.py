@@ -277,3 +277,37 @@ def test_callers_of_one_client_keep_their_replies_after_noscript(race, r):
 
         callers = lambda: client.balance("ann"), read_after_noscript
         race(*callers, setup=setup, check=check, order="ABB", timeout=LONG)
+
+
+@pytest.mark.parametrize("faults", [(), ("crash",)], ids=["confirmed", "open"])
+def test_failure_with_reservations_advises_a_check(race, faults):
+    """The purchase of the tutorial is correct, but differs from all serial orders."""
+    with redislock.Client(race.url) as client, redislock.Client(race.url) as other_client:
+
+        def setup():
+            client.stock("concert").set(2)
+            client.init("ann", 100)
+
+        def buy(client, order_id):
+            tickets = client.stock("concert")
+            result = client.reserve({tickets: 1, "ann": 40}, order_id, hold=60).result
+            if result.state == "reserved":
+                result = client.confirm(tickets, order_id)
+            return result.status
+
+        callers = lambda: buy(client, "first"), lambda: buy(other_client, "second")
+        order = "AAA!" if faults else None
+        with pytest.raises(AssertionError, match=r"^no serial order .*With reservations.* pass check=\n"):
+            race(*callers, setup=setup, faults=faults, order=order, timeout=LONG)
+
+
+def test_failure_with_other_stored_results_does_not_mention_reservations(race, r):
+    with redislock.Client(race.url) as client:
+
+        def setup():
+            client.init("ann", 100)
+            client.withdraw("ann", 1, idempotency_key="paid")
+            client.reserve("ann", 1, "cancelled").cancel()
+
+        with pytest.raises(AssertionError, match=r"^no serial order gives these results and data\n"):
+            race(lambda: add(r), lambda: add(r), setup=setup, faults=(), timeout=LONG)

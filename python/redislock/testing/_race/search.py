@@ -9,6 +9,7 @@ from __future__ import annotations
 import collections
 import dataclasses
 import itertools
+import re
 import warnings
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
@@ -47,6 +48,8 @@ _NEW_RESULTS: Final = (
     'no serial order gives these results: {}. A refusal such as "busy" is harmless; any other result may be '
     "wrong. check= ends this warning"
 )
+_RESERVATIONS_NEED_CHECK: Final = ". With reservations, this can be correct: pass check="
+_RESERVATION: Final = re.compile(r"status=\w+ state=(reserved|confirmed) ")  # see "Records" in protocols.md
 _REFUSALS: Final = (
     redislock.ConcurrencyError,
     redislock.IdempotencyMismatchError,
@@ -194,7 +197,8 @@ class Search:
         if self.check:
             self._apply_check(self.check, run)
         elif not self._is_serial(run):
-            self._fail("no serial order gives these results and data", run, shows_orders=True)
+            advice = _RESERVATIONS_NEED_CHECK if _has_reservation(run) else ""
+            self._fail(f"no serial order gives these results and data{advice}", run, shows_orders=True)
         elif not run.fault:
             for name in sorted(self._serial.new_results(run)):
                 if not _is_refusal(run.outcomes[name]):
@@ -293,6 +297,11 @@ def _summarize(outcome: Outcome) -> str:
         return f"returns {outcome}"
     first_line, has_more, _ = str(outcome).partition("\\n")
     return first_line + "..." * bool(has_more)
+
+
+def _has_reservation(run: Run) -> bool:
+    """Return whether the data contain the stored result of an open or confirmed reservation."""
+    return any(_RESERVATION.match(entry.value) for entry in run.data)
 
 
 def _is_refusal(outcome: Outcome) -> bool:
