@@ -417,7 +417,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
 
         Args:
             user: the account.
-            limit: maximum number of entries. Default: all that are stored; see `history_limit`.
+            limit: maximum number of entries. Default: this client's `history_limit`.
             timeout: total time of the call, in seconds.
         """
         return await self._run(self._accounts.history(user, limit, timeout))

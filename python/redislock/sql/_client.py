@@ -382,7 +382,10 @@ class Client(BaseClient):
         timeout: Seconds | None = None,
         connection: Connection | None = None,
     ) -> list[HistoryEntry]:
-        """Return the latest changes, newest first: at most `limit`, by default all that are stored."""
+        """Return the latest changes, newest first.
+
+        `limit` is their maximum number. Its default, and its upper bound, is this client's `history_limit`.
+        """
         wanted = self._history_limit if limit is None else check_integer("limit", limit, 0, sys.maxsize)
         work = partial(_history.read, user=check_name("user", user), limit=min(wanted, self._history_limit))
         return self._runner.run(self._make_call(work, timeout), connection)
