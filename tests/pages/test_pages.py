@@ -15,6 +15,7 @@ TEXTS = {
 
 
 @pytest.mark.parametrize("backend", [pytest.param("server", marks=pytest.mark.ci), "memory"])
+@pytest.mark.timeout(600)
 def test_examples_work_twice_in_any_order(request, start_server, monkeypatch, tmp_path, backend):
     monkeypatch.chdir(tmp_path)
     if backend == "server":

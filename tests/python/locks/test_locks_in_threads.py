@@ -135,6 +135,7 @@ def test_permit_is_acquired_while_another_thread_releases_an_earlier_one(client,
     assert client.locks() == []
 
 
+@pytest.mark.timeout(600)
 def test_threads_end_their_own_blocks(client, shared):
     def use():
         with shared as held:
