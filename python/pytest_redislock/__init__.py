@@ -63,7 +63,8 @@ def redislock_server(request: pytest.FixtureRequest) -> Iterator[TemporaryServer
     server, which is then restarted for the next test. With pytest-xdist, each worker has its own server.
 
     During the test, functions such as `redislock.withdraw` and new clients without a URL use this server. A
-    client that was created earlier, for example at import time, keeps its server.
+    client that was created earlier, for example at import time, keeps its server. If the test uses such a
+    client of the default server, it gets a RuntimeWarning.
 
     With ``--redislock-url``, it is a database of that server. Tests that use more than its `url` are skipped.
     """

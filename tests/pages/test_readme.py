@@ -166,7 +166,7 @@ def test_gevent(server):
 
 @pytest.mark.timing
 def test_pytest(tmp_path):
-    code = "".join(body for _, body in blocks(TESTING, "python"))
+    code = "".join(body for _, body in blocks(TESTING, "python") if "def test_" in body)
     (tmp_path / "test_page.py").write_text(code, encoding="utf-8")
     run_pytest(cwd=tmp_path).assert_outcomes(
         passed=len(re.findall("^(?:async )?def test_", code, re.MULTILINE))

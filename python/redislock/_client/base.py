@@ -110,6 +110,12 @@ class BaseClient(OnlyCopyable, ClientParts):
         _waiters[waiter] = self._options
 
 
+def options_of_all_clients() -> list[_core.Options]:
+    """Return the options of the clients in this process. Other threads may create clients meanwhile."""
+    waiters = [reference() for reference in _waiters.keyrefs()]  # `keyrefs` copies them in one step
+    return [_waiters[waiter] for waiter in waiters if waiter is not None]
+
+
 def _after_fork_in_child() -> None:
     for waiter, options in list(_waiters.items()):
         waiter.abandon_after_fork()

@@ -32,6 +32,7 @@ WITHOUT_URL = """
 
     BEFORE, DEFAULT, IMPORTED = variables(), redislock.default_client(), redislock.Client()
 
+    @pytest.mark.filterwarnings("always:this test or a fixture has used")
     def test_functions(redislock_server):
         assert redislock.init("customer", 1).created
         assert IMPORTED.balance("customer") == 500
@@ -82,7 +83,7 @@ WITHOUT_URL = """
     ["REDISLOCK_URL", pytest.param("REDIS_CONN", marks=pytest.mark.ci)],
 )
 def test_clients_without_a_url_use_the_server_of_the_fixture(run_beside_real_server, variable):
-    run_beside_real_server(WITHOUT_URL, variable=variable).assert_outcomes(passed=7, xfailed=1)
+    run_beside_real_server(WITHOUT_URL, variable=variable).assert_outcomes(passed=7, xfailed=1, warnings=1)
 
 
 @pytest.mark.ci
@@ -107,7 +108,9 @@ def test_fixture_replaces_and_restores_redis_url(run_beside_real_server):
 @pytest.mark.ci
 def test_clients_without_a_url_use_the_running_server(run_beside_real_server, start_server):
     url = f"{start_server(port=0).url}/2"
-    run_beside_real_server(WITHOUT_URL, "--redislock-url", url).assert_outcomes(passed=7, xfailed=1)
+    run_beside_real_server(WITHOUT_URL, "--redislock-url", url).assert_outcomes(
+        passed=7, xfailed=1, warnings=1
+    )
 
 
 def test_fixtures_of_the_user_begin_and_end_on_the_server_of_the_fixture(run_beside_real_server):
