@@ -6,6 +6,7 @@ The proxy holds the end of the change, and delivers it later, even if the client
 import asyncio
 import contextlib
 import time
+from functools import partial
 
 import pytest
 import redis
@@ -88,22 +89,21 @@ def test_change_with_a_key_does_not_arrive_after_any_check(operation, check, pro
 
 @pytest.mark.ci
 @pytest.mark.parametrize("call", ["init", "delete", "forget"])
-def test_other_changes_do_not_arrive_after_a_read(call, proxy, connect, raw, user):
-    client = connect(proxy.url, timeout=SHORT_TIMEOUT)
-    report = client.once(f"report-{user}", ttl=3600)
+def test_other_changes_do_not_arrive_after_a_read(call, proxy, proxied, raw, user):
+    report = proxied.once(f"report-{user}", ttl=3600)
     calls = {
-        "init": lambda: client.init(user, 1),
-        "delete": lambda: client.delete(user),
+        "init": partial(proxied.init, user, 1),
+        "delete": partial(proxied.delete, user),
         "forget": report.forget,
     }
     calls[call]()  # so that the server knows the script
-    client.init(user, 900)
+    proxied.init(user, 900)
     report.run(lambda: "done")
     with outage(proxy, 0), pytest.raises(OutcomeUnknownError):
-        calls[call]()
-    seen = (client.balance(user, timeout=30), report.peek())
+        calls[call](timeout=SHORT_TIMEOUT)
+    seen = (proxied.balance(user), report.peek())
     deliver_held_requests(proxy, raw)
-    assert (client.balance(user, timeout=30), report.peek()) == seen
+    assert (proxied.balance(user), report.peek()) == seen
 
 
 @pytest.mark.ci
