@@ -62,9 +62,11 @@ client.try_lock = functools.partial(client.try_lock, lease=2)
 
 # Only the time limit ends these tasks. Their exceptions stay alive, as in a tool that reports errors.
 TIME_LIMITS = """
+import gc
 from celery.exceptions import SoftTimeLimitExceeded
 from tasks import app, client
 
+gc.disable()  # a collection runs callbacks of other packages, and Python discards an exception in them
 errors = []
 numbers = [0] * 1_000_000
 
