@@ -29,7 +29,8 @@ WORKER = """
     url, name, script, lease = sys.argv[1], sys.argv[2], sys.argv[3], float(sys.argv[4])
     locker, raw = Locker(url, timeout=10), redis.Redis.from_url(url, retry_on_timeout=True)
     write = raw.register_script(script)
-    print("ready")
+    locker.release(locker.acquire(f"{name}:{os.getpid()}"))
+    print("connected")
     while True:
         held = locker.acquire(name, lease=lease, wait=60, renew=True)
         if write(keys=[name + ":log", name + ":seen"], args=[held.fence, "in", os.getpid()]):
@@ -73,10 +74,15 @@ def check_exclusion(lines):
 def test_lock_excludes_while_processes_die_and_stop(own_server, name):
     lease = 0.5
     rng = random.Random(5)
+
+    def start_worker():
+        worker = programs.start_python(WORKER, own_server.url, name, FENCED_WRITE, lease)
+        # A client does not try again if the server closes its first connection during the handshake.
+        assert worker.stdout.readline() == "connected\n", worker.stderr.read()
+        return worker
+
     with redis.Redis.from_url(own_server.url, decode_responses=True) as raw:
-        workers = [programs.start_python(WORKER, own_server.url, name, FENCED_WRITE, lease) for _ in range(4)]
-        for each in workers:
-            assert each.stdout.readline() == "ready\n", each.stderr.read()
+        workers = [start_worker() for _ in range(4)]
 
         def progress(entries):
             before = raw.llen(name + ":log")
@@ -88,7 +94,7 @@ def test_lock_excludes_while_processes_die_and_stop(own_server, name):
             i = rng.randrange(len(workers))
             if event == "kill":
                 workers[i].kill()
-                workers[i] = programs.start_python(WORKER, own_server.url, name, FENCED_WRITE, lease)
+                workers[i] = start_worker()
             elif event == "stop":
                 workers[i].send_signal(signal.SIGSTOP)
                 progress(10)
