@@ -289,6 +289,18 @@ struct connected_test : testing::Test {
                                           nanos timeout = 5 * second) const {
         return engine::send_command(harness, word, policy, timeout);
     }
+    /// Opens the shared connection for requests without acks, and answers one request on it.
+    std::unique_ptr<server_connection> open_connection(int id) const {
+        auto warm = send_command("WARM");
+        auto connection = harness.accept_handshake(id);
+        connection->received();
+        reply(*connection, "+OK\r\n");
+        return connection;
+    }
+    void reply(const server_connection& connection, std::string_view bytes) const {
+        connection.reply(bytes);
+        harness.settle();
+    }
 };
 
 /// Sends commands one after the other on an exclusive connection.

@@ -17,18 +17,6 @@ constexpr nanos overdue_after = 250 * millisecond;
 constexpr std::string_view wait_command = "WAIT 1 1000";
 
 struct abandoned_changes : connected_test {
-    /// Opens the connection for requests without acks.
-    std::unique_ptr<server_connection> connect(int id) const {
-        auto warm = send_command("WARM");
-        auto connection = harness.accept_handshake(id);
-        connection->received();
-        reply(*connection, "+OK\r\n");
-        return connection;
-    }
-    void reply(const server_connection& connection, std::string_view bytes) const {
-        connection.reply(bytes);
-        harness.settle();
-    }
     std::shared_ptr<request> send_with_acks(const std::string& word) const {
         auto operation = std::make_shared<request>(command_list{word}, resend::never);
         operation->acks = 1;
@@ -51,7 +39,7 @@ struct abandoned_changes : connected_test {
 };
 
 TEST_F(abandoned_changes, connection_is_closed_at_the_timeout_and_killed_before_the_next_request) {
-    const auto old_connection = connect(1);
+    const auto old_connection = open_connection(1);
     auto change = send_command("CHANGE", resend::never, short_timeout);
     harness.settle();
     harness.pass(short_timeout);
@@ -64,7 +52,7 @@ TEST_F(abandoned_changes, connection_is_closed_at_the_timeout_and_killed_before_
 }
 
 TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_gives_up) {
-    const auto old_connection = connect(1);
+    const auto old_connection = open_connection(1);
     auto change = send_command("CHANGE", resend::never, short_timeout);
     auto other = send_command("OTHER", resend::never);
     harness.settle();
@@ -75,7 +63,7 @@ TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_gives_up) {
 }
 
 TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_has_its_reply) {
-    const auto old_connection = connect(1);
+    const auto old_connection = open_connection(1);
     auto other = send_command("OTHER", resend::never);
     auto change = send_command("CHANGE", resend::never, short_timeout);
     harness.settle();
@@ -86,7 +74,7 @@ TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_has_its_repl
 }
 
 TEST_F(abandoned_changes, idle_client_closes_the_connection_of_a_cancelled_change) {
-    const auto connection = connect(1);
+    const auto connection = open_connection(1);
     auto change = send_command("CHANGE", resend::never);
     harness.settle();
     cancel(*change);
@@ -121,7 +109,7 @@ TEST_F(abandoned_changes, repeated_request_holds_others_back_only_until_the_live
 }
 
 TEST_F(abandoned_changes, abandoned_read_holds_nothing_back) {
-    const auto old_connection = connect(1);
+    const auto old_connection = open_connection(1);
     auto read = send_command("READ", resend::read, short_timeout);
     harness.settle();
     harness.pass(short_timeout);
@@ -146,7 +134,7 @@ TEST_F(abandoned_changes, requests_that_are_older_than_the_change_are_not_held_b
 }
 
 TEST_F(abandoned_changes, wait_without_callers_does_not_keep_the_connection_open) {
-    const auto shared = connect(1);
+    const auto shared = open_connection(1);
     auto change = send_with_acks("CHANGE");
     const auto replicated = harness.accept_handshake(2);
     EXPECT_TRUE(replicated->commands().ends_with(wait_command));
@@ -160,7 +148,7 @@ TEST_F(abandoned_changes, wait_without_callers_does_not_keep_the_connection_open
 }
 
 TEST_F(abandoned_changes, caller_that_lacks_only_its_wait_keeps_the_connection_open) {
-    const auto shared = connect(1);
+    const auto shared = open_connection(1);
     auto answered = send_with_acks("ANSWERED");
     auto change = send_with_acks("CHANGE");
     const auto replicated = harness.accept_handshake(2);
@@ -178,7 +166,7 @@ TEST_F(abandoned_changes, caller_that_lacks_only_its_wait_keeps_the_connection_o
 
 // The loop of a blocking client does not run between its calls.
 TEST_F(abandoned_changes, reply_that_arrived_while_the_loop_was_idle_is_not_overdue) {
-    const auto shared = connect(1);
+    const auto shared = open_connection(1);
     auto change = send_with_acks("CHANGE");
     const auto replicated = harness.accept_handshake(2);
     cancel(*change);
@@ -191,7 +179,7 @@ TEST_F(abandoned_changes, reply_that_arrived_while_the_loop_was_idle_is_not_over
 }
 
 TEST_F(abandoned_changes, connection_with_a_request_for_a_lock_is_closed_only_for_a_ready_connection) {
-    const auto old_connection = connect(1);
+    const auto old_connection = open_connection(1);
     auto change = send_command("CHANGE", resend::never, short_timeout);
     auto lock = send_command("ACQUIRE", resend::idempotent, short_timeout);
     harness.settle();
@@ -206,7 +194,7 @@ TEST_F(abandoned_changes, connection_with_a_request_for_a_lock_is_closed_only_fo
 }
 
 TEST_F(abandoned_changes, destroyed_connection_is_killed_once_by_each_connection) {
-    const auto shared = connect(1);
+    const auto shared = open_connection(1);
     cancel_transaction(2);
     auto first = send_command("FIRST");
     harness.settle();
@@ -221,7 +209,7 @@ TEST_F(abandoned_changes, destroyed_connection_is_killed_once_by_each_connection
 }
 
 TEST_F(abandoned_changes, lost_client_is_remembered_until_its_kill_is_answered) {
-    const auto old_connection = connect(1);
+    const auto old_connection = open_connection(1);
     cancel_transaction(2);
     auto first_check = send_command("CHECK", resend::read, short_timeout);
     harness.settle();

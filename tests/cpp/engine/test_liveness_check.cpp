@@ -30,18 +30,6 @@ struct liveness_checks : connected_test {
                                                nanos timeout = request_timeout) const {
         return connected_test::send_command(word, policy, timeout);
     }
-    /// Connects, and answers one request.
-    std::unique_ptr<server_connection> connect(int id) const {
-        auto warm = send_with_timeout("WARM", resend::read);
-        auto connection = harness.accept_handshake(id);
-        connection->received();
-        reply(*connection, "+OK\r\n");
-        return connection;
-    }
-    void reply(const server_connection& connection, std::string_view bytes) const {
-        connection.reply(bytes);
-        harness.settle();
-    }
     /// Accepts the connection of a check, on which the client has called a script.
     std::unique_ptr<server_connection> accept_check(int id) const {
         auto connection = harness.accept_handshake(id);
@@ -51,7 +39,7 @@ struct liveness_checks : connected_test {
 };
 
 TEST_F(liveness_checks, requests_of_a_lost_connection_are_repeated_where_this_is_safe) {
-    auto lost = connect(1);
+    auto lost = open_connection(1);
     auto read = send_with_timeout("READ", resend::read);
     auto recorded = send_with_timeout("RECORDED", resend::recorded);
     auto once = send_with_timeout("ONCE", resend::never);
@@ -71,7 +59,7 @@ TEST_F(liveness_checks, requests_of_a_lost_connection_are_repeated_where_this_is
 }
 
 TEST_F(liveness_checks, new_connection_can_be_lost_after_its_reply) {
-    auto lost = connect(1);
+    auto lost = open_connection(1);
     auto operation = send_with_timeout("CHANGE", resend::recorded);
     harness.settle();
     harness.pass(silence);
@@ -86,7 +74,7 @@ TEST_F(liveness_checks, new_connection_can_be_lost_after_its_reply) {
 }
 
 TEST_F(liveness_checks, busy_server_gets_one_connection_and_one_request) {
-    auto connection = connect(1);
+    auto connection = open_connection(1);
     auto first = send_with_timeout("FIRST", resend::recorded, 60 * second);
     auto exclusive = harness.submit<exclusive_request>(
         std::vector<std::pair<std::string, resend>>{{"WATCH", resend::read}}, 60 * second);
@@ -109,7 +97,7 @@ TEST_F(liveness_checks, busy_server_gets_one_connection_and_one_request) {
 }
 
 TEST_F(liveness_checks, connection_is_kept_if_bytes_arrive) {
-    auto connection = connect(1);
+    auto connection = open_connection(1);
     auto operation = send_with_timeout("READ", resend::read);
     harness.settle();
     harness.pass(silence - 1);
@@ -126,7 +114,7 @@ TEST_F(liveness_checks, connection_is_kept_if_bytes_arrive) {
 }
 
 TEST_F(liveness_checks, connection_is_kept_while_the_server_receives_a_large_request) {
-    auto connection = connect(1);
+    auto connection = open_connection(1);
     auto operation = send_with_timeout(std::string(std::size_t{4} << 20U, 'x'), resend::never);
     harness.settle();
     for (int part = 0; part < 5; ++part) {  // each part fills the socket's buffer
@@ -161,7 +149,7 @@ TEST_F(liveness_checks, server_that_cannot_kill_the_connection_yet_is_checked_ag
 
 // The server answers other connections, but not this request.
 TEST_F(liveness_checks, request_is_repeated_only_once) {
-    auto lost = connect(1);
+    auto lost = open_connection(1);
     auto operation = send_with_timeout("SLOW", resend::recorded);
     harness.settle();
     harness.pass(silence);
@@ -175,7 +163,7 @@ TEST_F(liveness_checks, request_is_repeated_only_once) {
 }
 
 TEST_F(liveness_checks, short_timeout_of_one_caller_does_not_end_the_requests_of_others) {
-    auto connection = connect(1);
+    auto connection = open_connection(1);
     auto change = send_with_timeout("CHANGE", resend::never, 40 * second);
     auto read = send_with_timeout("READ", resend::read, second);
     harness.settle();
@@ -195,7 +183,7 @@ TEST_F(liveness_checks, idle_connections_of_the_same_age_are_closed) {
         return harness.submit<exclusive_request>(
             std::vector<std::pair<std::string, resend>>{{"WATCH", resend::read}}, request_timeout);
     };
-    auto shared = connect(1);
+    auto shared = open_connection(1);
     std::vector<std::shared_ptr<exclusive_request>> users{use_exclusive(), use_exclusive()};
     std::vector<std::unique_ptr<server_connection>> exclusive;
     for (int id : {2, 3}) exclusive.push_back(harness.accept_handshake(id));
