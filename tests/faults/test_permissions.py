@@ -63,7 +63,7 @@ def test_missing_permission_is_reported_immediately(name, acl_server, admin, log
     assert admin.balance("alice") == 100
 
 
-def test_without_client_kill_permission_calls_succeed_and_a_warning_is_logged(
+def test_without_client_kill_permission_calls_succeed_and_one_warning_is_logged(
     acl_server, make_proxy, connect, caplog
 ):
     caplog.set_level(logging.DEBUG, "redislock")
@@ -72,9 +72,10 @@ def test_without_client_kill_permission_calls_succeed_and_a_warning_is_logged(
     client = connect(proxy.url, username="nokill", password=SECRET)
     client.init("alice", 100)
     client.withdraw_lua("alice", 1)
-    proxy.cut("reply", 0)
-    assert client.withdraw_lua("alice", 1, idempotency_key="order").balance == 98
-    assert "CLIENT KILL" in caplog.text
+    for balance in (98, 97, 96):
+        proxy.cut("reply", 0)
+        assert client.withdraw_lua("alice", 1, idempotency_key=f"order-{balance}").balance == balance
+    assert caplog.text.count("CLIENT KILL") == 1
     assert_no_password(caplog.text)
 
 

@@ -493,8 +493,9 @@ void connection::finish_handshake() {
     if (handshake->mode == "cluster" && endpoint_.router != nullptr) endpoint_.router->on_cluster_detected();
     if (handshake->kill_refused) {
         ++loop_.unkilled_connections;
-        loop_.log(log_level::warning, endpoint_.settings.redacted() +
-                                          " forbids CLIENT KILL: requests of lost connections may run late");
+        loop_.log(log_level::warning_once,
+                  endpoint_.settings.redacted() +
+                      " forbids CLIENT KILL: requests of lost connections may run late");
     }
     if (handshake->name_refused && !endpoint_.outage->warned_of_name.exchange(true)) {
         loop_.log(log_level::warning, endpoint_.settings.redacted() +
