@@ -11,7 +11,9 @@ from functools import partial
 import pytest
 import redis
 from shared.clients.balance_changes import CHANGES, SHORT_TIMEOUT, change, others_in_ci
+from shared.clients.stalled_server import FINAL_BALANCE, confirm_during_stall, wait_until_all_are_confirmed
 from shared.cluster.server_changes import Observer, pause, resume
+from shared.network.fake_server import FakeServer
 from shared.timing.waiting import in_background, wait_until
 
 import redislock.asyncio
@@ -159,6 +161,36 @@ def test_idle_client_has_closed_the_connection_after_the_timeout(proxy, proxied,
     with outage(proxy, 0), pytest.raises(OutcomeUnknownError):
         proxied.withdraw_lua(user, 1, timeout=SHORT_TIMEOUT)
     proxy.wait_for(lambda: proxy.connections == 0)
+
+
+@pytest.mark.ci
+def test_close_resets_the_connection_of_an_abandoned_change_with_a_key(connect):
+    """After an ordinary close, TCP would continue to send the change."""
+    with FakeServer(lambda _: b"") as peer:
+        client = connect(peer.url, timeout=30)
+        with pytest.raises(OutcomeUnknownError):
+            client.withdraw_lua("ann", 1, idempotency_key="order", timeout=SHORT_TIMEOUT)
+        assert not peer.was_reset
+        client.close()
+        wait_until(lambda: peer.was_reset)
+
+
+@pytest.mark.parametrize("ending", ["timeout", "cancellation"])
+async def test_confirmations_survive_a_stall(ending, own_server, caplog):
+    async with redislock.asyncio.Client(own_server.url, timeout=30) as client:
+        await confirm_during_stall(client, own_server, ending, caplog)
+        resume(own_server)
+        await wait_until_all_are_confirmed(client, own_server)
+
+
+@pytest.mark.timing
+async def test_read_waits_until_a_stalled_server_has_run_all_confirmations(own_server, caplog):
+    async with redislock.asyncio.Client(own_server.url, timeout=30) as client:
+        await confirm_during_stall(client, own_server, "timeout", caplog)
+        read = asyncio.ensure_future(client.balance("ann"))
+        await asyncio.sleep(0.1)  # its new connection waits for the handshake
+        resume(own_server)
+        assert await read == FINAL_BALANCE
 
 
 @pytest.mark.timing

@@ -7,12 +7,15 @@ import time
 import pytest
 import redis
 from shared.clients.balance_changes import CHANGES, SHORT_TIMEOUT, change, check_all_raise
+from shared.clients.stalled_server import confirm_during_stall, wait_until_all_are_confirmed
+from shared.cluster.server_changes import resume
 from shared.network.proxy import Proxy
 from shared.network.sigpipe import check_sigpipe
 from shared.processes.programs import run, run_tool
 from shared.timing.waiting import at_most, wait_until
 
 import redislock
+import redislock.asyncio
 from redislock import ConfigurationError, OutcomeUnknownError
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import ServerError, TemporaryServer, check_port, send_command
@@ -96,6 +99,16 @@ def serve(certificates):
     for server, _ in running.values():
         server.kill()  # quicker
         server.stop()
+
+
+def start_own_server(start_server, certificates, *, auth_clients="no"):
+    """Return a TLS server that only this test uses, and its URL."""
+    port = check_port(0)
+    config = {**tls_settings(certificates, "good"), "tls-port": port, "tls-auth-clients": auth_clients}
+    try:
+        return start_server(config=config), f"rediss://127.0.0.1:{port}"
+    except ServerError as error:
+        pytest.skip(f"the server has no TLS: {error}")
 
 
 def connect_tls(connect, port, certificates, *, host="127.0.0.1", **options):
@@ -238,6 +251,16 @@ def test_wrong_password_is_reported_over_tls(serve, connect, certificates):
     assert SECRET not in str(caught.value)
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("ending", ["timeout", "cancellation"])
+async def test_confirmations_survive_a_stall_over_tls(ending, start_server, certificates, caplog):
+    server, url = start_own_server(start_server, certificates)
+    async with redislock.asyncio.Client(url, ssl_ca_certs=certificates / "ca.crt", timeout=30) as client:
+        await confirm_during_stall(client, server, ending, caplog)
+        resume(server)
+        await wait_until_all_are_confirmed(client, server)
+
+
 # --- files that are replaced while a client runs
 
 
@@ -248,13 +271,7 @@ class Rotation:
         self.certificates = certificates
         self.files = {option: folder / option for option in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")}
         self.install(ssl_ca_certs="ca.crt", ssl_certfile="client.crt", ssl_keyfile="client.key")
-        port = check_port(0)
-        self.url = f"rediss://127.0.0.1:{port}"
-        config = {**tls_settings(certificates, "good"), "tls-port": port, "tls-auth-clients": "yes"}
-        try:
-            self.server = start_server(config=config)
-        except ServerError as error:
-            pytest.skip(f"the server has no TLS: {error}")
+        self.server, self.url = start_own_server(start_server, certificates, auth_clients="yes")
 
     def install(self, **sources):
         for option, source in sources.items():

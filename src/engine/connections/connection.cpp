@@ -18,6 +18,8 @@ constexpr nanos max_silence_before_check = 5 * second;
 constexpr nanos liveness_check_interval = 1 * second;
 // How long to wait for the refusals of a server that is no longer the master.
 constexpr nanos max_refusal_delay = 100 * millisecond;
+// The longest pause between two replies of a server that is catching up after a stall.
+constexpr nanos max_catch_up_pause = 100 * millisecond;
 
 // A quarter of the time that the caller has, so that the request can be repeated if the connection is lost.
 nanos silence_before_check(const pending_request& request) noexcept {
@@ -30,9 +32,11 @@ bool has_caller(const request_ptr& request) noexcept {
     return request->listener != nullptr && request->listener->has_caller();
 }
 
-// Acquisitions and releases are idempotent. A few other requests are, too.
-bool may_concern_lock(const request_ptr& request) noexcept {
-    return request->options.cleanup || request->batch.policy == resend::idempotent;
+// Whether the server should run this request even if nobody waits for it. Requests for locks are idempotent.
+// Changes with a key or id, such as `confirm`, are recorded.
+bool should_arrive(const request_ptr& request) noexcept {
+    const resend policy = request->batch.policy;
+    return request->options.cleanup || policy == resend::idempotent || policy == resend::recorded;
 }
 
 void forget_killed(endpoint& endpoint, const std::vector<wire::lost_client>& killed) {
@@ -292,10 +296,11 @@ bool connection::is_abandoned(bool delays_others) const noexcept {
     const nanos sent_at = abandoned_change_sent_at();
     if (sent_at == never || std::any_of(in_flight_.begin(), in_flight_.end(), has_caller)) return false;
     const bool is_overdue = retired_ || loop_.now() - sent_at >= min_silence_before_check;
-    // After a reset, a stopped server may still grant a lock, but not read the release behind it. Then
-    // another connection must send the release.
-    return is_overdue &&
-           (delays_others || std::none_of(in_flight_.begin(), in_flight_.end(), may_concern_lock));
+    const bool is_catching_up = loop_.now() - last_reply_at_ < max_catch_up_pause;
+    if (!is_overdue || is_catching_up) return false;
+    // After a reset, a stalled server runs only some of the waiting requests. It could miss a
+    // confirmation, or grant a lock and miss its release.
+    return delays_others || std::none_of(in_flight_.begin(), in_flight_.end(), should_arrive);
 }
 
 void connection::close_if_abandoned(bool delays_others) {

@@ -14,6 +14,7 @@ namespace {
 
 constexpr nanos short_timeout = 200 * millisecond;
 constexpr nanos overdue_after = 250 * millisecond;
+constexpr nanos catch_up_time = 100 * millisecond;
 constexpr std::string_view wait_command = "WAIT 1 1000";
 
 struct abandoned_changes : connected_test {
@@ -35,6 +36,21 @@ struct abandoned_changes : connected_test {
         EXPECT_EQ(connection->commands(), "EXEC");
         cancel(*transaction);
         EXPECT_TRUE(connection->closed());
+    }
+    /// Lets a change without a key and a request with this policy time out.
+    void expect_close_only_for_a_ready_connection(resend policy) const {
+        const auto old_connection = open_connection(1);
+        auto change = send_command("CHANGE", resend::never, short_timeout);
+        auto other = send_command("OTHER", policy, short_timeout);
+        harness.settle();
+        harness.pass(short_timeout);
+        auto check = send_command("CHECK");
+        const auto connection = harness.accept();
+        harness.pass(second);
+        EXPECT_FALSE(old_connection->closed()) << "the server may be stopped";
+        reply(*connection, connected_reactor::handshake_replies(connection->commands(), 2));
+        EXPECT_TRUE(old_connection->closed());
+        EXPECT_EQ(connection->commands(), "CLIENT KILL ID 1 | CHECK");
     }
 };
 
@@ -62,7 +78,7 @@ TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_gives_up) {
     EXPECT_TRUE(old_connection->closed());
 }
 
-TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_has_its_reply) {
+TEST_F(abandoned_changes, connection_is_closed_soon_after_its_last_caller_has_its_reply) {
     const auto old_connection = open_connection(1);
     auto other = send_command("OTHER", resend::never);
     auto change = send_command("CHANGE", resend::never, short_timeout);
@@ -70,6 +86,8 @@ TEST_F(abandoned_changes, connection_is_closed_when_its_last_caller_has_its_repl
     harness.pass(short_timeout);
     reply(*old_connection, "+other\r\n");
     EXPECT_EQ(outcome_of(*other), "+other");
+    EXPECT_FALSE(old_connection->closed()) << "the next reply may follow";
+    harness.pass(overdue_after);
     EXPECT_TRUE(old_connection->closed());
 }
 
@@ -84,7 +102,7 @@ TEST_F(abandoned_changes, idle_client_closes_the_connection_of_a_cancelled_chang
 }
 
 TEST_F(abandoned_changes, idle_client_closes_the_connection_of_a_cancelled_repetition) {
-    auto change = send_command("CHANGE", resend::recorded, 60 * second);
+    auto change = send_command("CHANGE", resend::harmless, 60 * second);
     harness.accept_handshake(1)->disconnect();
     const auto connection = harness.accept_handshake(2);
     harness.pass(10 * second);
@@ -179,16 +197,38 @@ TEST_F(abandoned_changes, reply_that_arrived_while_the_loop_was_idle_is_not_over
 }
 
 TEST_F(abandoned_changes, connection_with_a_request_for_a_lock_is_closed_only_for_a_ready_connection) {
+    expect_close_only_for_a_ready_connection(resend::idempotent);
+}
+
+TEST_F(abandoned_changes, connection_with_a_change_with_a_key_is_closed_only_for_a_ready_connection) {
+    expect_close_only_for_a_ready_connection(resend::recorded);
+}
+
+TEST_F(abandoned_changes, idle_client_keeps_the_connection_of_a_cancelled_change_with_a_key) {
+    const auto connection = open_connection(1);
+    auto change = send_command("CHANGE", resend::recorded);
+    harness.settle();
+    cancel(*change);
+    harness.pass(2 * second);
+    EXPECT_FALSE(connection->closed());
+}
+
+TEST_F(abandoned_changes, connection_stays_open_and_holds_others_back_while_replies_arrive) {
+    constexpr int answered = 3;
     const auto old_connection = open_connection(1);
-    auto change = send_command("CHANGE", resend::never, short_timeout);
-    auto lock = send_command("ACQUIRE", resend::idempotent, short_timeout);
+    for (int i = 0; i <= answered; ++i) send_command("CHANGE", resend::recorded, short_timeout);
     harness.settle();
     harness.pass(short_timeout);
     auto check = send_command("CHECK");
     const auto connection = harness.accept();
-    harness.pass(second);
-    EXPECT_FALSE(old_connection->closed()) << "the server may be stopped";
-    reply(*connection, connected_reactor::handshake_replies(connection->commands(), 2));
+    for (int i = 0; i < answered; ++i) {
+        reply(*old_connection, "+late\r\n");
+        if (i == 0) reply(*connection, connected_reactor::handshake_replies(connection->commands(), 2));
+        harness.pass(catch_up_time - 2 * millisecond);
+        ASSERT_FALSE(old_connection->closed());
+        EXPECT_EQ(connection->commands(), "");
+    }
+    harness.pass(2 * millisecond);
     EXPECT_TRUE(old_connection->closed());
     EXPECT_EQ(connection->commands(), "CLIENT KILL ID 1 | CHECK");
 }

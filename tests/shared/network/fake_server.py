@@ -39,6 +39,8 @@ class FakeServer:
         self.commands: list[list[bytes]] = []
         """All commands received, in order."""
         self.accepted = 0
+        self.was_reset = False
+        """Whether a client has reset its connection instead of closing it normally."""
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
@@ -84,9 +86,12 @@ class FakeServer:
             return b"+OK\r\n"
         return self._get_reply(command)
 
-    @staticmethod
-    def _read(readline: Callable[[], bytes], read: Callable[[int], bytes]) -> list[bytes]:
-        header = readline()
+    def _read(self, readline: Callable[[], bytes], read: Callable[[int], bytes]) -> list[bytes]:
+        try:
+            header = readline()
+        except ConnectionResetError:
+            self.was_reset = True
+            raise
         command = []
         for _ in range(int(header[1:]) if header else 0):
             size = int(readline()[1:])
