@@ -15,9 +15,10 @@ local function encode(fields)
   return text
 end
 
+-- Without the leading space, the pattern would take quadratic time for a long word that another program has stored.
 local function decode(text)
   local fields = {}
-  for name, value in string.gmatch(text, '([^ =]+)=([^ ]*)') do fields[name] = value end
+  for name, value in string.gmatch(' ' .. text, ' ([^ =]+)=([^ ]*)') do fields[name] = value end
   return fields
 end
 

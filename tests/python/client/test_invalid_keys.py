@@ -126,6 +126,15 @@ def test_invalid_idempotency_record_prevents_changes(client, raw, user, check_er
     assert client.balance(user) == 10
 
 
+def test_large_invalid_values_do_not_block_the_server(client, raw, user, check_error, user_has_10):
+    keys = client.client.keys(user)
+    value = "1" * 200_000 + "."  # a pattern that takes quadratic time needs minutes for it
+    raw.set(keys["once"] + "k", value)
+    check_error(redislock.WrongTypeError, "withdraw_lua", 1, idempotency_key="k")
+    raw.set(keys["balance"], value)
+    check_error(redislock.CorruptBalanceError, "withdraw_lua", 1)
+
+
 def test_invalid_history_entry_is_reported(client, raw, user, check_error, user_has_10):
     raw.rpush(client.client.keys(user)["history"], "no entry")
     check_error(redislock.WrongTypeError, "history")
