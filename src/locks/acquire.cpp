@@ -10,6 +10,7 @@
 
 #include "engine/operations/undo_guard.hpp"
 #include "locks/calls.hpp"
+#include "locks/identity.hpp"
 #include "locks/listing.hpp"
 #include "locks/scripts.hpp"
 #include "wire/server_error.hpp"
@@ -22,6 +23,8 @@ namespace {
 constexpr nanos longest_silence = 20 * second;
 constexpr nanos subscribe_timeout = 1 * second;
 constexpr nanos poll_interval = 50 * millisecond;  // of a caller that cannot enter the queue
+
+constexpr std::string_view foreign_mark = " foreign";  // see the reply of acquire.lua
 
 /// The state of one attempt to acquire a lock. `acquisition::step` acts on each state and chooses the next
 /// one:
@@ -86,6 +89,7 @@ private:
     void register_waiter(lock_service& service);
     result<done> on_reply(const wire::reply& reply, nanos sent_at);
     result<done> on_held(std::string_view fences, nanos sent_at);
+    void warn_of_foreign_value();
     /// Whether an earlier request may have entered the queue or acquired the lock.
     bool is_known_to_server() const noexcept { return queue_entry_ || !fences_.empty(); }
     void request_again() noexcept { state_ = time_left() > 0 ? state::requesting : state::leaving; }
@@ -166,7 +170,11 @@ result<done> acquisition::on_reply(const wire::reply& reply, nanos sent_at) {
         state_ = state::deadlock;
         return done{};
     }
-    const std::string_view text = reply.text;
+    std::string_view text = reply.text;
+    if (text.ends_with(foreign_mark)) {
+        text.remove_suffix(foreign_mark.size());
+        warn_of_foreign_value();
+    }
     if (text == "busy" && !queue_entry_) {
         undo_.disarm();
         if (time_left() <= 0) state_ = state::not_acquired;
@@ -183,6 +191,14 @@ result<done> acquisition::on_reply(const wire::reply& reply, nanos sent_at) {
         return wire::unexpected_reply(text);
     }
     return done{};
+}
+
+// If the key stores data, the lock never becomes free. But the value can also be the token of another
+// library, so a client warns only once.
+void acquisition::warn_of_foreign_value() {
+    if (options_.warn_after == never || !service_.note_foreign_value()) return;
+    ctx_.loop().log(engine::log_level::warning,
+                    "the lock " + target_->words() + " is held by " + std::string(unknown_owner));
 }
 
 // The reply to a request for the whole lease has arrived. If it took as long as the lease, another caller may

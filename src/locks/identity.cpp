@@ -91,7 +91,7 @@ std::string owner_of(std::string_view token) {
     const auto pid = parse_integer(take_until(':', owner));
     const bool is_random =
         random.size() == 32 && random.find_first_not_of("0123456789abcdef") == std::string_view::npos;
-    if (!has_all_parts || !pid || !is_random) return "an unknown owner";
+    if (!has_all_parts || !pid || !is_random) return std::string(unknown_owner);
     std::string text = std::string(host.substr(0, max_part_size)) + " pid " + std::to_string(*pid);
     if (!token.empty()) text.append(" (").append(token.substr(0, max_part_size)).append(")");
     return text;

@@ -21,8 +21,13 @@ std::string wake_channel(std::string start);
 /// characters in names are replaced by '_'.
 std::string make_token(std::string_view caller, std::string_view client_name);
 
-/// The owner that a token names, for people: "web-1 pid 4711 (client_name)". Shows nothing of other
-/// values, because they can be secrets.
+/// What messages call the holder if the value of a lock's key is not one of our tokens. `_locks/holders.py`
+/// has the same text.
+inline constexpr std::string_view unknown_owner =
+    "an unknown owner (if this key stores your data, give the lock another name)";
+
+/// The owner that a token names, for people: "web-1 pid 4711 (client_name)". Returns `unknown_owner` for
+/// other values, because they can be secrets.
 std::string owner_of(std::string_view token);
 
 /// The number of forks between the first process and this one. Objects that were created in another

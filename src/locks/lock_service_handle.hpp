@@ -42,6 +42,8 @@ public:
     bool closed() const noexcept { return closed_.load(); }
     /// The service if it is subscribed to the messages for its waiters, otherwise null.
     lock_service* listening();
+    /// Notes that a lock's key stores a value that is not a known token. Returns true only the first time.
+    bool note_foreign_value() noexcept { return !has_met_foreign_value_.exchange(true); }
 
 private:
     struct state {
@@ -54,6 +56,7 @@ private:
     const engine::backend_factory factory_;
     per_process<state> state_;
     std::atomic<bool> closed_ = false;
+    std::atomic<bool> has_met_foreign_value_ = false;
 };
 
 /// Registers a caller as a waiter with the lock service, until this object is destroyed.

@@ -94,7 +94,9 @@ def _describe_lock(lock: Mapping[str, Any]) -> str:
 
 def _describe_holder(holder: Mapping[str, Any], now: float) -> str:
     owner = parse_owner(holder["token"])
-    if not owner.ours or holder["fence"] == 0:
+    if not owner.ours:  # the same text as `unknown_owner` in the core's warnings
+        return f"{owner.description} (if this key stores your data, give the lock another name)"
+    if holder["fence"] == 0:
         return owner.description
     since = holder["fence"] / 1e6  # a fencing token contains the time of the acquisition
     return f"{owner.description} for {brief_duration(max(now - since, 0.0))}"

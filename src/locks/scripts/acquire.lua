@@ -4,7 +4,8 @@
 -- ARGV  see `args`
 -- reply 'held FENCE[,FENCE...]' | 'busy' | 'queued TICKET' | a list: 'deadlock', then owner, lock and start of the
 --       wait (ms) for each member of the cycle | 'kind KIND INDEX': the lock with this index, from 1, is held as one
---       of another kind, or its key belongs to other data (`held_kind` in shared/holders.lua)
+--       of another kind, or its key belongs to other data (`held_kind` in shared/holders.lua).
+--       For one mutex, 'busy' and 'queued TICKET' end with ' foreign' if the key's value does not look like a token.
 --
 -- Repeating a call with the same token is harmless: the reply is 'held' again, or the waiter keeps its position.
 -- include shared/constants
@@ -25,6 +26,10 @@ local args = {
   waits_prefix = ARGV[12],        -- see shared/owner.lua
 }
 local wanted_lease = tonumber(args.lease)
+local foreign_mark = ''
+
+local REDIS_PY_TOKEN_SIZE = 32             -- the locks of accounts have such tokens, too
+local OUR_TOKEN_START = '^[^:]+:%d+:%w+:'  -- "host:pid:nonce:"; takes linear time
 
 -- Fast path for one mutex, without the definitions below. It does the same as `take`.
 if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
@@ -42,7 +47,11 @@ if args.kind == MUTEX and #KEYS == KEYS_PER_LOCK then
     end
     return 'held ' .. fence
   end
-  if type(holder) == 'string' and holder ~= args.token and not args.waiter then return 'busy' end
+  if type(holder) == 'string' and holder ~= args.token then
+    local looks_like_token = #holder == REDIS_PY_TOKEN_SIZE or string.find(holder, OUR_TOKEN_START)
+    if not looks_like_token then foreign_mark = ' foreign' end
+    if not args.waiter then return 'busy' .. foreign_mark end
+  end
 end
 -- include shared/owner
 -- include shared/hand_over
@@ -152,7 +161,7 @@ local function acquire(locks)
   local deadlock = args.waiter.detects and find_deadlock(locks, ticket)
   if deadlock then return deadlock end
   hand_over_each(held)
-  return 'queued ' .. integer(ticket)
+  return 'queued ' .. integer(ticket) .. foreign_mark
 end
 
 return acquire(declared_locks())

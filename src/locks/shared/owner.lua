@@ -16,7 +16,8 @@ end
 
 -- The owner is the part of a token before the slash: "host:pid:nonce:caller". `caller` is the id of a thread,
 -- greenlet or task in its process (`Caller.token_id` in Python).
-local function owner_of(token) return string.match(token, '^([^/]+:[^/]+)/') end
+-- The pattern must take linear time, because a lock's key can store a large value of another program.
+local function owner_of(token) return string.match(token, '^([^/:]+:[^/]+)/') end
 
 -- The hash with the waits of a process.
 local function waits_key(process)

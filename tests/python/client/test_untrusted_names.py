@@ -129,7 +129,7 @@ def test_value_of_a_foreign_key_is_never_shown(server, raw, user, caplog, monkey
     with redislock.Client(server.url, lock_wait_warning=0.01) as client:
         with pytest.raises(redislock.LockError, match="held by an unknown owner") as caught:
             use(client.lock(user, wait=0))
-        wait_until(lambda: client.try_lock(user, wait=0.1) or "held by" in caplog.text)
+        wait_until(lambda: client.try_lock(user, wait=0.1) or "waiting for" in caplog.text)
         [listed] = client.locks(user)
     assert "5ec2e7" not in f"{caught.value} {caplog.text} {listed} {listed.as_dict()}"
 

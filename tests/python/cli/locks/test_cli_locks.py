@@ -71,7 +71,9 @@ def test_lock_of_redis_py_is_listed_if_named(cli, redis_client, list_locks, work
     assert 40 < holder["left"] <= 60
     worker.request("report", "t1", wait=60)
     list_locks(until=lambda locks: "report" in locks)
-    assert "an unknown owner" in cli("locks").stdout
+    table = cli("locks").stdout
+    assert "an unknown owner" in table
+    assert "another name" not in table  # this advice is only for errors and warnings
     assert redis_py_lock.local.token.decode()[:8] not in cli("locks").stdout + cli("locks", "--json").stdout
 
 
