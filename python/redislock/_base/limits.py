@@ -11,6 +11,9 @@ MAX_BALANCE: Final = 2**53 - 1
 MAX_RETRIES: Final = 1_000_000
 """The largest value of `max_retries`."""
 
+MAX_HISTORY: Final = 1_000_000
+"""The largest value of `history_limit` on Redis."""
+
 MAX_NAME_LENGTH: Final = 1024
 """Of names and ids, in bytes."""
 

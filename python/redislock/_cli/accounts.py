@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import shlex
 from typing import TYPE_CHECKING, Annotated, Any, cast
+from urllib.parse import parse_qs
 
 import typer
 
 import redislock
-from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE
+from redislock._base.limits import MAX_AMOUNT, MAX_BALANCE, MAX_HISTORY
+from redislock._base.options import read_default
 from redislock._base.strategies import ON_REDIS
 from redislock._base.text import brief_duration, show_duration
 from redislock._cli._common import (
@@ -76,10 +78,21 @@ app = typer.Typer()
 def _open_account_client(
     url: str | None, prefix: str | None, timeout: float, **options: Any
 ) -> redislock.Client:
-    """Return a client that writes to the change stream if the URL says so, or if the stream is used."""
+    """Return a client for changes beside an application, whose options may be missing from the URL.
+
+    It writes to the change stream if the URL says so, or if the stream is used. It leaves the trimming of
+    histories to the application, unless the URL has a limit.
+    """
     with open_client(url, prefix, timeout, **options) as client:
         change_stream = client._options.change_stream or _is_used(Stream(client))  # noqa: SLF001
+    if not _has_history_limit(url or read_default("url")[1]):
+        options["history_limit"] = MAX_HISTORY
     return open_client(url, prefix, timeout, change_stream=change_stream, **options)
+
+
+def _has_history_limit(url: str) -> bool:
+    query = url.partition("?")[2]  # as in the core; `urlsplit` refuses some lists of hosts
+    return "history_limit" in parse_qs(query)
 
 
 def _is_used(stream: Stream) -> bool:
@@ -229,7 +242,7 @@ def withdraw(
 def history(
     client: redislock.Client,
     user: User,
-    limit: Annotated[int, number("Maximum number of entries.", 1, 1_000_000, names=("--limit", "-n"))] = 20,
+    limit: Annotated[int, number("Maximum number of entries.", 1, MAX_HISTORY, names=("--limit", "-n"))] = 20,
 ) -> Output:
     """List the changes of a balance, newest first.
 

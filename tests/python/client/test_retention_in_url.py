@@ -7,6 +7,7 @@ from shared.processes.command_line import OK, error_message, invoke
 from shared.processes.programs import run_python
 
 import redislock
+from redislock._base.strategies import ON_REDIS
 
 DAY = 86_400
 MONTH = 30 * DAY
@@ -30,6 +31,40 @@ def test_command_follows_the_url(server, user, retention, command):
     url = f"{server.url}?{PARAMETERS}"
     invoke(*command.split(), user, 1, "--idempotency-key", "k", REDISLOCK_URL=url, code=OK)
     assert retention() == (ENTRIES + 1, MONTH)
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"), [("", 501), ("?history_limit=100", 100), ("?history_limit=0", 500)]
+)
+@pytest.mark.parametrize(
+    "command",
+    [
+        "deposit {} 1",
+        *(f"withdraw {{}} 1 -s {strategy}" for strategy in ON_REDIS),
+        "refund {} order --idempotency-key return",
+        "stock add {} 1 delivery",
+    ],
+)
+def test_command_cuts_a_history_only_to_the_limit_in_its_url(server, raw, user, command, query, expected):
+    with redislock.Client(server.url) as application:
+        budget = application.stock(user) if command.startswith("stock") else user
+        application.create(budget, 10)
+        assert application.withdraw(budget, 1, idempotency_key="order")
+        history = application.keys(budget)["history"]
+    raw.rpush(history, *[raw.lpop(history)] * 500)
+    invoke(*command.format(user).split(), "--url", server.url + query, code=OK)
+    assert raw.llen(history) == expected
+
+
+@pytest.mark.parametrize("source", ["--url", "REDISLOCK_URL", "REDIS_CONN"])
+@pytest.mark.parametrize(
+    ("query", "expected"), [("db=0&history_limit=%31%30", 10), ("client_name=history_limit=10", ENTRIES + 1)]
+)
+def test_only_a_parameter_of_the_chosen_url_is_a_limit(server, user, retention, source, query, expected):
+    urls = {"REDIS_CONN": f"{server.url}?history_limit=5", source: f"{server.url}?{query}"}
+    option = ("--url", urls.pop("--url")) if source == "--url" else ()
+    invoke("deposit", user, 1, "--idempotency-key", "k", *option, code=OK, **urls)
+    assert retention() == (expected, DAY)
 
 
 def test_script_follows_the_url(server, user, retention):
