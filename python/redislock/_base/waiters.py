@@ -96,10 +96,6 @@ def find_unpatched(name: str) -> Any:
     return getattr(_thread, name) if find is None else find("_thread", name)
 
 
-# Compared with the id in `threading.main_thread()`, which gevent replaces, but eventlet does not.
-_get_ident = find_unpatched("get_ident") if is_patched_by_eventlet() else threading.get_ident
-
-
 def check_may_wait(waiter: object, wait: Seconds | None, instead: str = "wait=0") -> None:
     """Raise `ConfigurationError` if a wait would stop all green threads of eventlet, also a lock's holder."""
     if (wait is None or wait) and is_patched_by_eventlet() and isinstance(waiter, BlockingWaiter):
@@ -299,7 +295,10 @@ class BlockingWaiter:
             raise ValueError("waiter (how calls wait) must be 'thread', 'gevent' or None")
         self._options = options
         self._kind = kind
+        # These two must be chosen at the same time, because gevent's patching replaces both. eventlet's
+        # replaces only the function.
         self._main = threading.main_thread().ident
+        self._get_ident = find_unpatched("get_ident") if is_patched_by_eventlet() else threading.get_ident
         self._threads: _core.ThreadDriver | None = None
         self._hubs: dict[int, GeventWaiter] = {}
         self._lock = threading.RLock()  # reentrant: a finalizer may run while it is held
@@ -351,7 +350,7 @@ class BlockingWaiter:
         threads = self._threads
         if threads is None:
             threads = self._make_threads()
-        return threads.run(operation, _get_ident() == self._main)  # signal handlers run only there
+        return threads.run(operation, self._get_ident() == self._main)  # signal handlers run only there
 
     def _make_threads(self) -> _core.ThreadDriver:
         with self._lock:
@@ -378,7 +377,7 @@ class BlockingWaiter:
         """Forget the parent's connections in a forked child, without sending anything on them."""
         self._lock = threading.RLock()
         if threading.get_ident() == threading.main_thread().ident:  # any thread may notice a fork by C code
-            self._main = _get_ident()
+            self._main = self._get_ident()
         threads, self._threads = self._threads, None
         if threads is not None:
             threads.abandon_after_fork()

@@ -1,9 +1,14 @@
 """Blocking clients under gevent: a waiting call suspends its greenlet, not the hub."""
 
+import signal
 import subprocess
 
 import pytest
-from shared.processes.programs import run_python
+from shared.locks.native_locks import queue_key
+from shared.processes.programs import finish, run_python, start_python
+from shared.timing.waiting import wait_until
+
+import redislock
 
 pytest.importorskip("gevent")
 
@@ -189,6 +194,35 @@ def call_at_depth(depth):
 gevent.joinall([gevent.spawn(call_at_depth, 0), gevent.spawn(call_at_depth, 5)], raise_error=True)
 """
     assert output_of(program, "redis://127.0.0.1:1") == ["logged", "logged", "failed", "failed"]
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "monkey.patch_all(); import redislock; client = redislock.Client(url)",
+        "import redislock; monkey.patch_all(); client = redislock.Client(url)",
+        "import redislock; client = redislock.Client(url); monkey.patch_all()",
+    ],
+    ids=["patched first", "patched after the import", "patched last"],
+)
+def test_ctrl_c_ends_the_wait_for_a_lock(server, raw, user, start):
+    program = f"""
+import sys
+from gevent import monkey
+url = sys.argv[1]
+{start}
+client.balance("ann")  # connect now, because signal handlers also run while a new connection is logged
+try:
+    client.lock({user!r}, wait=600).acquire()
+except KeyboardInterrupt:
+    print("interrupted")
+"""
+    with redislock.Client(server.url) as client, client.lock(user):
+        waiter = start_python(program, server.url)
+        wait_until(lambda: raw.exists(queue_key(user)))
+        waiter.send_signal(signal.SIGINT)
+        waiter.wait(timeout=30)
+    assert finish(waiter).stdout == "interrupted\n"
 
 
 def test_ctrl_c_at_each_place_in_the_hub_stops_no_call(server, user):
