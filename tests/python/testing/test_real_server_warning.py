@@ -65,12 +65,30 @@ def test_each_test_that_uses_the_real_server_gets_one_warning(run_suite, shop, s
     assert "s3same" not in result.stdout.str()
 
 
-@pytest.mark.skipif(pytest.version_tuple < (8, 4), reason="the recipe needs pytest 8.4")
-def test_recipe_protects_the_real_server(tmp_path, shop, own_server, own_raw):
-    files = {
-        "pytest.ini": block_of("how-to/testing.md", "# add to your configuration"),
-        "temporary_redis.py": block_of("how-to/testing.md", "# temporary_redis.py"),
-        "test_shop.py": f"""{TESTS_OF_THE_SHOP}
+@pytest.fixture
+def run_with_recipe(tmp_path, own_server):
+    """Run tests with the guide's recipe, and return pytest's output. `own_server` is the real server."""
+    if pytest.version_tuple < (8, 4):
+        pytest.skip("the recipe needs pytest 8.4")
+
+    def run(tests, code=0):
+        files = {
+            "pytest.ini": block_of("how-to/testing.md", "# add to your configuration"),
+            "temporary_redis.py": block_of("how-to/testing.md", "# temporary_redis.py"),
+            "test_shop.py": tests,
+        }
+        for name, text in files.items():
+            (tmp_path / name).write_text(text, encoding="utf-8")
+        # As the command `pytest`: with the installed plugins, and without the current folder in sys.path.
+        command = [sys.executable, "-P", "-m", "pytest", "-p", "no:randomly", "-W", "error::RuntimeWarning"]
+        variables = {"REDISLOCK_URL": own_server.url, "PYTEST_ADDOPTS": ""}
+        return programs.run(command, code, cwd=tmp_path, **variables).stdout
+
+    return run
+
+
+def test_recipe_protects_the_real_server(run_with_recipe, shop, own_raw):
+    tests = f"""{TESTS_OF_THE_SHOP}
 @pytest.mark.parametrize("turn", range(2))
 def test_without_fixtures_begins_without_data(turn):
     assert payments.client.create("ann", 1).created
@@ -78,17 +96,37 @@ def test_without_fixtures_begins_without_data(turn):
 def test_fixture_has_the_same_server(redislock_client):
     redislock_client.init("ann", 5)
     assert payments.charge("ann", 2, "order").balance == 3
-""",
-    }
-    for name, text in files.items():
-        (tmp_path / name).write_text(text, encoding="utf-8")
+"""
     own_raw.set("redislock:{ann}:balance", 5000)
-    # As the command `pytest`: with the installed plugins, and without the current folder in sys.path.
-    command = [sys.executable, "-P", "-m", "pytest", "-W", "error::RuntimeWarning"]
-    output = programs.run(command, cwd=tmp_path, REDISLOCK_URL=own_server.url, PYTEST_ADDOPTS="").stdout
-    assert "8 passed" in output
+    assert "8 passed" in run_with_recipe(tests)
     assert own_raw.keys() == [b"redislock:{ann}:balance"]
     assert own_raw.get("redislock:{ann}:balance") == b"5000"
+
+
+def test_recipe_stops_tests_after_one_has_replaced_a_variable(run_with_recipe, own_server, own_raw):
+    tests = f"""
+import os
+import pytest
+import redislock
+
+def test_replaces_the_url():
+    os.environ["REDISLOCK_URL"] = {own_server.url!r}  # as load_dotenv(override=True) does
+
+def test_later():
+    redislock.Client().init("ann", 7)
+
+@pytest.fixture(scope="session")
+def account():
+    redislock.Client().init("bob", 7)
+
+def test_later_with_a_session_fixture(account):
+    pass
+"""
+    output = run_with_recipe(tests, pytest.ExitCode.TESTS_FAILED)
+    assert own_raw.keys() == []
+    outcomes = pytest.RunResult.parse_summary_nouns(output.splitlines())
+    assert (outcomes["passed"], outcomes["errors"]) == (1, 2)
+    assert "['REDISLOCK_URL']" in output
 
 
 READS = """
