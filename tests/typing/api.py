@@ -172,6 +172,7 @@ async def awaited_stock(client: redislock.asyncio.Client) -> None:
     assert_type(shirts, redislock.asyncio.Stock)
     assert_type(await client.cancel(shirts, "o1", timeout=1), Result)
     assert_type(await shirts.reserve(1, "o1"), redislock.asyncio.Reservation)
+    assert_type(await client.reserve({shirts: 1}, request_id="o3"), redislock.asyncio.Reservation)
     async with shirts.reserve(1, "o2") as reservation:
         assert_type(await reservation.confirm(), Result)
 
@@ -264,6 +265,9 @@ def budgets(client: Client) -> None:
     assert_type(client.reserve(own, 5, "s").confirm({own: 3}), Result)
     assert_type(client.confirm(monthly, "r", {"team": 3}).balances[monthly], int)
     assert_type(client.move({monthly: -1, "team": -1, 7: 2}, exchange=True), Result)
+    assert_type(client.reserve({monthly: 5}, request_id="r"), redislock.Reservation)
+    client.reserve({monthly: 5}, amount=5)  # type: ignore[call-overload]
+    client.reserve("team", request_id="t")  # type: ignore[call-overload]
     client.reserve(5.0, 5, "t")  # type: ignore[call-overload]
     client.reserve({monthly: 5}, 5, "u")  # type: ignore[call-overload]
 

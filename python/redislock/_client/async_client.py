@@ -63,6 +63,7 @@ if TYPE_CHECKING:
 
 _ATTEMPTS = 5  # to find the periods of quotas
 _CLOSE_TIMEOUT = 1.0  # seconds to wait until the client's locks are released
+_OMITTED = ...  # the default of an argument for which None is a mistake
 
 
 class Client(CoordinationFactory, LockFactory, BaseClient):
@@ -582,7 +583,6 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         self,
         budget: Mapping[Any, int],
         request_id: Id,
-        /,
         *,
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
@@ -605,11 +605,11 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
         acks: int | None = None,
         timeout: Seconds | None = None,
     ) -> ReservationCall[Reservation]: ...
-    def reserve(
+    def reserve(  # type: ignore[misc]  # after a dict, the second argument is the id
         self,
         budget: Any,
-        amount: Any,
-        request_id: Any = None,
+        amount: Any = _OMITTED,
+        request_id: Any = _OMITTED,
         *,
         hold: Seconds = DEFAULT_HOLD,
         floor: int | None = None,
@@ -669,10 +669,16 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             ReservationError: `with` was used, and nothing is reserved, or the id is a repetition.
             ValueError: an argument is invalid, or on a cluster, the names have no common hash tag.
         """
+        has_amount, has_id = amount is not _OMITTED, request_id is not _OMITTED
         if not isinstance(budget, str) and isinstance(budget, Mapping):  # the second check is slow
-            if request_id is not None:
+            if has_amount and has_id:
                 raise TypeError("after a dict of budgets, pass only the request id")
-            budget, amount, request_id = dict(budget), None, amount  # the caller may change its dict
+            if not has_amount and not has_id:
+                raise TypeError("after a dict of budgets, pass a request_id")
+            request_id = request_id if has_id else amount
+            budget, amount = dict(budget), None  # the caller may change its dict
+        elif not (has_amount and has_id):
+            raise TypeError("after a single budget, pass an amount and a request_id")
         overrides = {"ttl": idempotency_ttl, "floor": floor, "memo": memo}
         return self._reserve(budget, amount, request_id, overrides, hold=hold, acks=acks, timeout=timeout)
 

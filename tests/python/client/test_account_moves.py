@@ -6,6 +6,7 @@ import itertools
 import pytest
 
 import redislock
+import redislock.asyncio
 
 
 def test_accounts_with_the_same_hash_tag_are_in_one_slot(client, user):
@@ -157,3 +158,26 @@ def test_dict_is_followed_only_by_the_id(client, user):
     for amount in (None, 5):
         with pytest.raises(TypeError, match="only the request id"):
             client.reserve({user: 10}, amount, "a")
+
+
+@pytest.mark.all_apis
+def test_id_after_a_dict_can_be_a_keyword(client, user):
+    client.init(user, 100)
+    assert client.reserve({user: 10}, request_id="a")
+    assert client.reserve({user: 10}, "a").replayed
+    assert client.balance(user) == 90
+
+
+@pytest.mark.parametrize("client_class", [redislock.Client, redislock.asyncio.Client])
+@pytest.mark.parametrize(
+    ("budget", "keywords", "advice"),
+    [
+        ({"ann": 10}, {}, "request_id"),
+        ({"ann": 10}, {"amount": 5, "request_id": "a"}, "only the request id"),
+        ("ann", {"request_id": "a"}, "amount"),
+        ("ann", {"amount": 5}, "request_id"),
+    ],
+)
+def test_reserve_checks_its_arguments_before_it_connects(client_class, budget, keywords, advice):
+    with pytest.raises(TypeError, match=advice):
+        client_class("redis://127.0.0.1:1").reserve(budget, **keywords)

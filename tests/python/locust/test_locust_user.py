@@ -76,6 +76,17 @@ print(json.dumps([event["name"] for event in events]))
     assert " ".join(names) == f"{expected} cancel (missing) balance reserve (insufficient) reserve (error)"
 
 
+def test_id_after_a_dict_can_be_a_keyword(run_with_buyer, user):
+    balance = run_with_buyer(f"""
+client = Buyer(environment).client
+client.init({user!r}, 100)
+with client.reserve({{{user!r}: 30}}, request_id="r-1") as reservation:
+    assert reservation.confirm()
+print(client.balance({user!r}))
+""")
+    assert balance == 70
+
+
 def test_each_call_with_a_stock_is_one_request(run_with_buyer, user):
     requests = run_with_buyer(f"""
 buyer = Buyer(environment)
