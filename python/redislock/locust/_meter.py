@@ -35,6 +35,11 @@ class RefusedError(Exception):
     """Marks a request as failed. The argument is its status."""
 
 
+def _is_cancel_after_confirm(name: str, result: object) -> bool:
+    """Return whether a `cancel` has found a charge, as at the end of a block that has confirmed by id."""
+    return name == "cancel" and isinstance(result, Result) and result.state in ("confirmed", "refunded")
+
+
 def _stop_user() -> NoReturn:
     """End the current user, because its run is being stopped."""
     gevent.sleep(0)  # a loop that ignores all exceptions must not block the process
@@ -165,7 +170,8 @@ class Meter:
             status = _STATUS_OF_NONE.get(name, "ok")
         if status in ("ok", REPLAYED):
             self._run.records.has_success = True
-        failed = status != "ok" and status in self._user.failure_statuses
+        is_expected = status == "ok" or _is_cancel_after_confirm(name, result)
+        failed = not is_expected and status in self._user.failure_statuses
         self._report(name, status, seconds, result, RefusedError(status) if failed else error)
 
     def _report(

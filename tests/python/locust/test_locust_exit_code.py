@@ -69,3 +69,30 @@ def test_missing_account_is_a_failure(run_task):
     run = run_task("self.client.deposit('ann', 1); assert self.client.balance('bob') is None", code=1)
     assert list(run.failures) == ["balance (missing)"]
     assert run.check == "passed"
+
+
+@pytest.mark.parametrize(
+    "then",
+    ["", "self.client.cancel('ann', key)", "self.client.refund('ann', key, idempotency_key='return')"],
+    ids=["end of the block", "cancel", "refund"],
+)
+def test_cancel_after_a_confirmation_by_id_is_no_failure(run_task, then):
+    run = run_task(f"""
+        key = uuid.uuid4().hex
+        with self.client.reserve("ann", 3, key):
+            self.client.confirm("ann", key)
+            {then}
+    """)
+    assert run.requests["cancel (missing)"]
+    assert not run.failures
+    assert run.check == "passed"
+
+
+def test_other_calls_that_find_no_reservation_are_failures(run_task):
+    task = """
+        key = uuid.uuid4().hex
+        self.client.reserve("ann", 3, key).confirm()
+        self.client.extend("ann", key, 60)
+        self.client.cancel("ann", "unknown")
+    """
+    assert set(run_task(task, code=1).failures) == {"extend (missing)", "cancel (missing)"}
