@@ -27,7 +27,7 @@ inline constexpr std::string_view unknown_owner =
     "an unknown owner (if this key stores your data, give the lock another name)";
 
 /// The owner that a token names, for people: "web-1 pid 4711 (client_name)". Returns `unknown_owner` for
-/// other values, because they can be secrets.
+/// a value that is not our token, because it can be a secret.
 std::string owner_of(std::string_view token);
 
 /// The number of forks between the first process and this one. Objects that were created in another

@@ -93,7 +93,8 @@ class ClientOptions(TypedDict, total=False):
     """Time after which the strategy ``lock`` loses a lock that it did not release. Default: 5 seconds."""
     lock_wait_warning: Seconds | None
     """If a caller waits longer for a lock, a warning in the log names the holder. The first time that a
-    lock's key seems to store data, the client warns at once. 0: neither warning. Default: 60 seconds."""
+    lock's key seems to store data, the client warns at once. 0 turns off both warnings. Default: 60
+    seconds."""
     floor: int | None
     """Lowest balance that withdrawals may leave, at most 0: -500 is a credit limit of 500. Default: 0."""
     change_stream: bool | None

@@ -32,8 +32,8 @@ bool has_caller(const request_ptr& request) noexcept {
     return request->listener != nullptr && request->listener->has_caller();
 }
 
-// Whether the server should run this request even if nobody waits for it. Requests for locks are idempotent.
-// Changes with a key or id, such as `confirm`, are recorded.
+// Whether the server should run this request even if nobody waits for it. Requests for locks have the policy
+// `idempotent`. Changes with a key or id, such as `confirm`, have the policy `recorded`.
 bool should_arrive(const request_ptr& request) noexcept {
     const resend policy = request->batch.policy;
     return request->options.cleanup || policy == resend::idempotent || policy == resend::recorded;

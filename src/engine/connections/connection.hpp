@@ -126,8 +126,8 @@ public:
     void watch_abandoned_change();
     /// Closes the connection if the reply to an abandoned change is overdue and no caller waits here, so that
     /// TCP stops sending the change. Reads first what has arrived. Pass true if a ready connection has
-    /// something to send; only then is a connection closed that carries a change with a key, or a request for
-    /// a lock. A connection stays open while its replies are arriving.
+    /// something to send. With false, a change with a key or a request for a lock keeps the connection open.
+    /// It always stays open while replies are arriving.
     void close_if_abandoned(bool delays_others);
     /// Buffers CLIENT KILL if clients were lost since this connection has last sent it.
     void kill_lost_clients();

@@ -28,7 +28,7 @@ local args = {
 local wanted_lease = tonumber(args.lease)
 local foreign_mark = ''
 
-local REDIS_PY_TOKEN_SIZE = 32             -- the locks of accounts have such tokens, too
+local REDIS_PY_TOKEN_SIZE = 32             -- `withdraw_lock` and `change` have such tokens, too
 local OUR_TOKEN_START = '^[^:]+:%d+:%w+:'  -- "host:pid:nonce:"; takes linear time
 
 -- Fast path for one mutex, without the definitions below. It does the same as `take`.
