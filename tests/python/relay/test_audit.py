@@ -71,6 +71,8 @@ def test_no_alarm_during_random_calls_with_a_slow_relay(own_server, bank, relay,
     monkeypatch.setattr(Audit, "_compare", lambda *arguments: found.extend(compare(*arguments)) or [])
     calls = RandomCalls(bank, seed)
     calls.make(50)
+    for budget in calls.budgets:  # with some seeds, these calls have not created all of them
+        bank.create(budget, 200)
 
     def open_short_lived_account():
         bank.create(f"coupon-{time.monotonic_ns() % 5}", 10, expires_at=after(0.005))
