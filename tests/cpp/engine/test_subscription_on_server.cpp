@@ -54,6 +54,8 @@ public:
     void start(std::vector<std::string> options = {}) {
         std::vector<std::string> arguments{"redis-server", "--port", "0", "--unixsocket", socket(),   "--dir",
                                            folder_,        "--save", "",  "--logfile",    "/dev/null"};
+        // Since version 7.2, Redis refuses a locale that is not installed.
+        arguments.insert(arguments.begin(), {"env", "LC_ALL=C"});
         arguments.insert(arguments.end(), options.begin(), options.end());
         pid_ = run(std::move(arguments));
         ASSERT_GT(pid_, 0);
