@@ -122,8 +122,8 @@ class _Node(TemporaryServer):
         super().__init__(port=port, config=config, program=program)
         self._layout = "\n".join([*layout, ""])
 
-    def _make_folder(self) -> Path:
-        folder = super()._make_folder()
+    def _make_folder(self, *, for_other_user: bool = False) -> Path:
+        folder = super()._make_folder(for_other_user=for_other_user)
         if not (file := folder / "nodes.conf").exists():
             file.write_text(self._layout, encoding="ascii")
         return folder
