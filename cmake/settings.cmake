@@ -32,6 +32,20 @@ if(PROJECT_IS_TOP_LEVEL) # these would also change a project that has added this
   endif()
 endif()
 
+# Limit the number of compilers that Ninja runs at a time, because each needs up to 1 GB of memory. On two cores, a limit
+# also saves time: Ninja would compile three of a wheel's four combined files together, and the last one on a single core.
+if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_JOB_POOLS) # keep the pools of the user, or of another project
+  include(ProcessorCount)
+  ProcessorCount(cores)
+  cmake_host_system_information(RESULT megabytes QUERY TOTAL_PHYSICAL_MEMORY)
+  set_property(GLOBAL APPEND PROPERTY JOB_POOLS one_compiler=1 two_compilers=2)
+  if(megabytes LESS 2500)
+    set(CMAKE_JOB_POOL_COMPILE one_compiler)
+  elseif(megabytes LESS 5000 OR cores EQUAL 2)
+    set(CMAKE_JOB_POOL_COMPILE two_compilers)
+  endif()
+endif()
+
 # Apply sanitizers to all libraries, including hiredis. -g1: reports need functions and lines, but no variables, which
 # make compiling a fifth slower.
 if(REDISLOCK_SANITIZE)
