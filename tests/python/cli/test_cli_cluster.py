@@ -43,6 +43,13 @@ def test_health_and_compare_include_every_node(cli, url, cluster, sentinel):
     assert re.search(r"\nwatch +passed ", output)
 
 
+def test_health_recognizes_a_cluster(cluster):
+    """Valkey has another name for this field of INFO, so .ci/run also runs this test on Valkey."""
+    report = json.loads(invoke("health", "--features", "--json", "--url", cluster.url, code=OK).stdout)
+    assert report["details"]["redis_mode"] == "cluster"
+    assert report["features"]["deadlock detection"]["works"]
+
+
 @pytest.mark.ci
 def test_compare_with_two_processes(cli):
     output = cli("compare", "--processes", "2", "--users", "8", "--strategies", "lua", *SHORT)
