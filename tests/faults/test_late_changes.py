@@ -183,6 +183,31 @@ async def test_confirmations_survive_a_stall(ending, own_server, caplog):
         await wait_until_all_are_confirmed(client, own_server)
 
 
+@pytest.mark.parametrize("knows_script", [False, True])
+@pytest.mark.parametrize("by_id", [False, True])
+def test_confirm_that_is_repeated_after_a_timeout_charges_once(by_id, knows_script, own_server, connect):
+    """The advice in metering.md. If the server knows the script, it can also run the first attempt."""
+
+    def raises_timeout_error():
+        with pytest.raises((OutcomeUnknownError, redislock.TimeoutError)) as caught:
+            confirm(3)
+        return caught.type is redislock.TimeoutError
+
+    observer, client = connect(own_server.url), connect(own_server.url, timeout=SHORT_TIMEOUT)
+    observer.init("ann", 100)
+    if knows_script:
+        observer.confirm("ann", "unknown", 3)
+    with client.reserve("ann", 10, "job", hold=600, timeout=30) as reservation:
+        confirm = partial(client.confirm, "ann", "job") if by_id else reservation.confirm
+        pause(own_server)
+        wait_until(raises_timeout_error)
+        resume(own_server)
+        result = confirm(3, timeout=30)
+    assert (result.status, result.state) == ("ok", "confirmed")
+    assert observer.balance("ann") == 97
+    assert [entry.amount for entry in observer.history("ann")] == [-3]
+
+
 @pytest.mark.timing
 async def test_read_waits_until_a_stalled_server_has_run_all_confirmations(own_server, caplog):
     async with redislock.asyncio.Client(own_server.url, timeout=30) as client:
