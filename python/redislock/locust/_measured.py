@@ -123,6 +123,7 @@ class MeasuredClient:
 
     def reserve(self, *arguments: Any, **options: Any) -> MeasuredReservation:
         """Reserve, as `redislock.Client.reserve` does. The reservation is also false after an error."""
+        self._meter.note_floor(options)
         return MeasuredReservation(
             self._meter, "reserve", partial(self._target.reserve, *arguments, **options)
         )

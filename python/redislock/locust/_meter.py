@@ -35,9 +35,13 @@ class RefusedError(Exception):
     """Marks a request as failed. The argument is its status."""
 
 
-def _is_cancel_after_confirm(name: str, result: object) -> bool:
-    """Return whether a `cancel` has found a charge, as at the end of a block that has confirmed by id."""
-    return name == "cancel" and isinstance(result, Result) and result.state in ("confirmed", "refunded")
+def _is_redundant_cancel(name: str, result: object) -> bool:
+    """Return whether a `cancel` has found a reservation that another call had already ended.
+
+    This happens at the end of a `with` block that has confirmed or cancelled by id.
+    """
+    ended = ("confirmed", "refunded", "cancelled")
+    return name == "cancel" and isinstance(result, Result) and result.state in ended
 
 
 def _stop_user() -> NoReturn:
@@ -142,10 +146,14 @@ class Meter:
         """Record that the run uses a stock, which the check does not cover."""
         self._run.records.uses_stock = True
 
+    def note_floor(self, options: Mapping[str, Any]) -> None:
+        """Record the `floor` in a call's options, so that the check accepts a balance down to it."""
+        if options and is_integer(floor := options.get("floor")):
+            self._run.records.floor = min(self._run.records.floor, int(floor))
+
     def _move_money(self, name: str, send: Callable[[], Result], options: Mapping[str, Any]) -> Result | None:
         records, result = self._run.records, None
-        if options and is_integer(floor := options.get("floor")):
-            records.floor = min(records.floor, int(floor))
+        self.note_floor(options)
         try:
             result = self.call(name, send)
         finally:
@@ -170,7 +178,7 @@ class Meter:
             status = _STATUS_OF_NONE.get(name, "ok")
         if status in ("ok", REPLAYED):
             self._run.records.has_success = True
-        is_expected = status == "ok" or _is_cancel_after_confirm(name, result)
+        is_expected = status == "ok" or _is_redundant_cancel(name, result)
         failed = not is_expected and status in self._user.failure_statuses
         self._report(name, status, seconds, result, RefusedError(status) if failed else error)
 

@@ -132,8 +132,9 @@ def test_run_without_withdrawals_passes_with_a_note(run_task, task):
         ("self.client.deposit('ann', 3)", "", -(10**12)),
         ("self.client.withdraw('ann', 3, floor=-10)", "", 0),
         (WITHDRAW, "Buyer.client_options = dict(floor=-10)", 0),
+        ("with self.client.reserve('ann', 500, uuid.uuid4(), floor=-500) as debt: debt.confirm()", "", 0),
     ],
-    ids=["initial debt", "floor of a call", "floor of the client"],
+    ids=["initial debt", "floor of a call", "floor of the client", "floor of a reservation"],
 )
 def test_allowed_debt_passes(run_task, task, more, start):
     assert run_task(task, accounts={"ann": start}, more=more).check == "passed"

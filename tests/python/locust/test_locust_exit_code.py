@@ -88,6 +88,27 @@ def test_cancel_after_a_confirmation_by_id_is_no_failure(run_task, then):
     assert run.check == "passed"
 
 
+def test_cancel_by_id_in_a_block_is_no_failure(run_task):
+    run = run_task("""
+        key = uuid.uuid4().hex
+        with self.client.reserve("ann", 3, key):
+            self.client.cancel("ann", key)
+    """)
+    assert run.requests["cancel (missing)"]  # at the end of the block
+    assert not run.failures
+
+
+@pytest.mark.parametrize("then", ["", "self.client.cancel('ann', key)"], ids=["end of the block", "cancel"])
+def test_cancel_of_an_expired_reservation_is_a_failure(run_task, then):
+    task = f"""
+        key = uuid.uuid4().hex
+        with self.client.reserve("ann", 3, key, hold=0.001):
+            gevent.sleep(0.01)
+            {then}
+    """
+    assert set(run_task(task, code=1).failures) == {"cancel (missing)"}
+
+
 def test_other_calls_that_find_no_reservation_are_failures(run_task):
     task = """
         key = uuid.uuid4().hex
