@@ -64,7 +64,7 @@ def _warn_if_loop_runs() -> None:
 def _level_of_caller() -> int:
     """Return the `stacklevel` of the first frame outside this package."""
     level, frame = 0, sys._getframe(1)  # noqa: SLF001
-    while frame.f_back is not None and frame.f_globals["__name__"].startswith("redislock."):
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("redislock."):
         level, frame = level + 1, frame.f_back
     return level + 1
 

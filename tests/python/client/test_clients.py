@@ -297,6 +297,16 @@ async def test_concurrent_calls_are_executed_in_order(server, user):
 # ---- A blocking call in a running loop
 
 
+def test_blocking_call_from_code_without_a_module_warns():
+    async def read(client):
+        return eval("client.balance('ann')", {"client": client})
+
+    with redislock.Client("memory://") as client:
+        client.init("ann", 5)
+        with pytest.warns(RuntimeWarning, match=r"redislock\.asyncio\.Client"):
+            assert asyncio.run(read(client)) == 5
+
+
 def test_blocking_call_in_an_event_loop_warns():
     client = redislock.Client("memory://")
 
