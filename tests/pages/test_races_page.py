@@ -37,10 +37,18 @@ def test_correct_program_passes(race, names, name):
     names[name](race)
 
 
-def test_block_of_readme_runs_in_a_file_of_its_own(tmp_path):
+def test_blocks_of_readme_run_in_files_of_their_own(tmp_path):
     section = (TOP / "README.md").read_text(encoding="utf-8").split("\n## pytest\n")[1]
-    code, report = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:2]
-    (tmp_path / "test_shop.py").write_text(code, encoding="utf-8")
-    result = run_pytest("test_shop.py", cwd=tmp_path)
-    result.assert_outcomes(failed=1)
+    code, report, corrected = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:3]
+    files = {
+        "test_shop.py": code,
+        "test_corrected.py": corrected,
+        "test_naive.py": corrected.replace("withdraw_lua", "withdraw_naive"),
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(text, encoding="utf-8")
+    result = run_pytest(*files, cwd=tmp_path)
+    result.assert_outcomes(passed=1, failed=2)
     result.stdout.fnmatch_lines([f"E *{line}" for line in report.splitlines()])
+    result.stdout.fnmatch_lines(["*_ test_last_ticket_corrected _*", "E *no serial order*"])
+    result.stdout.fnmatch_lines(["PASSED test_corrected.py::*"])

@@ -84,7 +84,7 @@ def in_readme(heading, language):
 def test_every_other_program_of_readme_is_tested():
     """test_pages.py runs the other snippets."""
     others = [heading for heading, body in blocks(README, "python") if OTHER_PROGRAMS.search(body)]
-    assert others == ["Locust", "pytest"]
+    assert others == ["Locust", "pytest", "pytest"]  # test_races_page.py runs the last two
 
 
 @pytest.mark.ci
