@@ -109,7 +109,8 @@ class CoordinationFactory(ClientParts):
         """Return a rate limit that is shared by all clients that use `key`. Nothing is sent.
 
         Args:
-            key: the name of the limit. For a decorator it can contain arguments: ``"api:{user}"``.
+            key: the name of the limit. For a decorator it can contain arguments: ``"api:{user}"``. Give each
+                limit its own key, because limits with the same key count each other's calls.
             rate: number of calls that are allowed in the time `per`, on average.
             per: the seconds in which `rate` calls are allowed.
             burst: number of calls that are allowed at once, in addition to one. Default: ``rate - 1``, so
