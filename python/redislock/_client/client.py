@@ -867,7 +867,9 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             any more; then `refused_by` is one of the budgets).
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call.
+            OutcomeUnknownError: the change may have been applied. Pause and repeat the same call, for a
+                limited time and before the reservation's `with` block ends. Do the same after `TimeoutError`,
+                `ConnectionError` or `ServerError`, or the work can stay unpaid.
             IdempotencyMismatchError: it was confirmed with another amount, or the id is not a reservation's.
             ValueError: `amount` does not fit the reservation, `budget` is a dict with other amounts than
                 those of `reserve`, or an order got a `floor`.

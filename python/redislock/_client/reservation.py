@@ -202,7 +202,9 @@ class Reservation(OnlyCopyable):
         that SIGTERM kills charges nothing.
 
         Raises:
-            OutcomeUnknownError: the change may have been applied. Repeat the same call.
+            OutcomeUnknownError: the change may have been applied. Pause and repeat the same call, for a
+                limited time and before the reservation's `with` block ends. Do the same after `TimeoutError`,
+                `ConnectionError` or `ServerError`, or the work can stay unpaid.
             ReservationError: the end of its `with` block has cancelled this reservation.
         """
         if self._is_cancelled_by_block:
