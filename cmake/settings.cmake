@@ -33,7 +33,8 @@ if(PROJECT_IS_TOP_LEVEL) # these would also change a project that has added this
 endif()
 
 # Limit the number of compilers that Ninja runs at a time, because each needs up to 1 GB of memory. On two cores, a limit
-# also saves time: Ninja would compile three of a wheel's four combined files together, and the last one on a single core.
+# also saves time. Without it, Ninja would compile three of a wheel's four large files (see REDISLOCK_UNITY) together, and
+# the last one would leave a core idle.
 if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_JOB_POOLS) # keep the pools of the user, or of another project
   include(ProcessorCount)
   ProcessorCount(cores)

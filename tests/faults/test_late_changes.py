@@ -186,7 +186,7 @@ async def test_confirmations_survive_a_stall(ending, own_server, caplog):
 @pytest.mark.parametrize("knows_script", [False, True])
 @pytest.mark.parametrize("by_id", [False, True])
 def test_confirm_that_is_repeated_after_a_timeout_charges_once(by_id, knows_script, own_server, connect):
-    """The advice in metering.md. If the server knows the script, it can also run the first attempt."""
+    """The advice in metering.md. A server that knows the script can run the first attempt after the stall."""
 
     def raises_timeout_error():
         with pytest.raises((OutcomeUnknownError, redislock.TimeoutError)) as caught:
