@@ -9,12 +9,12 @@ from __future__ import annotations
 import collections
 import contextlib
 import dataclasses
-import re
 from typing import TYPE_CHECKING, Any, Final
 
 from redislock._base.clock import monotonic
 from redislock._servers.resp import Message, to_text
 from redislock.testing._race.caller import Caller
+from redislock.testing._race.cleanups import find_cleanup_arguments
 from redislock.testing._race.model import CRASH, LOST_REPLY, PAUSE, Event, Move, Outcome, Run, Step
 from redislock.testing._race.statements import SqlRequest
 
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 _BLOCKING: Final = dict.fromkeys(b"BLPOP BRPOP BLMOVE BRPOPLPUSH BZPOPMIN BZPOPMAX".split(), -1)
 _BLOCKING.update({b"BLMPOP": 1, b"BZMPOP": 1})
 _CRASHED: Final = Message(b"-ERR race: this caller has crashed\r\n", None)
-_LOCK_TOKEN: Final = re.compile(rb"[^:]+:\d+:[0-9a-f]{16}:[^/]*/[0-9a-f]{32}")  # see src/locks/identity.cpp
 _SLICE: Final = 0.05  # seconds
 
 
@@ -343,6 +342,7 @@ class Scheduler:
         # Meanwhile, it is the only possible owner of new requests.
         others, self._callers = [other for other in self._callers if other is not caller], [caller]
         caller.has_crashed = True
+        self._ignore_cleanups(caller)
         self._roll_back(caller)
         self._refuse_requests(caller, seconds)
         if seconds and not caller.outcome:
@@ -371,16 +371,22 @@ class Scheduler:
             else:
                 with self._disconnect_if_closed(request):
                     request.execute([(b"DISCARD",), (b"UNWATCH",)])  # a pool may use the connection again
-                self._ignore_lock_tokens(request)
+                self._proxy.ignored |= find_cleanup_arguments([request])  # a retry has a new token
                 self._proxy.answer(request, [_CRASHED] * len(request.commands))
             self._wait(lambda: caller.outcome or self._request_of(caller), self._baseline.silence)
             if monotonic() >= end:
                 break
 
-    def _ignore_lock_tokens(self, refused: Request) -> None:
-        """Keep redislock's lock thread from repeating the release of a caller that has crashed.
+    def _ignore_cleanups(self, caller: Caller) -> None:
+        """Keep redislock from cleaning up in the background for a caller that has crashed.
 
-        The repetition would free the lock. If it arrived in the next run, it would count for another caller.
+        A cleanup would free the caller's lock or money. It would also count as a step of another caller,
+        perhaps in the next run.
         """
-        for command in refused.commands:
-            self._proxy.ignored.update(filter(_LOCK_TOKEN.match, command))
+        requests = [request for request in self._owners if not isinstance(request, SqlRequest)]
+        own = find_cleanup_arguments(request for request in requests if self._owners[request] is caller)
+        others = find_cleanup_arguments(
+            request for request in requests if self._owners[request] is not caller
+        )
+        # A renewal of another caller's lock can have counted as a request of this caller.
+        self._proxy.ignored |= own - others
