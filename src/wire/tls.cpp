@@ -25,9 +25,19 @@
 #endif
 
 namespace redislock::wire {
+namespace {
 
-sigpipe_guard::sigpipe_guard(bool active) noexcept : active_(active) {
+void clear_openssl_errors() noexcept {
+#if REDISLOCK_TLS
+    if (ERR_peek_error() != 0) ERR_clear_error();  // the check is faster than clearing an empty queue
+#endif
+}
+
+}  // namespace
+
+openssl_guard::openssl_guard(bool active) noexcept : active_(active) {
     if (!active_) return;
+    clear_openssl_errors();
     sigset_t pending;
     sigset_t sigpipe;
     sigset_t blocked_before;
@@ -40,8 +50,9 @@ sigpipe_guard::sigpipe_guard(bool active) noexcept : active_(active) {
     was_blocked_ = sigismember(&blocked_before, SIGPIPE) == 1;
 }
 
-sigpipe_guard::~sigpipe_guard() {
+openssl_guard::~openssl_guard() {
     if (!active_) return;
+    clear_openssl_errors();
     sigset_t sigpipe;
     sigemptyset(&sigpipe);
     sigaddset(&sigpipe, SIGPIPE);
@@ -74,7 +85,8 @@ constexpr std::array usual_bundles{"/etc/ssl/certs/ca-certificates.crt", "/etc/s
 // hiredis stores its SSL* in a private struct (privctx), so `privdata` of the context has a copy.
 SSL* ssl_of(const redisContext& context) noexcept { return static_cast<SSL*>(context.privdata); }
 
-std::string openssl_errors() {
+// Empties OpenSSL's error queue. Returns the texts of its entries, or `fallback` if there is no text.
+std::string openssl_errors(const char* fallback = "unknown TLS error") {
     std::string text;
     for (unsigned long code = ERR_get_error(); code != 0; code = ERR_get_error()) {
         const char* reason = ERR_reason_error_string(code);
@@ -82,7 +94,7 @@ std::string openssl_errors() {
         if (!text.empty()) text += "; ";
         text += reason;
     }
-    return text.empty() ? "unknown TLS error" : text;
+    return text.empty() ? fallback : text;
 }
 
 error file_error(const char* option, const std::string& path) {
@@ -101,7 +113,6 @@ void load_certificates_of_system(SSL_CTX* context) {
     for (const char* file : usual_bundles) {
         if (SSL_CTX_load_verify_locations(context, file, nullptr) == 1) break;
     }
-    ERR_clear_error();
 }
 
 result<done> load_trusted_certificates(SSL_CTX* context, const tls_options& tls) {
@@ -132,7 +143,6 @@ result<done> load_private_key(SSL_CTX* context, const char* option, const std::s
     // Loading compares the key only with a certificate of the same algorithm.
     if (is_loaded && SSL_CTX_check_private_key(context) == 1) return done{};
     if (!is_encrypted) return file_error(option, path);
-    ERR_clear_error();
     return {errc::configuration, std::string(option) + " '" + path +
                                      "' cannot be used: the key is encrypted; decrypt it with openssl pkey"};
 }
@@ -150,7 +160,7 @@ result<done> load_client_certificate(SSL_CTX* context, const tls_options& tls) {
 
 result<std::shared_ptr<const loaded_certificates>> load_certificates(const tls_options& tls,
                                                                      file_versions files) {
-    ERR_clear_error();
+    const openssl_guard guard(true);
     auto made = std::make_shared<loaded_certificates>();
     made->files = std::move(files);
     SSL_CTX* context = made->context.get();
@@ -246,8 +256,7 @@ result<std::shared_ptr<const loaded_certificates>> tls_context::current(const op
 result<done> tls_context::begin(redisContext& context, const options& settings) {
     const auto certificates = current(settings);
     if (!certificates) return certificates.error();
-    const sigpipe_guard guard(true);
-    ERR_clear_error();
+    const openssl_guard guard(true);
     SSL* ssl = SSL_new((*certificates)->context.get());
     if (ssl == nullptr) return {errc::connection_failed, "TLS cannot be set up: " + openssl_errors()};
     // The server may choose its certificate by this name (SNI), which must not be an address.
@@ -289,17 +298,19 @@ std::string tls_failure(const redisContext& context) {
     const SSL* ssl = ssl_of(context);
     if (ssl == nullptr) return {};
     const long verification = SSL_get_verify_result(ssl);
-    if (verification != X509_V_OK) {
+    // OpenSSL verifies the certificate even if it is told to ignore the result.
+    if (verification != X509_V_OK && SSL_get_verify_mode(ssl) != SSL_VERIFY_NONE) {
         return std::string("the server's certificate was refused: ") +
                X509_verify_cert_error_string(verification);
     }
-    if (SSL_is_init_finished(ssl) == 0) {
+    // Not SSL_is_init_finished, which becomes false again if an established connection fails.
+    const bool has_sent_certificate = SSL_get_peer_cert_chain(ssl) != nullptr;
+    if (!has_sent_certificate) {
         return "the TLS handshake failed (either the server does not speak TLS on this port, or it is a "
-               "proxy "
-               "that cannot reach its server): " +
+               "proxy that cannot reach its server): " +
                openssl_errors();
     }
-    return {};
+    return openssl_errors("");  // empty for an error of the socket, which hiredis describes
 }
 
 #else

@@ -45,17 +45,20 @@ tls_want wanted_by(const redisContext& context) noexcept;
 bool has_decrypted(const redisContext& context) noexcept;
 
 /// Why the handshake or the connection failed, e.g. "the server's certificate was refused: ...". Empty if TLS
-/// is not the cause.
+/// is not the cause. Call this while the `openssl_guard` of the failed call exists.
 std::string tls_failure(const redisContext& context);
 
-/// Suppresses SIGPIPE in this thread: OpenSSL uses write(2), which raises it if the peer has closed the
-/// connection.
-class sigpipe_guard {
+/// Create this guard before calling a function of OpenSSL that can fail. If `active`, it does two things:
+/// - It suppresses SIGPIPE in this thread. OpenSSL uses write(2), which raises this signal if the peer has
+///   closed the connection.
+/// - It empties OpenSSL's error queue, before and after the call. All connections of a thread share the
+///   queue, also those of other libraries, and an old entry makes a healthy one fail: see SSL_get_error(3).
+class openssl_guard {
 public:
-    explicit sigpipe_guard(bool active) noexcept;
-    sigpipe_guard(const sigpipe_guard&) = delete;
-    sigpipe_guard& operator=(const sigpipe_guard&) = delete;
-    ~sigpipe_guard();
+    explicit openssl_guard(bool active) noexcept;
+    openssl_guard(const openssl_guard&) = delete;
+    openssl_guard& operator=(const openssl_guard&) = delete;
+    ~openssl_guard();
 
 private:
     bool active_;

@@ -69,7 +69,7 @@ transport::transport(redisContext* context)
 }
 
 transport::~transport() {
-    const sigpipe_guard guard(tls_);
+    const openssl_guard guard(tls_);
     redisFree(context_);
 }
 
@@ -109,7 +109,7 @@ void transport::append(std::string_view bytes) {
 bool transport::has_unwritten() const noexcept { return sdslen(context_->obuf) > 0; }
 
 result<done> transport::flush() {
-    const sigpipe_guard guard(tls_);
+    const openssl_guard guard(tls_);
     while (has_unwritten()) {
         const std::size_t size_before = sdslen(context_->obuf);
         if (redisBufferWrite(context_, nullptr) != REDIS_OK) {
@@ -123,7 +123,7 @@ result<done> transport::flush() {
 }
 
 result<std::size_t> transport::fill() {
-    const sigpipe_guard guard(tls_);
+    const openssl_guard guard(tls_);
     std::size_t total = 0;
     for (;;) {
         const std::size_t size_before = context_->reader->len;

@@ -1,7 +1,11 @@
-"""TLS: servers with a wrong certificate are refused before anything else is sent."""
+"""TLS: wrong certificates are refused before anything is sent, and failures affect no other socket."""
 
+import asyncio
+import ctypes
 import os
 import shutil
+import socket
+import ssl
 import time
 
 import pytest
@@ -16,7 +20,7 @@ from shared.timing.waiting import at_most, wait_until
 
 import redislock
 import redislock.asyncio
-from redislock import ConfigurationError, OutcomeUnknownError
+from redislock import ConfigurationError, OutcomeUnknownError, _core
 from redislock._servers.cluster import TemporaryCluster
 from redislock._servers.redis import ServerError, TemporaryServer, check_port, send_command
 
@@ -374,11 +378,15 @@ def tls_proxy(serve):
         yield proxy
 
 
+def port_of(proxy):
+    return int(proxy.url.rsplit(":", 1)[1])
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("direction", ["request", "reply"])
 @pytest.mark.parametrize("operation", CHANGES)
 def test_outcomes_after_cuts_are_correct(operation, direction, tls_proxy, serve, connect, certificates, user):
-    proxied = connect_tls(connect, int(tls_proxy.url.rsplit(":", 1)[1]), certificates)
+    proxied = connect_tls(connect, port_of(tls_proxy), certificates)
     direct = connect_tls(connect, serve("good"), certificates)
     direct.init(user, 10**6)
     for position in [*range(0, 60, 4), *range(60, 600, 45)]:
@@ -405,7 +413,7 @@ def test_outcomes_after_cuts_are_correct(operation, direction, tls_proxy, serve,
 
 @pytest.mark.timing
 def test_silent_or_slow_server_times_out_over_tls(tls_proxy, connect, certificates):
-    port = int(tls_proxy.url.rsplit(":", 1)[1])
+    port = port_of(tls_proxy)
     client = connect_tls(connect, port, certificates, timeout=0.3)
     client.balance("nobody")
     for start_fault in (tls_proxy.drop, lambda: tls_proxy.dribble(0.02)):
@@ -441,3 +449,120 @@ def test_cluster(certificates):
             client.init(name, 2)
             assert client.withdraw_lua(name, 1).balance == 1
             assert client.withdraw_watch(name, 1).balance == 0
+
+
+# --- the cause that an error names
+
+
+@pytest.mark.parametrize(("name", "verification"), [("good", "required"), ("foreign", "none")])
+@pytest.mark.parametrize("mode", ["fin", "rst"])
+def test_error_names_the_end_of_a_connection(mode, name, verification, serve, connect, certificates):
+    with Proxy(serve(name)) as proxy:
+        client = connect_tls(connect, port_of(proxy), certificates, ssl_cert_reqs=verification)
+        client.withdraw_lua("nobody", 1)
+        proxy.cut("reply", 0, mode)
+        with pytest.raises(OutcomeUnknownError) as caught:
+            client.withdraw_lua("nobody", 1)
+    message = str(caught.value)
+    causes = {"fin": ("unexpected eof", "Server closed the connection"), "rst": ("Connection reset by peer",)}
+    assert any(cause in message for cause in causes[mode]), message
+    assert "speak TLS" not in message
+    assert "certificate" not in message
+
+
+@pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])
+@pytest.mark.parametrize("verification", ["required", "none"])
+def test_missing_client_certificate_is_not_blamed_on_the_server(
+    protocol, verification, serve, connect, certificates
+):
+    port = serve("good", **{"tls-auth-clients": "yes", "tls-protocols": protocol})
+    authority = certificates / ("ca.crt" if verification == "required" else "unknown.crt")
+    client = connect_tls(connect, port, certificates, ssl_cert_reqs=verification, ssl_ca_certs=authority)
+    with pytest.raises(redislock.ConnectionError) as caught:
+        client.balance("alice")
+    # With TLS 1.3, the cause is an alert or a reset, by chance.
+    assert "speak TLS" not in str(caught.value)
+    assert "certificate was refused" not in str(caught.value)
+
+
+def test_server_that_sends_no_certificate_may_not_speak_tls(tls_proxy, connect, certificates):
+    tls_proxy.refuse()
+    with pytest.raises(redislock.ConnectionError, match="does not speak TLS"):
+        connect_tls(connect, port_of(tls_proxy), certificates).balance("alice")
+
+
+# --- OpenSSL's error queue, which all connections of a thread share
+
+
+def refuse_certificate(serve, connect, certificates):
+    with pytest.raises(redislock.ConnectionError, match="certificate was refused"):
+        connect_tls(connect, serve("foreign"), certificates).balance("alice")
+
+
+def lose_unverified_server(serve, connect, certificates):
+    with Proxy(serve("foreign")) as proxy:
+        client = connect_tls(connect, port_of(proxy), certificates, ssl_cert_reqs="none")
+        client.balance("alice")
+    with pytest.raises(redislock.TimeoutError):
+        client.balance("alice", timeout=SHORT_TIMEOUT)
+
+
+def load_wrong_key(serve, connect, certificates):
+    identity = {"ssl_certfile": certificates / "client.crt", "ssl_keyfile": certificates / "good.key"}
+    with pytest.raises(ConfigurationError):
+        connect_tls(connect, serve("good"), certificates, **identity).balance("alice")
+
+
+def load_encrypted_key(serve, connect, certificates):
+    openssl(certificates, f"pkey -in client.key -aes256 -passout pass:{SECRET} -out encrypted.key")
+    identity = {"ssl_certfile": certificates / "client.crt", "ssl_keyfile": certificates / "encrypted.key"}
+    with pytest.raises(ConfigurationError):
+        connect_tls(connect, serve("good"), certificates, **identity).balance("alice")
+
+
+def fail_in_another_library(*_):
+    """Leave an entry in the queue of redislock's OpenSSL, even if Python uses another copy."""
+    library = ctypes.CDLL(_core.__file__)  # also finds the functions of the libraries that it links
+    if not hasattr(library, "BIO_new_file"):
+        pytest.skip("OpenSSL is linked statically, so no other library can use its error queue")
+    assert not library.BIO_new_file(b"/nowhere/file", b"r")
+    assert library.ERR_peek_error()
+
+
+@pytest.mark.parametrize(
+    "fail", [refuse_certificate, lose_unverified_server, load_wrong_key, load_encrypted_key]
+)
+def test_failure_does_not_break_a_socket_of_the_application(fail, serve, connect, certificates):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(certificates / "ca.crt")
+    with context.wrap_socket(socket.socket(), server_hostname="localhost") as unrelated:
+        unrelated.connect(("127.0.0.1", serve("good")))
+        unrelated.sendall(f"AUTH {SECRET}\r\n".encode())
+        assert unrelated.recv(100) == b"+OK\r\n"
+        fail(serve, connect, certificates)
+        unrelated.settimeout(0.01)
+        with pytest.raises(TimeoutError):  # OpenSSL looks at the queue only if a read finds no data
+            unrelated.recv(100)
+
+
+@pytest.mark.parametrize("fail", [refuse_certificate, fail_in_another_library])
+def test_earlier_failure_does_not_close_an_idle_connection(fail, tls_proxy, serve, connect, certificates):
+    client = connect_tls(connect, port_of(tls_proxy), certificates)
+    client.balance("nobody")
+    time.sleep(0.05)  # after a pause, the client reads before it sends
+    fail(serve, connect, certificates)
+    assert client.balance("nobody") is None
+    assert tls_proxy.accepted == 1
+
+
+async def test_failure_between_two_parts_of_a_reply_is_ignored(tls_proxy, certificates, user):
+    async with connect_tls(redislock.asyncio.Client, port_of(tls_proxy), certificates) as client:
+        await client.init(user, 100)
+        await client.withdraw_lua(user, 1)
+        tls_proxy.dribble(0.001)
+        withdrawal = asyncio.ensure_future(client.withdraw_lua(user, 1))
+        while not withdrawal.done():
+            fail_in_another_library()
+            await asyncio.sleep(0)
+        assert withdrawal.result().balance == 98
+        assert tls_proxy.accepted == 1
