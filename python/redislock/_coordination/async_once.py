@@ -208,6 +208,7 @@ class Once(BaseOnce[T]):
             turn._has_new_result = False
             if not stored:
                 lock.count_loss()
+                await self._release(lock)  # otherwise, each call of `_abandon` would send a release
             self._check_stored(stored)
         except Error as error:
             if turn._has_new_result and self._client._waiter._closed:
