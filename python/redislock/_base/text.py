@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import functools
 import operator
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from uuid import UUID
@@ -56,6 +57,13 @@ def show_duration(seconds: float) -> str:
         if 0 < seconds < limit * 0.9995:  # with three digits, the rest is rounded up to the next unit
             return f"{seconds * factor:.3g} {unit}"
     return f"{seconds:.3g} s" if seconds else "0 ms"
+
+
+def function_name(function: object) -> str:
+    """Return the name of any callable, for messages. Its `repr` is not used, because it can show secrets."""
+    if isinstance(function, functools.partial):
+        return function_name(function.func)
+    return getattr(function, "__qualname__", type(function).__qualname__)
 
 
 def enum_value(argument: object) -> Any:

@@ -10,7 +10,7 @@ from redislock import _core
 from redislock._base.durations import Seconds, to_seconds
 from redislock._base.errors import TimeoutError  # noqa: A004  # ours, not the built-in one
 from redislock._base.pickling import OnlyCopyable
-from redislock._base.text import uuid_as_text
+from redislock._base.text import function_name, uuid_as_text
 
 if TYPE_CHECKING:
     from typing import Self
@@ -54,7 +54,7 @@ def check_function(fn: Any, *, awaits: bool) -> None:
     if not callable(fn) or isinstance(fn, type):
         raise TypeError("a rate limit decorates functions: @client.rate_limit('key', 5, per=1) above a def")
     if not awaits and inspect.iscoroutinefunction(fn):  # in asyncio, plain functions may return awaitables
-        name = getattr(fn, "__qualname__", repr(fn))
+        name = function_name(fn)
         raise TypeError(f"{name} is a coroutine function; use the rate_limit() of a redislock.asyncio.Client")
 
 

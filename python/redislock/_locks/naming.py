@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from redislock import _core
 from redislock._base.arguments import check_seconds
 from redislock._base.log import logger
-from redislock._base.text import enum_value
+from redislock._base.text import enum_value, function_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -182,7 +182,7 @@ def make_namer(
             has = ", ".join(known) or "none"
             raise ValueError(
                 f"the name {name!r} has a placeholder {{{field}}}, "
-                f"which is no parameter of {function.__qualname__}(); its parameters: {has}"
+                f"which is no parameter of {function_name(function)}(); its parameters: {has}"
             )
     separators = _find_separators(name) if checks_separators else []
 
@@ -225,7 +225,7 @@ def check_function(function: Any, decorator: str, *, awaits: bool) -> None:
         raise TypeError(f"{method} decorates functions: put it below {below}, next to the def")
     if not callable(function) or isinstance(function, type):
         raise TypeError(f"{method} decorates functions: @client.{decorator} above a def")
-    named = getattr(function, "__qualname__", repr(function))
+    named = function_name(function)
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(f"{named} is a generator: it would run after the lock was released")
     if awaits and not inspect.iscoroutinefunction(function):
@@ -245,7 +245,7 @@ def check_finished(result: Any, function: Any) -> None:
         return
     if isinstance(result, CoroutineType):
         result.close()  # avoids the warning that it was never awaited
-    named = getattr(function, "__qualname__", repr(function))
+    named = function_name(function)
     kind = type(result).__name__.strip("_")
     raise TypeError(f"{named} has not run: it returned a {kind}, which would run without the lock")
 
@@ -260,7 +260,7 @@ def check_result(result: Any, function: Any) -> None:
     if not isinstance(result, (GeneratorType, AsyncGeneratorType)) or _code_of(function) is code:
         check_finished(result, function)
         return
-    named = getattr(function, "__qualname__", type(function).__qualname__)
+    named = function_name(function)
     first = object()
     if _warned.setdefault((getattr(function, "__module__", None), named), first) is first:
         logger.warning(

@@ -88,6 +88,39 @@ def test_invalid_name_templates_are_rejected_by_the_decorator(blocking_client, t
         blocking_client.locked(template)(lambda order, x: None)
 
 
+def pay(api_key, order):
+    return order
+
+
+class Payment:
+    def __call__(self, order):
+        return order
+
+
+DECORATORS = {
+    "locked": lambda client, name: client.locked(name),
+    "once": lambda client, name: client.once(name, ttl=60),
+    "rate_limit": lambda client, name: client.rate_limit(name, 5, per=1),
+}
+
+
+@pytest.mark.parametrize("decorator", DECORATORS.values(), ids=DECORATORS)
+@pytest.mark.parametrize(
+    ("function", "shown"), [(functools.partial(pay, "secret"), "pay"), (Payment(), "Payment")]
+)
+def test_placeholders_of_a_callable_object_are_checked(decorator, function, shown, blocking_client, name):
+    with pytest.raises(ValueError, match=rf"no parameter of {shown}\(\); its parameters: order$"):
+        decorator(blocking_client, name + ":{user}")(function)
+    assert decorator(blocking_client, name + ":{order}")(function)(17) == 17
+
+
+@pytest.mark.parametrize("decorator", DECORATORS.values(), ids=DECORATORS)
+def test_error_does_not_show_the_arguments_of_a_partial(decorator, blocking_client, name):
+    with pytest.raises(TypeError, match="coroutine function") as caught:
+        decorator(blocking_client, name)(functools.partial(asyncio.sleep, result="secret"))
+    assert "secret" not in str(caught.value)
+
+
 def wrap(function):
     """Hide from the decorator that the function is a coroutine function or a generator function."""
 
