@@ -193,7 +193,8 @@ class Target:
         held = f"all permits of {name!r}" if self.kind == "p" else f"lock {name!r}"
         hand_over = "If another thread or task releases it, pass detect_deadlocks=False"
         if stops_loop:
-            text = f"{describe_stopped_loop(f'holds {held}')}. {hand_over}"
+            cause = describe_stopped_loop(f"holds {held}")
+            text = f"{cause}. If you acquired it yourself, release it first. {hand_over}"
         else:
             text = f"the caller already holds {held} and would wait for itself: release it first. {hand_over}"
         return deadlock_error(text, token, self.label)

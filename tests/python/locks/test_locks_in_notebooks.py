@@ -39,3 +39,15 @@ def test_blocking_client_does_not_warn_of_the_event_loop(run_cells, name):
         "await asyncio.sleep(0); held = lock.acquire()",
         "held.release(); client.close()",
     )
+
+
+def test_cell_that_acquires_a_lock_again_gets_advice_that_works(run_cells, name):
+    acquire = f"held = client.lock({name!r}).acquire()"
+    run_cells(
+        "import pytest; client = redislock.Client(url)",
+        acquire,
+        f"with pytest.raises(redislock.DeadlockError, match='yourself, release it first'): {acquire}",
+        "held.release()",
+        acquire,
+        "held.release(); client.close()",
+    )
