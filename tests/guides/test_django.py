@@ -139,3 +139,80 @@ with connection.execute_wrapper(die_before_the_status_is_saved):
         assert command.wait(30) == 0
     assert statuses(project) == ["paid"] * 4
     assert bank.balance("alice") == 5000 - 10 - 100 - 200 - 990
+
+
+# --- a lock in a view
+
+URLS = """
+from django.db import transaction
+from django.urls import path
+from django.utils.decorators import method_decorator
+from django.views import View
+from shop.views import buy_trial
+
+class BuyTrial(View):
+    @method_decorator(transaction.non_atomic_requests)
+    def dispatch(self, request):
+        return super().dispatch(request)
+
+    def post(self, request):
+        return buy_trial(request)
+
+urlpatterns = [
+    path("function", buy_trial),
+    path("class", BuyTrial.as_view()),
+    path("hidden", lambda request: buy_trial(request)),  # like a decorator above non_atomic_requests
+]
+"""
+
+BROWSER = """
+import django, pytest
+django.setup()
+from django.contrib.auth.models import User
+from django.db import connection
+from django.test import Client
+
+browser = Client(headers={"host": "localhost"})
+browser.force_login(User.objects.create(username="alice"))
+"""
+
+
+@pytest.fixture
+def run_as_alice(project, manage, start_in_project, bank):
+    """Turn on ATOMIC_REQUESTS. Return a function that runs a program, in which `browser` sends requests."""
+    with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write('DATABASES["default"]["ATOMIC_REQUESTS"] = True\n')
+    (project / "mysite" / "urls.py").write_text(URLS, encoding="utf-8")
+
+    def run(program):
+        python = start_in_project("python", "-c", BROWSER + program, DJANGO_SETTINGS_MODULE="mysite.settings")
+        assert python.wait(30) == 0, (project / "output.txt").read_text()
+
+    return run
+
+
+@pytest.mark.parametrize("view", ["function", "class"])
+def test_view_holds_its_lock_until_the_commit(view, project, run_as_alice, bank):
+    run_as_alice(f"""
+from concurrent.futures import ThreadPoolExecutor
+
+commit = connection.commit
+second_requests = []
+
+def commit_after_a_second_request():
+    with ThreadPoolExecutor() as pool:
+        second_requests.append(pool.submit(browser.post, "/{view}").result().status_code)
+    connection.commit = commit
+    commit()
+
+connection.commit = commit_after_a_second_request
+assert browser.post("/{view}").content == b"paid"
+assert second_requests == [409]
+assert browser.post("/{view}").status_code == 403
+""")
+    assert (statuses(project), bank.balance("alice")) == (["paid"], 4900)
+
+
+def test_view_refuses_to_run_in_the_transaction_of_the_request(project, run_as_alice, bank):
+    run_as_alice('with pytest.raises(RuntimeError, match="durable"): browser.post("/hidden")')
+    assert (statuses(project), bank.balance("alice")) == ([], 5000)
