@@ -303,14 +303,14 @@ std::string tls_failure(const redisContext& context) {
         return std::string("the server's certificate was refused: ") +
                X509_verify_cert_error_string(verification);
     }
-    // Not SSL_is_init_finished, which becomes false again if an established connection fails.
+    // SSL_is_init_finished cannot tell this: it becomes false again if an established connection fails.
     const bool has_sent_certificate = SSL_get_peer_cert_chain(ssl) != nullptr;
     if (!has_sent_certificate) {
         return "the TLS handshake failed (either the server does not speak TLS on this port, or it is a "
                "proxy that cannot reach its server): " +
-               openssl_errors();
+               openssl_errors(context.errstr);
     }
-    return openssl_errors("");  // empty for an error of the socket, which hiredis describes
+    return openssl_errors("");  // a socket error has no text here, so the caller uses that of hiredis
 }
 
 #else

@@ -52,7 +52,7 @@ std::string tls_failure(const redisContext& context);
 /// - It suppresses SIGPIPE in this thread. OpenSSL uses write(2), which raises this signal if the peer has
 ///   closed the connection.
 /// - It empties OpenSSL's error queue, before and after the call. All connections of a thread share the
-///   queue, also those of other libraries, and an old entry makes a healthy one fail: see SSL_get_error(3).
+///   queue, also those of other libraries. An old entry breaks a healthy connection: see SSL_get_error(3).
 class openssl_guard {
 public:
     explicit openssl_guard(bool active) noexcept;

@@ -486,8 +486,8 @@ def test_missing_client_certificate_is_not_blamed_on_the_server(
 
 
 def test_server_that_sends_no_certificate_may_not_speak_tls(tls_proxy, connect, certificates):
-    tls_proxy.refuse()
-    with pytest.raises(redislock.ConnectionError, match="does not speak TLS"):
+    tls_proxy.cut("request", 0, "rst")
+    with pytest.raises(redislock.ConnectionError, match=r"does not speak TLS.*Connection reset by peer"):
         connect_tls(connect, port_of(tls_proxy), certificates).balance("alice")
 
 
@@ -520,11 +520,16 @@ def load_encrypted_key(serve, connect, certificates):
         connect_tls(connect, serve("good"), certificates, **identity).balance("alice")
 
 
-def fail_in_another_library(*_):
-    """Leave an entry in the queue of redislock's OpenSSL, even if Python uses another copy."""
+def openssl_of_redislock():
+    """Return the functions of redislock's OpenSSL, even if Python uses another copy."""
     library = ctypes.CDLL(_core.__file__)  # also finds the functions of the libraries that it links
     if not hasattr(library, "BIO_new_file"):
         pytest.skip("OpenSSL is linked statically, so no other library can use its error queue")
+    return library
+
+
+def fail_in_another_library(*_):
+    library = openssl_of_redislock()
     assert not library.BIO_new_file(b"/nowhere/file", b"r")
     assert library.ERR_peek_error()
 
@@ -541,8 +546,9 @@ def test_failure_does_not_break_a_socket_of_the_application(fail, serve, connect
         assert unrelated.recv(100) == b"+OK\r\n"
         fail(serve, connect, certificates)
         unrelated.settimeout(0.01)
-        with pytest.raises(TimeoutError):  # OpenSSL looks at the queue only if a read finds no data
+        with pytest.raises(TimeoutError):  # a successful read would not look at the queue
             unrelated.recv(100)
+    assert not openssl_of_redislock().ERR_peek_error()
 
 
 @pytest.mark.parametrize("fail", [refuse_certificate, fail_in_another_library])
