@@ -1,4 +1,4 @@
-"""A release is repeated in the background only if the server has not executed the caller's own release."""
+"""A release is repeated in the background only if the caller's own release has failed."""
 
 import contextlib
 import gc
@@ -7,7 +7,7 @@ import re
 import pytest
 import redis
 from shared.network.proxy import Proxy
-from shared.timing.waiting import wait_until
+from shared.timing.waiting import at_most, wait_until
 
 from redislock import LockLostError, ServerError
 
@@ -97,6 +97,22 @@ def test_lost_lock_is_released_once(run, ending, client, proxy, raw, name):
     with contextlib.suppress(LockLostError, InterruptedError):
         run(client, name, lose_lock, lease=1.5 if waits_for_renewal else 600)
     assert count_releases(client, proxy, raw, name) == 1
+
+
+@pytest.mark.usefixtures("client")
+def test_once_reports_a_refused_result_without_waiting_for_the_release(connect, proxy, raw, name):
+    """During a wait, a cancellation could replace the error, which contains the only copy of the result."""
+
+    def lose_lock():
+        raw.delete(*raw.keys(f"*{name}*"))
+        proxy.errors = ["BUSY"] * 10_000
+        return "paid"
+
+    with at_most(10), pytest.raises(LockLostError) as caught:
+        connect(proxy.url, timeout=15).once(name, ttl=60).run(lose_lock)
+    assert caught.value.result == "paid"
+    proxy.errors = ["NOREPLICAS"]  # ends the retries of the background thread
+    wait_until(lambda: not proxy.errors)
 
 
 @with_each_holder

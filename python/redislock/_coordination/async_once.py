@@ -207,8 +207,7 @@ class Once(BaseOnce[T]):
             stored = await self._run(self._store_operation(turn))
             turn._has_new_result = False
             if not stored:
-                lock.count_loss()
-                await self._release(lock)  # otherwise, each call of `_abandon` would send a release
+                self._abandon_refused_turn(turn, lock)
             self._check_stored(stored)
         except Error as error:
             if turn._has_new_result and self._client._waiter._closed:

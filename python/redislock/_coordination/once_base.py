@@ -98,6 +98,7 @@ class OnceTurn(NotPicklable, Generic[T]):
         "_began",
         "_has_new_result",
         "_has_own_task",
+        "_is_refused",
         "_lock",
         "_process",
         "_unstorable",
@@ -113,6 +114,7 @@ class OnceTurn(NotPicklable, Generic[T]):
         self._began = 0.0  # when the lock was acquired; `max_hold` counts from here
         self._has_new_result = False  # from the end of the work until the server has answered `once_put`
         self._has_own_task = False  # see `run_in_own_task`
+        self._is_refused = False  # see `_abandon_refused_turn`
         self._unstorable: TypeError | None = None  # raised after the work is marked as done
         self._lock: _core.HeldLock | None = None
         self._process = os.getpid()
@@ -250,7 +252,7 @@ class BaseOnce(OnlyCopyable, Generic[T]):
     def _abandon(self, turn: OnceTurn[T]) -> None:
         """End a turn without waiting: the background thread stores a new result, and then releases."""
         lock = turn._lock
-        if lock is None or lock.released or turn._process != os.getpid():
+        if lock is None or lock.released or turn._is_refused or turn._process != os.getpid():
             return
         try:
             store = self._store_operation(turn) if turn._must_store() else None
@@ -263,6 +265,13 @@ class BaseOnce(OnlyCopyable, Generic[T]):
         else:
             lock.give_back_after(store)
         remove_hold(lock)
+
+    def _abandon_refused_turn(self, turn: OnceTurn[T], lock: _core.HeldLock) -> None:
+        """End a turn whose result the server has refused, because the lock is lost. Send only one release."""
+        lock.count_loss()
+        self._abandon(turn)
+        turn._is_refused = True  # later calls of `_abandon` send nothing
+        lock.kept = True  # deleting the lock sends nothing
 
     def _name(self) -> str:
         return self._key if isinstance(self._key, str) else self._key.decode(errors="replace")
