@@ -1,4 +1,4 @@
-"""docs/how-to/django.md: an order is charged once if it was committed, and never if it was rolled back."""
+"""docs/how-to/django.md: only a committed order is charged, and once; a view commits inside its lock."""
 
 import os
 import signal
@@ -148,52 +148,58 @@ from django.db import transaction
 from django.urls import path
 from django.utils.decorators import method_decorator
 from django.views import View
-from shop.views import buy_trial
+from shop.views import join_testers
 
-class BuyTrial(View):
+class JoinTesters(View):
     @method_decorator(transaction.non_atomic_requests)
     def dispatch(self, request):
         return super().dispatch(request)
 
     def post(self, request):
-        return buy_trial(request)
+        return join_testers(request)
 
 urlpatterns = [
-    path("function", buy_trial),
-    path("class", BuyTrial.as_view()),
-    path("hidden", lambda request: buy_trial(request)),  # like a decorator above non_atomic_requests
+    path("function", join_testers),
+    path("class", JoinTesters.as_view()),
+    path("hidden", lambda request: join_testers(request)),  # like a decorator above non_atomic_requests
 ]
 """
 
-BROWSER = """
+USERS = """
 import django, pytest
 django.setup()
-from django.contrib.auth.models import User
+from django.contrib.auth.models import Group, User
 from django.db import connection
 from django.test import Client
 
-browser = Client(headers={"host": "localhost"})
-browser.force_login(User.objects.create(username="alice"))
+def log_in(name):
+    browser = Client(headers={"host": "localhost"})
+    browser.force_login(User.objects.create(username=name))
+    return browser
+
+alice, bob = log_in("alice"), log_in("bob")
+testers = Group.objects.create(name="testers").user_set
+testers.set(User.objects.bulk_create(User(username=f"tester{number}") for number in range(99)))
 """
 
 
 @pytest.fixture
-def run_as_alice(project, manage, start_in_project, bank):
-    """Turn on ATOMIC_REQUESTS. Return a function that runs a program, in which `browser` sends requests."""
+def run_with_users(project, manage, start_in_project):
+    """Turn on ATOMIC_REQUESTS. Return a function that runs a program after the code in `USERS`."""
     with (project / "mysite" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write('DATABASES["default"]["ATOMIC_REQUESTS"] = True\n')
     (project / "mysite" / "urls.py").write_text(URLS, encoding="utf-8")
 
     def run(program):
-        python = start_in_project("python", "-c", BROWSER + program, DJANGO_SETTINGS_MODULE="mysite.settings")
+        python = start_in_project("python", "-c", USERS + program, DJANGO_SETTINGS_MODULE="mysite.settings")
         assert python.wait(30) == 0, (project / "output.txt").read_text()
 
     return run
 
 
 @pytest.mark.parametrize("view", ["function", "class"])
-def test_view_holds_its_lock_until_the_commit(view, project, run_as_alice, bank):
-    run_as_alice(f"""
+def test_view_holds_its_lock_until_the_commit(view, run_with_users):
+    run_with_users(f"""
 from concurrent.futures import ThreadPoolExecutor
 
 commit = connection.commit
@@ -201,18 +207,21 @@ second_requests = []
 
 def commit_after_a_second_request():
     with ThreadPoolExecutor() as pool:
-        second_requests.append(pool.submit(browser.post, "/{view}").result().status_code)
+        second_requests.append(pool.submit(bob.post, "/{view}").result().status_code)
     connection.commit = commit
     commit()
 
 connection.commit = commit_after_a_second_request
-assert browser.post("/{view}").content == b"paid"
+assert alice.post("/{view}").status_code == 200
 assert second_requests == [409]
-assert browser.post("/{view}").status_code == 403
+assert bob.post("/{view}").status_code == 403
+assert testers.count() == 100
 """)
-    assert (statuses(project), bank.balance("alice")) == (["paid"], 4900)
 
 
-def test_view_refuses_to_run_in_the_transaction_of_the_request(project, run_as_alice, bank):
-    run_as_alice('with pytest.raises(RuntimeError, match="durable"): browser.post("/hidden")')
-    assert (statuses(project), bank.balance("alice")) == ([], 5000)
+def test_view_refuses_to_run_in_the_transaction_of_the_request(run_with_users):
+    run_with_users("""
+with pytest.raises(RuntimeError, match="durable"):
+    alice.post("/hidden")
+assert testers.count() == 99
+""")
