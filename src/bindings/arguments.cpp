@@ -4,6 +4,7 @@
 #include <limits>
 
 #include "bindings/bindings.hpp"
+#include "bindings/python_calls.hpp"
 
 namespace redislock::bindings {
 namespace {
@@ -48,7 +49,7 @@ std::string utf8(const py::object& object, const char* name) {
 std::string to_user(const py::object& object, const char* name) {
     if (PyUnicode_Check(object.ptr()) != 0) return utf8(object, name);
     if (is_integer(object)) return py::str(to_integer(object));
-    const py::object text = import_name("redislock._base.text", "uuid_as_text")(object);
+    const py::object text = call_python(import_name("redislock._base.text", "uuid_as_text"), object);
     if (PyUnicode_Check(text.ptr()) != 0) return utf8(text, name);
     wrong_type(name, "a str, an int or a UUID", object);
 }

@@ -2,6 +2,8 @@
 
 #include <tuple>
 
+#include "bindings/python_calls.hpp"
+
 namespace redislock::bindings {
 namespace {
 
@@ -20,13 +22,19 @@ accounts::source to_named_source(const client_state& client, const py::object& f
 accounts::source to_source(const client_state& client, const py::object& object, amount floor,
                            const char* label) {
     const bool is_name = PyUnicode_Check(object.ptr()) != 0 || PyLong_Check(object.ptr()) != 0;
-    const py::object fields = is_name ? py::none() : py::getattr(object, "_source", py::none());
+    const py::object fields =
+        is_name ? py::none() : run_or_wait_for_exit([&] { return py::getattr(object, "_source", Py_None); });
     auto source = fields.is_none()
                       ? accounts::source{unwrap(client.scheme.keys_of(to_user(object, label))), {}, floor}
                       : to_named_source(client, fields);
     if (Py_TYPE(object.ptr())->tp_hash == PyObject_HashNotImplemented)  // results use it as a key of dicts
         throw py::type_error(std::string(label) + " is not hashable; pass a plain str or int");
     return source;
+}
+
+// The `__repr__` of a budget can be Python code, as for a UUID or a stock.
+std::string repr_of_budget(py::handle budget) {
+    return run_or_wait_for_exit([&] { return py::repr(budget); });
 }
 
 }  // namespace
@@ -66,7 +74,7 @@ passed_request to_request(const client_state& client, amounts kind, const py::ob
         auto& budget = passed.request.budgets.emplace_back(to_budget(client, object, floor));
         objects.append(object);
         if (kind == amounts::earlier && value.is_none()) return;
-        const std::string label = is_dict ? "the amount of " + std::string(py::repr(object)) : "amount";
+        const std::string label = is_dict ? "the amount of " + repr_of_budget(object) : "amount";
         budget.amount = to_amount(value, label.c_str(), accounts::range_of(kind));
         unwrap(accounts::check_amount(budget, kind, label));
     };
@@ -93,8 +101,7 @@ accounts::charges to_charges(const client_state& client, const py::object& amoun
         std::string name =
             accounts::identity_of(to_budget(client, py::reinterpret_borrow<py::object>(budget)));
         for (const auto& [earlier, unused] : charges.by_budget) {
-            if (earlier == name)
-                throw py::value_error("amount names " + std::string(py::repr(budget)) + " twice");
+            if (earlier == name) throw py::value_error("amount names " + repr_of_budget(budget) + " twice");
         }
         charges.by_budget.emplace_back(
             std::move(name), to_amount(py::reinterpret_borrow<py::object>(value), "amount", allowed::charge));

@@ -1,5 +1,6 @@
 // Converts errors to Python exceptions, and log records to Python's logging.
 #include "bindings/bindings.hpp"
+#include "bindings/python_calls.hpp"
 
 namespace redislock::bindings {
 namespace {
@@ -8,6 +9,12 @@ namespace {
 PyObject* kept_imports = nullptr;
 
 bool is_finalizing() { return Py_IsInitialized() == 0; }
+
+// Passes the exception that is set to `sys.unraisablehook`, and clears it.
+void report_logger_error() {
+    const py::str source("the logger 'redislock'");
+    run_or_wait_for_exit([&] { PyErr_WriteUnraisable(source.ptr()); });
+}
 
 }  // namespace
 
@@ -21,7 +28,7 @@ void keep_imports() {
 
 py::object import_name(const char* module, const char* name) {
     if (is_finalizing() && kept_imports != nullptr) return py::handle(kept_imports)[module][name];
-    return py::module_::import(module).attr(name);
+    return import_module(module).attr(name);
 }
 
 const char* exception_name(errc code) {
@@ -58,14 +65,14 @@ py::str decode(const std::string& text) {
 }
 
 py::object to_message(const std::string& text) {
-    return import_name("redislock._base.text", "printable")(decode(text));
+    return call_python(import_name("redislock._base.text", "printable"), decode(text));
 }
 
 py::object make_exception(const error& error) {
     const bool is_builtin = error.code == errc::cross_slot || error.code == errc::invalid_argument;
     const py::object type = is_builtin ? py::reinterpret_borrow<py::object>(PyExc_ValueError)
                                        : import_name("redislock._base.errors", exception_name(error.code));
-    return type(to_message(error.message));
+    return call_python(type, to_message(error.message));
 }
 
 void raise(const error& error) {
@@ -76,15 +83,16 @@ void raise(const error& error) {
 
 void emit_log(const std::vector<engine::log_record>& records) {
     if (records.empty() || is_finalizing()) return;  // `logging` has closed its handlers by then
-    const py::object emit = py::module_::import("redislock._base.log").attr("emit");
+    const py::object emit = import_name("redislock._base.log", "emit");
     for (const auto& record : records) {
         try {
-            emit(static_cast<int>(record.level), decode(record.text));
+            call_python(emit, static_cast<int>(record.level), decode(record.text));
         } catch (py::error_already_set& error) {
             // An error of a filter or handler must not replace the outcome of the operation.
             if (!error.matches(PyExc_Exception)) throw;
-            error.discard_as_unraisable("the logger 'redislock'");
+            error.restore();  // reported outside this block: see python_calls.hpp
         }
+        if (PyErr_Occurred() != nullptr) report_logger_error();
     }
 }
 

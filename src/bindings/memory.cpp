@@ -1,5 +1,6 @@
 // _core.MemorySession: sends commands to a memory:// server. For tests, which compare it with real servers.
 #include "bindings/bindings.hpp"
+#include "bindings/without_gil.hpp"
 #include "wire/command.hpp"
 
 namespace redislock::bindings {
@@ -29,7 +30,7 @@ py::object execute(memory::session& session, const py::list& arguments) {
     for (const auto argument : arguments) request.argument(std::string_view(py::cast<std::string>(argument)));
     std::vector<wire::reply> replies;
     {
-        const py::gil_scoped_release waiting;
+        const without_gil waiting;
         memory::locked_server(session.server()).execute(session, request.bytes(), replies);
     }
     return to_value(replies.at(0));

@@ -6,6 +6,7 @@
 #include <atomic>
 
 #include "bindings/budgets.hpp"
+#include "bindings/python_calls.hpp"
 #include "bindings/value_type.hpp"
 
 namespace redislock::bindings {
@@ -75,10 +76,16 @@ void find_result_classes() {
     result_fields = found;
 }
 
+// The `__hash__` of a budget can be Python code, as for a UUID or a stock.
+void set_entry(const py::dict& numbers, py::handle budget, const py::object& number) {
+    if (run_or_wait_for_exit([&] { return PyDict_SetItem(numbers.ptr(), budget.ptr(), number.ptr()); }) != 0)
+        throw py::error_already_set();
+}
+
 // {budget: number}; empty if one of them is not known.
 py::dict dict_of(py::handle budget, const py::object& number) {
     py::dict numbers;
-    if (budget && !number.is_none()) numbers[budget] = number;
+    if (budget && !number.is_none()) set_entry(numbers, budget, number);
     return numbers;
 }
 
@@ -89,13 +96,14 @@ py::dict numbers_by_budget(const py::sequence& budgets, const std::vector<Number
     py::dict found;
     for (std::size_t i = 0; i < std::min(numbers.size(), budgets.size()); ++i) {
         const std::optional<amount> number = numbers[i];
-        if (number && number != omitted) found[py::object(budgets[i])] = *number;
+        if (number && number != omitted) set_entry(found, py::object(budgets[i]), py::int_(*number));
     }
     return found;
 }
 
 py::object entry_or(const py::dict& numbers, py::handle budget, const py::object& otherwise) {
-    PyObject* found = PyDict_GetItemWithError(numbers.ptr(), budget.ptr());
+    PyObject* found =
+        run_or_wait_for_exit([&] { return PyDict_GetItemWithError(numbers.ptr(), budget.ptr()); });
     if (PyErr_Occurred() != nullptr) throw py::error_already_set();
     return found != nullptr ? py::reinterpret_borrow<py::object>(found) : otherwise;
 }

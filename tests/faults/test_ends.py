@@ -3,6 +3,7 @@
 Each case runs in a process of its own, which must end with exit code 0 and not hang.
 """
 
+import platform
 from textwrap import dedent
 
 import pytest
@@ -220,6 +221,167 @@ CASES = {
 def test_process_exits_with_code_0(name, server):
     with FakeServer(after_handshake(b"")) as silent, at_most(15):
         programs.run_python(PREAMBLE + dedent(CASES[name]), server.url, silent.url)
+
+
+# A daemon thread runs `work`, which each case defines. The program ends when `ready` is set.
+LOOP_IN_DAEMON_THREAD = """
+import asyncio, contextvars, logging, os, sys, threading, time, uuid
+import redislock, redislock.asyncio
+url, name = sys.argv[1:]
+client = redislock.asyncio.Client(url)
+unreachable = redislock.asyncio.Client("redis://127.0.0.1:1", timeout=0.01)
+ready = threading.Event()
+
+def block(*_, **__):
+    ready.set()
+    while True: time.sleep(0.2)  # wakes up while the finalizer of `Last` sleeps
+
+class BlocksWhenFreed:
+    __del__ = block
+
+{case}
+
+thread = threading.Thread(target=asyncio.run, args=(work(),), daemon=True)
+thread.start()
+assert ready.wait(10)
+
+class Last:
+    thread_folder = "/proc/self/task/" + str(thread.native_id)
+    def __del__(self, sleep=time.sleep, write=os.write, access=os.access, exists=os.F_OK):
+        write(1, b"finalizer ran, ")
+        sleep(0.3)
+        write(1, b"thread waits" if access(self.thread_folder, exists) else b"thread is gone")
+sys.last = Last()  # a global is not finalized while the thread runs
+"""
+
+# The Python code that the bindings have called when the program ends.
+BUSY_IN = {
+    "a task": """
+        async def work():
+            await client.withdraw("nobody", 1)
+            block()
+    """,
+    "freeing a task": """
+        async def one():
+            await client.withdraw("nobody", 1)
+            return BlocksWhenFreed()
+        async def work():
+            asyncio.create_task(one())
+            await asyncio.sleep(60)
+    """,
+    "freeing a context variable": """
+        async def one():
+            await client.withdraw("nobody", 1)
+            contextvars.ContextVar("request").set(BlocksWhenFreed())
+        async def work():
+            asyncio.create_task(one())
+            await asyncio.sleep(60)
+    """,
+    "the event loop, when a call starts": """
+        async def work():
+            await client.withdraw("nobody", 1)
+            await asyncio.sleep(0)
+            asyncio.get_running_loop().call_soon = block
+            await client.withdraw("nobody", 1)
+    """,
+    "the event loop, when a call ends": """
+        async def work():
+            loop = asyncio.get_running_loop()
+            loop.set_debug(True)  # the loop then schedules the task
+            await client.withdraw("nobody", 1)
+            loop.call_soon(setattr, loop, "call_soon", block)
+            await client.withdraw("nobody", 1)
+    """,
+    "a log filter": """
+        logging.getLogger("redislock").addFilter(block)
+        async def work():
+            while True: await unreachable.health()
+    """,
+    "a log filter, after SystemExit": """
+        async def work():
+            try: await redislock.asyncio.Client(url.replace("//", "//wrong:login@")).balance("nobody")
+            except redislock.AuthenticationError:  # the client logs this after the task has ended
+                logging.getLogger("redislock").addFilter(block)
+                sys.exit()
+    """,
+    "the report of a log filter's error": """
+        logging.getLogger("redislock").addFilter(lambda record: 1 / 0)
+        sys.unraisablehook = block
+        async def work():
+            while True: await unreachable.health()
+    """,
+    "the constructor of an error": """
+        redislock.ConnectionError.__init__ = redislock.TimeoutError.__init__ = block
+        async def work():
+            await unreachable.withdraw("nobody", 1)
+    """,
+    "the constructor of DeadlockError": """
+        redislock.DeadlockError.__init__ = block
+        both_hold = asyncio.Barrier(2)
+        async def one(first, second):
+            async with client.lock(name + first):
+                await both_hold.wait()
+                await client.lock(name + second).acquire()
+        async def work():
+            await asyncio.gather(one("a", "b"), one("b", "a"))
+    """,
+    "an import hook": """
+        import builtins
+        def hook(module, *arguments, original=builtins.__import__):
+            return block() if module == "redislock._base.errors" else original(module, *arguments)
+        async def work():
+            builtins.__import__ = hook
+            await unreachable.withdraw("nobody", 1)
+    """,
+    "an attribute of a lazy object": """
+        class Lazy:
+            __getattr__ = block
+        async def work():
+            await client.reserve(Lazy(), 1, "order")
+    """,
+    **{
+        f"{method} of a UUID": f"""
+            async def work():
+                amounts = {{uuid.uuid4(): 1}}
+                await client.init(*amounts, 5)
+                await asyncio.sleep(0)  # from here on, the event loop runs the task, not the bindings
+                uuid.UUID.{method} = block
+                await client.reserve(amounts, "order")
+        """
+        for method in ("__str__", "__repr__", "__hash__")
+    },
+}
+
+
+def exit_during(case, server, user):
+    """Run a case in a daemon thread, and return what the last finalizer says about this thread."""
+    output = programs.run_python(LOOP_IN_DAEMON_THREAD.format(case=dedent(case)), server.url, user)
+    assert output.startswith("finalizer ran")
+    return output
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("place", BUSY_IN)
+def test_daemon_thread_with_an_event_loop_waits_for_the_exit(place, server, user):
+    output = exit_during(BUSY_IN[place], server, user)
+    # Destructors that run without the GIL do not always crash. So check that the stack was not unwound.
+    if platform.libc_ver()[0] == "glibc":
+        assert output.endswith("thread waits")
+
+
+@pytest.mark.ci
+def test_process_exits_while_200_tasks_of_a_daemon_thread_get_errors(server, user):
+    case = """
+        logging.disable()
+        async def one():
+            while True:
+                try: await unreachable.withdraw("nobody", 1)
+                except redislock.Error: ready.set()
+        async def work():
+            await asyncio.gather(*(one() for _ in range(200)))
+    """
+    for _ in range(5):  # the thread is at a random place when the program ends
+        exit_during(case, server, user)
 
 
 CLOSE_WHILE_THREADS_WAIT = """
