@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 import pytest
-from shared.clients.every_call import CALLS
+from shared.clients.every_call import CALLS, LOCKS
 from shared.cluster.server_changes import pause, resume
 from shared.servers.all_keys import read_all
 from shared.servers.busy_server import busy_server, connect_redis
@@ -30,6 +30,8 @@ SHORT_LIVED_MS = 60_000  # such keys may expire during a test, like the stored r
 # An acquisition that is undone leaves its fencing token, and the sign that its process is alive.
 # The last key is written before WAIT.
 HELPER_KEYS = (":fence", ":alive", ":replicated")
+# If one of these calls fails, the client repeats it in the background. The server may have recovered by then.
+LOCK_RELEASES = {f"{kind}.release" for kind in (*LOCKS, "HeldLock")}
 
 # --- the list of calls
 
@@ -252,12 +254,13 @@ def is_unchanged(before, after):
 
 
 def find_changes(cases, before, raw):
-    """Return a line for each key of these cases that has changed."""
+    """Return a line for each key of these cases that has changed. A lock's release may delete its keys."""
     after = read_data(raw)
     return [
         f"{case}; {key} was {before[case.name].get(key)}, and is {after[case.name].get(key)}"
         for case in cases
         for key in before[case.name] | after[case.name]
+        if key in after[case.name] or case.call not in LOCK_RELEASES
         if not is_unchanged(before[case.name].get(key), after[case.name].get(key))
     ]
 
