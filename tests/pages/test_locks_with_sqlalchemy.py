@@ -1,5 +1,6 @@
 """docs/how-to/locks.md, "until the commit": the order for SQLAlchemy loses no change, and needs its steps."""
 
+import contextlib
 from pathlib import Path
 
 import pytest
@@ -81,11 +82,16 @@ def test_repeatable_read_fails_without_the_first_commit(pay_twice):
         pay_twice(SNIPPET.replace("session.commit()", "", 1), "REPEATABLE READ")
 
 
-def test_later_commit_does_not_write_a_change_that_has_failed(engine, redislock_client):
+@pytest.mark.parametrize(
+    ("early_end", "outcome"),
+    [("1 / 0", pytest.raises(ZeroDivisionError)), ("return", contextlib.nullcontext())],
+    ids=["exception", "return"],
+)
+def test_later_commit_does_not_write_an_unfinished_change(early_end, outcome, engine, redislock_client):
     names = {"client": redislock_client}
-    exec(SNIPPET.replace("...", "user.payments += 100; 1 / 0"), names)
+    exec(SNIPPET.replace("...", f"user.payments += 100; {early_end}"), names)
     with orm.Session(engine) as session:
-        with pytest.raises(ZeroDivisionError):
+        with outcome:
             names["change_user"](session, load_users(session)[0])
         session.commit()  # as a framework does at the end of the request, without the lock
         assert [user.payments for user in load_users(session)] == [0, 0]
