@@ -29,9 +29,9 @@ bool is_timedelta(const py::object& object) {
 }
 
 py::object to_integer(const py::object& object) {
-    auto integer = py::reinterpret_steal<py::object>(PyNumber_Index(object.ptr()));
-    if (!integer) throw py::error_already_set();
-    return integer;
+    PyObject* integer = run_or_wait_for_exit([&] { return PyNumber_Index(object.ptr()); });
+    if (integer == nullptr) throw py::error_already_set();
+    return py::reinterpret_steal<py::object>(integer);
 }
 
 std::string utf8(const py::object& object, const char* name) {
@@ -82,7 +82,7 @@ nanos to_nanos(const py::object& object, const char* name, bool zero_allowed) {
     const bool is_number = PyFloat_Check(object.ptr()) != 0 || is_integer(object);
     if (!is_number) {
         if (!is_timedelta(object)) wrong_type(name, "a number of seconds or a timedelta", object);
-        return to_nanos(object.attr("total_seconds")(), name, zero_allowed);
+        return to_nanos(call_python(object.attr("total_seconds")), name, zero_allowed);
     }
     double value = PyFloat_AsDouble(object.ptr());
     if (PyErr_Occurred() != nullptr) {

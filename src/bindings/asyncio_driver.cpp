@@ -124,8 +124,8 @@ private:
         // In debug mode, asyncio reports slow callbacks, so each task gets its own. With nest_asyncio, a task
         // can run the loop, which must not happen within a callback of the loop that is called repeatedly.
         const py::object loop = event_loop();
-        const bool at_once =
-            !py::cast<bool>(call_python(loop.attr("get_debug"))) && !py::hasattr(loop, "_nest_patched");
+        const bool at_once = !py::cast<bool>(call_python(loop.attr("get_debug"))) &&
+                             !run_or_wait_for_exit([&] { return py::hasattr(loop, "_nest_patched"); });
         std::exception_ptr raised;
         continuing_ = true;
         try {

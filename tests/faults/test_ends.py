@@ -225,7 +225,7 @@ def test_process_exits_with_code_0(name, server):
 
 # A daemon thread runs `work`, which each case defines. The program ends when `ready` is set.
 LOOP_IN_DAEMON_THREAD = """
-import asyncio, contextvars, logging, os, sys, threading, time, uuid
+import asyncio, contextvars, datetime, logging, os, sys, threading, time, uuid
 import redislock, redislock.asyncio
 url, name = sys.argv[1:]
 client = redislock.asyncio.Client(url)
@@ -292,6 +292,12 @@ BUSY_IN = {
             loop.call_soon(setattr, loop, "call_soon", block)
             await client.withdraw("nobody", 1)
     """,
+    "an attribute of the event loop": """
+        async def work():
+            await client.withdraw("nobody", 1)
+            type(asyncio.get_running_loop()).__getattr__ = block
+            await client.withdraw("nobody", 1)
+    """,
     "a log filter": """
         logging.getLogger("redislock").addFilter(block)
         async def work():
@@ -338,6 +344,18 @@ BUSY_IN = {
             __getattr__ = block
         async def work():
             await client.reserve(Lazy(), 1, "order")
+    """,
+    "the conversion of an amount": """
+        class Cents:
+            __index__ = block
+        async def work():
+            await client.reserve("nobody", Cents(), "order")
+    """,
+    "the conversion of a duration": """
+        class Duration(datetime.timedelta):  # as in pendulum
+            total_seconds = block
+        async def work():
+            await client.reserve("nobody", 1, "order", hold=Duration(seconds=5))
     """,
     **{
         f"{method} of a UUID": f"""
