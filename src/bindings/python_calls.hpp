@@ -2,8 +2,8 @@
 //
 // Before version 3.14, Python ends a thread that asks for the GIL during shutdown, by unwinding its stack.
 // Any Python code can release the GIL and ask for it again. The unwinding would then run our destructors and
-// handlers without the GIL, or call std::terminate in a `noexcept` function. Both crash the program. So the
-// thread waits here until the process has ended, as it does in Python 3.14.
+// handlers without the GIL, or call std::terminate in a `noexcept` function. Both crash the program. So these
+// functions catch the unwinding, and let the thread wait until the process has ended, as Python 3.14 does.
 // https://docs.python.org/3/c-api/init.html#c.PyEval_RestoreThread
 //
 // Do not use these functions in a `catch` block: there, catching the unwinding calls std::terminate.
@@ -20,7 +20,7 @@ namespace redislock::bindings {
 
 /// Returns the result of `call`, or never returns if Python ends the thread. C++ exceptions pass through.
 ///
-/// `call` must not own a Python object while Python code runs, because its own stack is still unwound.
+/// `call` must not own a Python object while Python code runs: the unwinding would free it without the GIL.
 template <class Call>
 auto run_or_wait_for_exit(Call call) {
     try {
@@ -51,7 +51,7 @@ inline pybind11::module_ import_module(const char* name) {
     return run_or_wait_for_exit([&] { return pybind11::module_::import(name); });
 }
 
-/// Sets `object` to null. Use this instead of its destructor if freeing the object can run Python code.
+/// Drops the reference in `object`. Use this instead of its destructor if freeing can run Python code.
 inline void clear_reference(pybind11::object& object) {
     run_or_wait_for_exit([&] { Py_XDECREF(object.release().ptr()); });
 }
