@@ -24,7 +24,7 @@ import redislock
 from redislock._locks import held
 from redislock._servers.redis import HOST, check_port
 
-TIMEOUT = 1.5
+TIMEOUT = 2  # WAIT takes 1 s if the replica is missing; the rest is for pauses
 TIME_LIMIT = 2 * TIMEOUT + 3  # a call can have a second step, such as a release; the rest is for pauses
 SHORT_LIVED_MS = 60_000  # such keys may expire during a test, like the stored result of `Quota.acquire`
 # An acquisition that is undone leaves its fencing token, and the sign that its process is alive.
