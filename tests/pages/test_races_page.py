@@ -40,15 +40,18 @@ def test_correct_program_passes(race, names, name):
 def test_blocks_of_readme_run_in_files_of_their_own(tmp_path):
     section = (TOP / "README.md").read_text(encoding="utf-8").split("\n## pytest\n")[1]
     code, report, corrected = re.findall(r"^```\w+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[:3]
+    with_set = code.replace('r.decrby("stock", 1)', 'r.set("stock", stock - 1)')
     files = {
         "test_shop.py": code,
+        "test_set.py": with_set.replace("test_last_ticket", "test_with_set"),
         "test_corrected.py": corrected,
         "test_naive.py": corrected.replace("withdraw_lua", "withdraw_naive"),
     }
     for name, text in files.items():
         (tmp_path / name).write_text(text, encoding="utf-8")
     result = run_pytest(*files, cwd=tmp_path)
-    result.assert_outcomes(passed=1, failed=2)
+    result.assert_outcomes(passed=1, failed=3)
     result.stdout.fnmatch_lines([f"E *{line}" for line in report.splitlines()])
+    result.stdout.fnmatch_lines(["*_ test_with_set _*", "E *no serial order*", "E *A  SET stock 0 -> OK"])
     result.stdout.fnmatch_lines(["*_ test_last_ticket_corrected _*", "E *no serial order*"])
     result.stdout.fnmatch_lines(["PASSED test_corrected.py::*"])

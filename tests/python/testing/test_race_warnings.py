@@ -338,6 +338,80 @@ def test_only_refusals_of_redislock_may_be_raised_without_a_warning(race, r, err
         search(race, work)
 
 
+# --- More callers write than in a serial order ---
+
+
+def sell_ticket(r):
+    """Two buyers can get the last ticket, but the stock is 0 in every order."""
+    stock = int(r.get("stock"))
+    if stock > 0:
+        r.set("stock", stock - 1)
+
+
+def test_lost_update_without_results_warns_with_its_order_unless_there_is_a_check(race, r):
+    options = {"setup": lambda: r.set("stock", 1)}
+    expected = 'A and B .*order="AABBBA".*value for each outcome.*check='
+    for order in (None, "AABBBA"):
+        with pytest.warns(RuntimeWarning, match=expected) as caught:
+            search(race, lambda _: sell_ticket(r), order=order, **options)
+        assert len(caught) == 1
+    search(race, lambda _: sell_ticket(r), check=lambda *_: True, **options)
+
+
+def test_warning_names_only_the_callers_that_write_and_return_none(race, r):
+    callers = lambda: sell_ticket(r), lambda: r.incr("visits"), lambda: sell_ticket(r)
+    with pytest.warns(RuntimeWarning, match="callers A and C "):
+        race(*callers, setup=lambda: r.set("stock", 1), order="BBAACCCA", **OPTIONS)
+
+
+def test_callers_that_fill_a_cache_pass_and_warn_only_without_results(race, r):
+    def fill(result):
+        if not r.exists("price"):
+            r.set("price", 7)
+        return result
+
+    with pytest.warns(RuntimeWarning, match="cache, pass check="):
+        search(race, lambda _: fill(None))
+    search(race, lambda _: fill(7))
+
+
+def test_callers_that_both_write_in_only_one_serial_order_do_not_warn(race, r):
+    def bid(amount):
+        r.zadd("bids", {"highest": amount}, gt=True)
+
+    search(race, bid)
+
+
+def test_second_writer_after_a_fault_does_not_warn(race, r):
+    def claim(_):
+        try:
+            r.set("job", "claimed", nx=True)
+        except redis.ConnectionError:
+            r.delete("job")
+
+    search(race, claim, order="AA?ABB")
+
+
+@pytest.mark.ci
+def test_conditional_update_that_waits_for_its_row_does_not_warn(race, engine):
+    def withdraw_all(_):
+        with engine.begin() as db:
+            db.exec_driver_sql("UPDATE accounts SET balance = balance - 100 WHERE id = 1 AND balance > 0")
+
+    search(race, withdraw_all, depth=2)
+
+
+@pytest.mark.ci
+def test_lost_update_without_results_warns_in_postgres(race, engine):
+    def withdraw_all(_):
+        with engine.begin() as db:
+            if db.exec_driver_sql("SELECT balance FROM accounts WHERE id = 1").scalar():
+                db.exec_driver_sql("UPDATE accounts SET balance = 0 WHERE id = 1")
+
+    with pytest.warns(RuntimeWarning, match="value for each outcome"):
+        search(race, withdraw_all)
+
+
 # --- Warnings and failures ---
 
 

@@ -48,6 +48,11 @@ _NEW_RESULTS: Final = (
     'no serial order gives these results: {}. A refusal such as "busy" is harmless; any other result may be '
     "wrong. check= ends this warning"
 )
+_UNEXPECTED_WRITERS: Final = (
+    'the callers {} each write with order="{}", although no serial order lets all of them write. They return '
+    'None, so a lost update can pass. Return a different value for each outcome, such as "ok" and '
+    '"sold out". If all of them may write, for example to fill a cache, pass check='
+)
 _RESERVATIONS_NEED_CHECK: Final = ". With reservations, this can be correct: pass check="
 _RESERVATION: Final = re.compile(r"status=\w+ state=(reserved|confirmed) ")  # see "Records" in protocols.md
 _REFUSALS: Final = (
@@ -91,6 +96,8 @@ class Search:
     """The callers that have used each key."""
     _new_results: dict[str, str] = dataclasses.field(default_factory=dict)
     """Values and exceptions that no serial order gives, each with the order that repeats it."""
+    _writers_warning: str = ""
+    """The warning about the first run with unexpected writers."""
     _left_plan: bool = False
     _serial: SerialRuns = dataclasses.field(default_factory=lambda: SerialRuns({}))
     _baseline: Baseline = dataclasses.field(default_factory=Baseline)
@@ -132,6 +139,8 @@ class Search:
             texts.append(_NOT_COMPARED.format(", ".join(sorted(keys))))
         if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
             texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
+        if self._writers_warning:
+            texts.append(self._writers_warning)
         return texts
 
     def _learn(self) -> None:
@@ -200,11 +209,17 @@ class Search:
             advice = _RESERVATIONS_NEED_CHECK if _has_reservation(run) else ""
             self._fail(f"no serial order gives these results and data{advice}", run, shows_orders=True)
         elif not run.fault:
-            for name in sorted(self._serial.new_results(run)):
-                if not _is_refusal(run.outcomes[name]):
-                    self._new_results.setdefault(f"{name} {_summarize(run.outcomes[name])}", run.order)
+            self._note_warnings(run)
         run.outcomes.clear()  # an exception can keep a connection of a pool in use
         return run
+
+    def _note_warnings(self, run: Run) -> None:
+        """Remember what may be wrong with a run that has passed, and has had no fault."""
+        for name in sorted(self._serial.new_results(run)):
+            if not _is_refusal(run.outcomes[name]):
+                self._new_results.setdefault(f"{name} {_summarize(run.outcomes[name])}", run.order)
+        if not self._writers_warning and (writers := self._serial.unexpected_writers(run)):
+            self._writers_warning = _UNEXPECTED_WRITERS.format(" and ".join(sorted(writers)), run.order)
 
     def _is_serial(self, run: Run) -> bool:
         # A timestamp in seconds can have looked stable. In a result, its next value looks like a refusal.

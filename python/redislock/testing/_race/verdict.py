@@ -56,7 +56,7 @@ class SerialRuns:
         self._keys = {
             key for repetitions in runs.values() for key in set.intersection(*map(self._keys_of, repetitions))
         }
-        self._writers = {step.move.caller for run in self.all for step in run.steps if step.wrote}
+        self._writers = {name for run in self.all for name in _writers_of(run)}
         self._results = {
             name_and_result for run in self.all for name_and_result in self._results_of(run).items()
         }
@@ -136,6 +136,18 @@ class SerialRuns:
         """Return the callers whose results no serial run gives."""
         return {name for name, _ in self._results_of(run).items() - self._results}
 
+    def unexpected_writers(self, run: Run) -> set[str]:
+        """Return the callers that have written and returned None, if they write together in no serial run.
+
+        Their results cannot show a lost update. The set is empty if there are fewer than two, or if a caller
+        has waited: an UPDATE that has waited for a row counts as a write, even if it changes nothing.
+        """
+        writers = {name for name in _writers_of(run) if run.outcomes[name].value is None}
+        if len(writers) <= 1 or any(step.after_wait for step in run.steps):
+            return set()
+        is_expected = any(writers <= _writers_of(serial_run) for serial_run in self.all)
+        return set() if is_expected else writers
+
     def masked_data(self, run: Run) -> list[tuple[str, Entry]]:
         """Return each entry, with the text by which it is compared. Its labels follow a null character."""
         labels = self._labels_of(run)
@@ -212,6 +224,10 @@ class SerialRuns:
 
     def _mask(self, text: str) -> str:
         return _WORD.sub(lambda word: word[0] if word[0] in self._stable else "*", text)
+
+
+def _writers_of(run: Run) -> set[str]:
+    return {step.move.caller for step in run.steps if step.wrote}
 
 
 def _names_in(step: Step, mask: Callable[[str], str]) -> set[str]:
