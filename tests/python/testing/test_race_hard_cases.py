@@ -125,6 +125,33 @@ def test_lock_expires_although_its_name_resembles_a_random_key(race, r):
         race(buy, buy, faults=["pause"], depth=1, timeout=LONG)
 
 
+def test_refused_buyer_keeps_the_lock_that_it_acquires_again_after_a_lost_reply(race):
+    options = {"timeout": LONG, "lock_wait": LONG, "lock_lease": LONG}
+    with redislock.Client(race.url, **options) as first, redislock.Client(race.url, **options) as second:
+        race(
+            lambda: first.stock("ticket").order(1, "order-1", strategy="lock"),
+            lambda: second.stock("ticket").order(1, "order-2", strategy="lock"),
+            setup=lambda: first.stock("ticket").set(1),
+            timeout=LONG,
+        )
+
+
+def test_key_that_a_caller_sets_after_a_fault_expires_if_it_keeps_polling(race, r):
+    cool_downs = []
+
+    def register(name):
+        try:
+            r.sadd("users", name)
+        except redis.ConnectionError:
+            r.set("cool-down", 1, ex=600)
+            while r.exists("cool-down"):
+                pass
+            cool_downs.append(name)
+
+    race(lambda: register("ann"), lambda: register("bob"), faults=["lost_reply"], timeout=LONG)
+    assert set(cool_downs) == {"ann", "bob"}
+
+
 def test_expiring_key_that_one_serial_run_has_by_chance_is_ignored(race, r):
     clock = Clock()
 

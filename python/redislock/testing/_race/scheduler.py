@@ -65,6 +65,7 @@ class Scheduler:
         self._owners: dict[Request | SqlRequest, Caller] = {}
         self._current: Caller | None = None
         self._locks: set[bytes] = set()
+        self._new_locks: set[bytes] = set()  # acquired after the fault, and not yet spared
         self._has_waited = False
         self._run = Run(())
 
@@ -203,7 +204,8 @@ class Scheduler:
             self._polls(caller) or self._waits_for_row(caller) or not self._request_of(caller)
             for caller in self._callers
         ):
-            self._expire_locks()
+            spared = self._spare_new_locks()
+            self._expire_locks(self._locks - spared)
         if ready:
             return Move(min(ready, key=lambda caller: caller.last_step).name)
         self._proxy.wait(
@@ -243,7 +245,7 @@ class Scheduler:
             self._crash(caller, self._baseline.silence)
             self._run.outcomes[caller.name] = Outcome(crashed=True)
         elif move.fault == PAUSE:
-            self._expire_locks()
+            self._expire_locks(self._locks)
         else:
             if is_new:
                 is_planned = Move(caller.name, CRASH) in self._run.plan
@@ -322,7 +324,10 @@ class Scheduler:
         keys = self._database.expiring_strings()
         self._run.expiring_keys.update(map(to_text, keys))
         locks = {key for key in keys if not self._baseline.is_left_behind(to_text(key))}
-        writer.locks |= locks - self._locks
+        acquired = locks - self._locks
+        writer.locks |= acquired
+        if any(earlier.move.fault for earlier in self._run.steps[:-1]):
+            self._new_locks |= acquired
         self._locks = locks
         for caller in self._callers:
             caller.locks &= locks
@@ -330,12 +335,27 @@ class Scheduler:
                 caller.sent.clear()
                 caller.blocked = False
 
-    def _expire_locks(self) -> None:
-        if self._locks:
-            self._database.delete(self._locks)
-            self._run.timeline.append(Event("", f"{', '.join(sorted(map(to_text, self._locks)))} expires"))
-            for locks in [self._locks, *(caller.locks for caller in self._callers)]:
-                locks.clear()
+    def _spare_new_locks(self) -> set[bytes]:
+        """Return the locks that running callers have acquired after the fault. They must not expire yet.
+
+        A holder that repeats its work after a fault only seems to poll, so its requests are counted from zero
+        again. Each lock is spared only once, because its holder may really be waiting for it to expire.
+        """
+        spared: set[bytes] = set()
+        for caller in self._callers:
+            if held := caller.locks & self._new_locks:
+                caller.sent.clear()
+                spared |= held
+        self._new_locks.clear()
+        return spared
+
+    def _expire_locks(self, locks: set[bytes]) -> None:
+        if locks:
+            self._database.delete(locks)
+            self._run.timeline.append(Event("", f"{', '.join(sorted(map(to_text, locks)))} expires"))
+            self._locks = self._locks - locks
+            for caller in self._callers:
+                caller.locks -= locks
 
     def _crash(self, caller: Caller, seconds: float) -> None:
         """Answer a caller with errors, so that it cannot clean up. After `seconds` of retries, stop it."""
