@@ -9,8 +9,8 @@ The other settings are arguments, environment variables or fields of the web UI:
                                         load-test-lock, load-test-watch and load-test-reads
     --withdraw-amount  WITHDRAW_AMOUNT  amount of each withdrawal, default 3
     --amount-jitter    AMOUNT_JITTER    vary the amounts by up to this much, default 0
-    --init-balance     INIT_BALANCE     initial balance of each run; default: unchanged, or
-                                        1,000,000,000 for a new account
+    --init-balance     INIT_BALANCE     initial balance of each run; default: 1,000,000,000, but if
+                                        --user-id names another account that exists, it keeps its balance
     --key-prefix       KEY_PREFIX       prefix of all keys; default: REDISLOCK_PREFIX, else redislock
     --max-retries      MAX_RETRIES      watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES,
                                         else 20
@@ -19,6 +19,7 @@ The run ends with a consistency check, and with exit code 1 if money was lost. s
 service instead.
 """
 
+import dataclasses
 from collections.abc import Mapping
 
 from locust import constant, events, task
@@ -32,10 +33,17 @@ events.init_command_line_parser.add_listener(add_strategies_argument)
 # Even if the URL has a change stream: this test could fill it, which would stop real payments.
 WITHOUT_STREAM = {"change_stream": False}
 
+# Each run refills these accounts, because an earlier run may have emptied them.
+OWN_ACCOUNTS = {f"load-test-{name}" for name in ("lua", "lock", "watch", "naive", "reads")}
+DEFAULT_BALANCE = 1_000_000_000
+
 
 def workload(environment: Environment, name: str) -> Workload:
     """Return the settings with the account load-test-<name>, unless --user-id names another one."""
-    return Workload.of(environment, default_user=f"load-test-{name}")
+    work = Workload.of(environment, default_user=f"load-test-{name}")
+    if work.user in OWN_ACCOUNTS and work.balance is None:
+        return dataclasses.replace(work, balance=DEFAULT_BALANCE)
+    return work
 
 
 class WithdrawingUser(RedisLockUser):
@@ -46,8 +54,8 @@ class WithdrawingUser(RedisLockUser):
 
     @classmethod
     def accounts(cls, environment: Environment) -> Mapping[str, int | None]:
-        work = Workload.of(environment)
-        return {workload(environment, strategy).user: work.balance for strategy in work.strategies}
+        workloads = [workload(environment, strategy) for strategy in Workload.of(environment).strategies]
+        return {work.user: work.balance for work in workloads}
 
     def on_start(self) -> None:
         self.work = Workload.of(self.environment)

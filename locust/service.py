@@ -18,7 +18,8 @@ At the end, the balance must match the successful withdrawals. If money was lost
 
 2xx is a success, and every other code an error. After a timeout, or a code like 500 or 504, the outcome is
 unknown: the check accepts both balances. --user-id, --withdraw-amount, --amount-jitter and --init-balance are
-the same as for locustfile.py, but the default account is load-test. Certificates are not verified.
+the same as for locustfile.py, but the default account is load-test. Without --init-balance, an existing
+account keeps its balance. Certificates are not verified.
 """
 
 from typing import ClassVar

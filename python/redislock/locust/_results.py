@@ -126,7 +126,10 @@ class Results:
         """Return why the results may mislead, or an empty text."""
         reasons = []
         if any(status in ("insufficient", REFUSED) for _, status, _ in self._entries()):
-            reasons.append("requests were refused, and do not count in the rates; are the balances too low?")
+            reasons.append(
+                "requests were refused, so the rates are too low: they count only successful requests; "
+                "start the run with higher balances."
+            )
         means = {name: entry.avg_response_time for name, entry in self._successes().items()}
         slow = [name for name in self._turns if means.get(name, 0) > _MAX_LATENCY]
         if slow and len(self._turns) > 1:

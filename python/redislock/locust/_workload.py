@@ -93,7 +93,8 @@ AMOUNT_JITTER: Final = Argument("amount_jitter", "0", "Vary the amounts by up to
 INIT_BALANCE: Final = Argument(
     "init_balance",
     "",
-    f"Initial balance of each run. Empty: unchanged, or {DEFAULT_BALANCE:,} for a new account",
+    f"Initial balance of each run. Empty: {DEFAULT_BALANCE:,} for a new account. An existing account keeps "
+    "its balance, unless the locustfile resets it, as locust/locustfile.py does for its own accounts",
     largest=MAX_BALANCE,
 )
 KEY_PREFIX: Final = Argument("key_prefix", "", "Prefix of all keys", option="prefix")

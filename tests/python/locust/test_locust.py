@@ -129,6 +129,7 @@ def test_refusals_are_reported(server, user, processes):
     assert (row["ok"], row["gave up"]) == (33, 0)
     assert run.requests["withdraw_lua (insufficient)"] == row["insufficient"] > 0
     assert run.log.index("warning: requests were refused") < run.log.index("request  ")  # the table
+    assert re.search(r"warning: .*rates are too low.*higher balances", run.log)
 
 
 @in_one_and_two_processes
@@ -143,10 +144,23 @@ def test_prefix_amount_and_jitter_are_used(server, user, processes):
     assert withdrawn == {1, 2, 3, 4, 5, 6}  # 2 ± 4, at least 1
 
 
-def test_without_init_balance_the_balance_is_kept(server, user, blocking_client):
-    blocking_client.init(user, 5)
-    run_locust(*ONLY_LUA, REDIS_CONN=server.url, USER_ID=user)
-    assert balance_of(server, user) == 2
+@pytest.mark.parametrize("account", ["alice", pytest.param("load-test-alice", marks=pytest.mark.ci)])
+def test_without_init_balance_another_account_keeps_its_balance(server, user, account):
+    with redislock.Client(server.url, prefix=user) as client:
+        client.init(account, 5)
+        run_locust(*ONLY_LUA, REDIS_CONN=server.url, KEY_PREFIX=user, USER_ID=account)
+        assert client.balance(account) == 2
+
+
+@pytest.mark.parametrize("user_id", ["", pytest.param("load-test-lua", marks=pytest.mark.ci)])
+def test_run_that_empties_an_account_of_the_file_does_not_affect_the_next_run(server, user, user_id):
+    variables = {"REDIS_CONN": server.url, "KEY_PREFIX": user, "USER_ID": user_id}
+    run_locust("--strategies", "lua", INIT_BALANCE=30, **variables)
+    assert balance_of(server, "load-test-lua", prefix=user) == 0
+    run = run_locust("--strategies", "lua", **variables)
+    assert "withdraw_lua (insufficient)" not in run.requests
+    assert balance_of(server, "load-test-lua", prefix=user) == 10**9 - 3 * run.ok("withdraw_lua") < 10**9
+    assert balance_of(server, "load-test-reads", prefix=user) == (None if user_id else 10**9)
 
 
 def test_unreachable_server_ends_the_run():
