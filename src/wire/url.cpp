@@ -13,6 +13,9 @@ namespace {
 
 error url_error(std::string message) { return {errc::configuration, std::move(message)}; }
 
+// Unlike std::iscntrl, this does not depend on the application's locale.
+bool is_control_character(unsigned char c) noexcept { return c < ' ' || c == 127; }
+
 int hex_value(char c) noexcept {
     if (c >= '0' && c <= '9') return c - '0';
     if (c >= 'a' && c <= 'f') return c - 'a' + 10;
@@ -185,6 +188,30 @@ result<done> apply_path(options& settings, std::string_view rest) {
     return done{};
 }
 
+// Whether an '@' follows the first '/' or '?'. That character may then be part of a user name or password.
+bool may_have_unencoded_credentials(std::string_view after_scheme) noexcept {
+    return after_scheme.find('@', after_scheme.find_first_of("/?")) != std::string_view::npos;
+}
+
+result<done> apply_location_and_query(options& settings, std::string_view after_scheme) {
+    std::string_view query = after_scheme;
+    const auto location = take_until('?', query);
+    const bool has_path = settings.scheme == scheme::unix_socket || settings.scheme == scheme::memory;
+    const auto apply = has_path ? apply_path : apply_authority;
+    if (auto set = apply(settings, location); !set) {
+        if (!may_have_unencoded_credentials(after_scheme)) return set;
+        return url_error(set.error().message +
+                         "; in a user name or password, write '/' as %2F and '?' as %3F");
+    }
+    if (auto set = apply_query(settings, query); !set) {
+        if (query.find('@') == std::string_view::npos) return set;
+        // The text after the '?' may be part of a password, so the message must not repeat it.
+        return url_error(
+            "the URL has an invalid parameter after the '?'; in a user name or password write '?' as %3F");
+    }
+    return done{};
+}
+
 struct url_prefix {
     std::string_view text;
     wire::scheme scheme;
@@ -232,6 +259,8 @@ result<options> parse_url(std::string_view url) {
     options settings;
     if (url.empty())
         return url_error("the URL is empty; write redis://host:6379/0, unix:///path or memory://");
+    if (std::any_of(url.begin(), url.end(), is_control_character))
+        return url_error("the URL contains a control character, probably a line break; remove it");
     std::string_view rest = url;
     bool known = false;
     for (const auto& prefix : prefixes) {
@@ -258,16 +287,7 @@ result<options> parse_url(std::string_view url) {
     if (const auto fragment = rest.find('#'); fragment != std::string_view::npos) {
         return url_error("the URL contains a '#'; write it as %23");
     }
-    const auto location = take_until('?', rest);
-    const bool has_path = settings.scheme == scheme::unix_socket || settings.scheme == scheme::memory;
-    const auto apply = has_path ? apply_path : apply_authority;
-    if (auto set = apply(settings, location); !set) return set.error();
-    if (auto set = apply_query(settings, rest); !set) {
-        if (rest.find('@') == std::string_view::npos) return set.error();
-        // The text after the '?' may be part of a password, so the message must not repeat it.
-        return url_error(
-            "the URL has an invalid parameter after the '?'; in a user name or password write '?' as %3F");
-    }
+    if (auto set = apply_location_and_query(settings, rest); !set) return set.error();
     return settings;
 }
 

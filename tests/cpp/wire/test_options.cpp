@@ -164,6 +164,14 @@ TEST(options, percent_encoding_is_decoded) {
     EXPECT_EQ(parse("redis://a:b@c@host").password, "b@c") << "the last @ ends the credentials";
 }
 
+TEST(options, spaces_utf8_and_encoded_control_characters_are_valid) {
+    for (const auto* url : {"redis://:a é€%0A%7F@host", "redis+cluster://:a é€%0A%7F@a,b",
+                            "redis+sentinel://:a é€%0A%7F@a,b/shop", "unix://:a é€%0A%7F@/run/redis.sock"})
+        EXPECT_EQ(parse(url).password, "a é€\n\x7f") << url;
+    EXPECT_EQ(parse("unix:///a é€%0A").path, "/a é€\n");
+    EXPECT_EQ(parse("redis+sentinel://host/a é€%0A").service, "a é€\n");
+}
+
 TEST(options, query_parameters_set_options) {
     const auto settings = parse(
         "rediss://host?timeout=2.5&connect_timeout=0.25&username=bob&password=p%26w&db=4&client_name=till-1&"
@@ -222,7 +230,7 @@ TEST(options, error_names_the_invalid_part) {
         {"redis://[::1", "]"},
         {"redis://[::1]6379", "]"},
         {"redis://ho st", "host"},
-        {"redis://host\n", "host"},
+        {"redis://host%0A", "host"},
         {"redis://ho%zzst", "host"},
         {"redis://ho%2", "host"},
         {"redis://a%:b@host", "user name or password"},
