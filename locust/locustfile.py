@@ -9,8 +9,8 @@ The other settings are arguments, environment variables or fields of the web UI:
                                         load-test-lock, load-test-watch and load-test-reads
     --withdraw-amount  WITHDRAW_AMOUNT  amount of each withdrawal, default 3
     --amount-jitter    AMOUNT_JITTER    vary the amounts by up to this much, default 0
-    --init-balance     INIT_BALANCE     initial balance of each run; default: 1,000,000,000, but if
-                                        --user-id names another account that exists, it keeps its balance
+    --init-balance     INIT_BALANCE     initial balance of each run; default: 1,000,000,000, but an
+                                        existing account of yours (--user-id) keeps its balance
     --key-prefix       KEY_PREFIX       prefix of all keys; default: REDISLOCK_PREFIX, else redislock
     --max-retries      MAX_RETRIES      watch: retries after a conflict; default: REDISLOCK_MAX_RETRIES,
                                         else 20

@@ -188,7 +188,7 @@ result<done> apply_path(options& settings, std::string_view rest) {
     return done{};
 }
 
-// Whether an '@' follows the first '/' or '?'. That character may then be part of a user name or password.
+// If an '@' follows the first '/' or '?', this '/' or '?' may be part of a user name or password.
 bool may_have_unencoded_credentials(std::string_view after_scheme) noexcept {
     return after_scheme.find('@', after_scheme.find_first_of("/?")) != std::string_view::npos;
 }

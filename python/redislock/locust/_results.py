@@ -127,7 +127,7 @@ class Results:
         reasons = []
         if any(status in ("insufficient", REFUSED) for _, status, _ in self._entries()):
             reasons.append(
-                "requests were refused, so the rates are too low: they count only successful requests; "
+                "requests were refused, so the rates are too low. Only successful requests count; "
                 "start the run with higher balances."
             )
         means = {name: entry.avg_response_time for name, entry in self._successes().items()}

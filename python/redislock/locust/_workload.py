@@ -94,7 +94,7 @@ INIT_BALANCE: Final = Argument(
     "init_balance",
     "",
     f"Initial balance of each run. Empty: {DEFAULT_BALANCE:,} for a new account. An existing account keeps "
-    "its balance, unless the locustfile resets it, as locust/locustfile.py does for its own accounts",
+    "its balance, but locust/locustfile.py refills its default accounts",
     largest=MAX_BALANCE,
 )
 KEY_PREFIX: Final = Argument("key_prefix", "", "Prefix of all keys", option="prefix")

@@ -65,7 +65,7 @@ class Scheduler:
         self._owners: dict[Request | SqlRequest, Caller] = {}
         self._current: Caller | None = None
         self._locks: set[bytes] = set()
-        self._new_locks: set[bytes] = set()  # acquired after the fault, and not yet spared
+        self._new_locks: set[bytes] = set()  # acquired after the fault; they skip one expiry
         self._has_waited = False
         self._run = Run(())
 
@@ -338,8 +338,8 @@ class Scheduler:
     def _spare_new_locks(self) -> set[bytes]:
         """Return the locks that running callers have acquired after the fault. They must not expire yet.
 
-        A holder that repeats its work after a fault only seems to poll, so its requests are counted from zero
-        again. Each lock is spared only once, because its holder may really be waiting for it to expire.
+        A holder's retry after a fault looks like polling, so this also resets the count of its requests.
+        Each lock is spared only once, because its holder may really be waiting for it to expire.
         """
         spared: set[bytes] = set()
         for caller in self._callers:

@@ -49,8 +49,8 @@ _NEW_RESULTS: Final = (
     "wrong. check= ends this warning"
 )
 _UNEXPECTED_WRITERS: Final = (
-    'the callers {} each write with order="{}", although no serial order lets all of them write. They return '
-    'None, so a lost update can pass. Return a different value for each outcome, such as "ok" and '
+    'the callers {} have each written in one run (order="{}"), which happens in no serial order. They return '
+    'None, which can hide a lost update. Return a different value for each outcome, such as "ok" and '
     '"sold out". If all of them may write, for example to fill a cache, pass check='
 )
 _RESERVATIONS_NEED_CHECK: Final = ". With reservations, this can be correct: pass check="

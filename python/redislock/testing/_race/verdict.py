@@ -137,7 +137,7 @@ class SerialRuns:
         return {name for name, _ in self._results_of(run).items() - self._results}
 
     def unexpected_writers(self, run: Run) -> set[str]:
-        """Return the callers that have written and returned None, if they write together in no serial run.
+        """Return the writers that have returned None, unless all of them write in some serial run.
 
         Their results cannot show a lost update. The set is empty if there are fewer than two, or if a caller
         has waited: an UPDATE that has waited for a row counts as a write, even if it changes nothing.
