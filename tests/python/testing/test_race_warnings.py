@@ -412,6 +412,76 @@ def test_lost_update_without_results_warns_in_postgres(race, engine):
         search(race, withdraw_all)
 
 
+# --- Results that cannot be compared ---
+
+NO_REPR = r"without a __repr__ \(\S*\bResponse\).*status and its parsed JSON.*check="
+
+
+class Response:
+    """Like FastAPI's JSONResponse, it has no repr."""
+
+    def __init__(self, text, status=200):
+        self.text, self.status = text, status
+
+
+def sell_ticket_and_answer(r, answer):
+    stock = int(r.get("stock"))
+    if stock < 1:
+        return answer("sold out", 409)
+    r.set("stock", stock - 1)
+    return answer("ok")
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        Response,
+        lambda *content: (True, {"responses": [Response(*content)]}),
+        # The module of a test file can be named after its folders.
+        type(
+            "Response",
+            (Response,),
+            {"__module__": "web-shop.tests", "__qualname__": "test.<locals>.Response"},
+        ),
+    ],
+    ids=["alone", "nested", "local"],
+)
+def test_lost_update_behind_results_without_a_repr_warns_unless_there_is_a_check(race, r, answer):
+    options = {"setup": lambda: r.set("stock", 1)}
+    with pytest.warns(RuntimeWarning, match=NO_REPR) as caught:
+        search(race, lambda _: sell_ticket_and_answer(r, answer), **options)
+    assert len(caught) == 1
+    search(race, lambda _: sell_ticket_and_answer(r, answer), check=lambda *_: True, **options)
+
+
+def test_status_beside_an_object_without_a_repr_shows_the_lost_update_without_a_warning(race, r):
+    def buy(_):
+        response = sell_ticket_and_answer(r, Response)
+        return response.status, response
+
+    with pytest.raises(AssertionError, match="no serial order"):
+        search(race, buy, setup=lambda: r.set("stock", 1))
+
+
+def test_correct_program_that_is_rejected_for_its_results_without_a_repr_warns(race, r):
+    def pay(amount):
+        if not r.set("lock", 1, nx=True, ex=600):
+            return Response("busy", 423)
+        subtract(r, amount)
+        r.delete("lock")
+        return Response("paid")
+
+    with pytest.warns(RuntimeWarning, match=NO_REPR), pytest.raises(AssertionError, match="no serial order"):
+        search(race, pay)
+    with pytest.warns(RuntimeWarning, match="B returns 423"):
+        search(race, lambda amount: pay(amount).status)
+
+
+def test_one_caller_whose_results_cannot_be_compared_is_enough_for_the_warning(race, r):
+    with pytest.warns(RuntimeWarning, match=NO_REPR):
+        race(lambda: r.incr("visits"), lambda: Response(r.incr("visits")), **OPTIONS)
+
+
 # --- Warnings and failures ---
 
 

@@ -36,6 +36,11 @@ _NUMBERS_NOT_COMPARED: Final = (
     "the numbers in {} differ between equal runs, so they were not compared, and a lost update can pass. "
     "Use constants in setup and load objects inside the callers, or pass check="
 )
+_RESULTS_NOT_COMPARED: Final = (
+    "the results contain objects without a __repr__ ({}). All objects of such a class count as equal, so a "
+    "lost update can pass, and correct code can fail. Return a value that shows the outcome, such as a "
+    "response's status and its parsed JSON, or pass check="
+)
 _NOT_MIXED: Final = (
     "no run has mixed the requests of the callers, so a lost update can pass. Likely causes: a blocked event "
     "loop, a shared connection, or a mutex"
@@ -137,6 +142,8 @@ class Search:
             texts.append(_NUMBERS_NOT_COMPARED.format(", ".join(sorted(names))))
         if not self.check and (keys := self._serial.masked_binary_keys()):
             texts.append(_NOT_COMPARED.format(", ".join(sorted(keys))))
+        if not self.check and (classes := self._serial.classes_without_repr()):
+            texts.append(_RESULTS_NOT_COMPARED.format(", ".join(sorted(classes))))
         if shown := [f'{text} (order="{order}")' for text, order in self._new_results.items()]:
             texts.append(_NEW_RESULTS.format("; ".join(shown[:5])))
         if self._writers_warning:

@@ -24,6 +24,7 @@ _ROUNDS: Final = 3  # a label also depends on rows that are this many references
 _WORD: Final = re.compile(r"(?:[\w.+/-]|(?<=\d):(?=\d\d\b))+")  # 12:30:59 is one word
 _NAMED_WORD: Final = re.compile(rf"""(?:({_WORD.pattern})["']?(?:: |(?<=["']):)["']?)?({_WORD.pattern})""")
 _NUMBER: Final = re.compile(r"[+-]?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?")
+_DEFAULT_REPR: Final = re.compile(r"<((?:[^\s<>]|<locals>)+) object>")  # `Outcome` has removed the address
 _EARLIEST_TIME: Final = 1_500_000_000  # seconds since 1970
 
 
@@ -135,6 +136,12 @@ class SerialRuns:
     def new_results(self, run: Run) -> set[str]:
         """Return the callers whose results no serial run gives."""
         return {name for name, _ in self._results_of(run).items() - self._results}
+
+    def classes_without_repr(self) -> set[str]:
+        """Return the classes that have no repr, in the results of callers whose results all look equal."""
+        counts = collections.Counter(name for name, _ in self._results)
+        only_results = [result for name, result in self._results if counts[name] == 1]
+        return {class_name for result in only_results for class_name in _DEFAULT_REPR.findall(result)}
 
     def unexpected_writers(self, run: Run) -> set[str]:
         """Return the writers that have returned None, unless all of them write in some serial run.
