@@ -198,6 +198,53 @@ def test_pickle_that_a_caller_reads_and_overwrites_needs_a_check(race, r):
     )
 
 
+def has_control_characters(text):
+    return bool(re.search(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", text))
+
+
+def test_report_escapes_the_control_characters_of_a_pickle(race, r):
+    def save(count=7):
+        r.set("cart", pickle.dumps((count, "a\tb")))
+
+    def add_item():
+        save(pickle.loads(r.get("cart"))[0] + 1)
+
+    report = report_of(race, add_item, add_item, setup=save)
+    assert not has_control_characters(report)
+    assert re.search(r"A  GET cart -> .*\\x00K\\x07.*a b", report)
+
+
+def test_report_escapes_control_characters_in_locks_data_and_results(race, r):
+    class Receipt:
+        def __repr__(self):
+            return "\x1b[32mpaid\x9b0m"
+
+    def pay():
+        if not r.set("lock\x01", 1, nx=True, ex=600):
+            return "busy"
+        r.set("marks", (r.get("marks") or b"") + b"\x7f")
+        r.delete("lock\x01")
+        return Receipt()
+
+    report = report_of(race, pay, pay, order="AAAA~BBBBBAA")
+    assert not has_control_characters(report)
+    for text in (r"lock\x01 expires", r"marks = \x7f", r"returns \x1b[32mpaid\x9b0m"):
+        assert text in report
+
+
+def test_other_messages_escape_control_characters_in_keys(race, r):
+    def save():
+        r.set("cart\x00", pickle.dumps(time.time_ns()))
+
+    def read_and_save():
+        r.get("cart\x00")
+        save()
+
+    with pytest.warns(RuntimeWarning, match=r"binary values of cart\\x00 differ"):
+        race(save, save, faults=(), timeout=LONG)
+    assert r"binary data in cart\x00," in report_of(race, read_and_save, read_and_save, setup=save)
+
+
 def test_consumer_that_waits_for_a_producer_needs_a_check(race, r):
     callers = [lambda: r.blpop(["jobs"], 0), lambda: r.rpush("jobs", "mail")]
     with pytest.raises(AssertionError, match="If it waits for another caller, pass check="):

@@ -10,6 +10,7 @@ import os
 import re
 from typing import TYPE_CHECKING, Final
 
+from redislock._base.text import printable
 from redislock._servers.resp import to_text
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, SQL, Event
 
@@ -69,7 +70,9 @@ def describe(
     if (fault := run.fault) and not run.unstopped:
         number = next(number for number, (_, group) in enumerate(groups, 1) if fault in group)
         parts.append(_explain(run, fault, number, faults))
-    return "\n\n".join(filter(None, [*parts, f'Repeat it with order="{run.order}"']))
+    report = "\n\n".join(filter(None, [*parts, f'Repeat it with order="{run.order}"']))
+    # Pickles contain control characters, with which grep would take a log for a binary file.
+    return "\n".join(map(printable, report.split("\n")))
 
 
 def describe_ends(run: Run, serial: SerialRuns, orders: Mapping[str, Run], *, shows_orders: bool) -> str:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 import redislock
 from redislock._base.clock import monotonic
+from redislock._base.text import printable
 from redislock.testing._race.mixing import never_mixes
 from redislock.testing._race.model import CRASH, FAULTS, LOST_REPLY, PAUSE, Move
 from redislock.testing._race.report import describe, describe_ends
@@ -167,7 +168,7 @@ class Search:
             for requests in sent:
                 counts |= collections.Counter(map(signature, requests))
         if not self.check and (what := self._serial.find_incomparable()):
-            raise AssertionError(f"binary data in {what} differ between equal runs: pass check=")
+            raise AssertionError(f"binary data in {printable(what)} differ between equal runs: pass check=")
         waiters = "".join(name for run in self._hanging.values() for name in run.hanging)
         self._baseline = Baseline(counts, Baseline.silence + 2 * slowest, waiters=waiters)
 
@@ -303,7 +304,7 @@ def _warn(texts: Iterable[str], failure: Exception | None = None) -> None:
     first = failure
     for text in texts:
         try:
-            warnings.warn(f"race: {text}", RuntimeWarning, stacklevel=4)
+            warnings.warn(f"race: {printable(text)}", RuntimeWarning, stacklevel=4)
         except RuntimeWarning as error:
             if first is None:
                 first = error
