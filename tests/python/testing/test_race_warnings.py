@@ -370,9 +370,22 @@ def test_callers_that_fill_a_cache_pass_and_warn_only_without_results(race, r):
             r.set("price", 7)
         return result
 
-    with pytest.warns(RuntimeWarning, match="cache, pass check="):
+    with pytest.warns(RuntimeWarning, match="lock.*cache, pass check="):
         search(race, lambda _: fill(None))
     search(race, lambda _: fill(7))
+
+
+@pytest.mark.ci
+@may_leave_order
+@pytest.mark.parametrize("result", [None, "sent"])
+def test_once_warns_only_without_a_result(race, r, result):
+    def send_mail():
+        r.incr("mails")
+        return result
+
+    warning = pytest.warns(RuntimeWarning, match="have each written")
+    with redislock.Client() as a, redislock.Client() as b, contextlib.nullcontext() if result else warning:
+        race(a.once("mail", ttl=600)(send_mail), b.once("mail", ttl=600)(send_mail), **OPTIONS)
 
 
 def test_callers_that_both_write_in_only_one_serial_order_do_not_warn(race, r):
