@@ -1,7 +1,10 @@
 # The list of linters; .ci/run calls it. It uses the tools of the environment: `pip install --group dev`.
 #
-#   pre-commit install                              check each commit
-#   pre-commit run --all-files --hook-stage manual  check everything, also the types
+#   pre-commit install       check each commit
+#   bash .ci/run tools lint  check everything, also the types
+#
+# The type checks need the environment of .ci/run. They fail with an editable install, because it keeps the generated
+# `_core.pyi` apart from the sources.
 repos:
   - repo: local
     hooks:
@@ -43,7 +46,8 @@ repos:
         <<: *types
       - id: pyright
         name: pyright
-        entry: basedpyright # a version of pyright that pip can install
+        # A version of pyright that pip can install. Without --pythonpath, it would prefer the clone's .venv.
+        entry: sh -c 'basedpyright --pythonpath "$(command -v python)"'
         <<: *types
       - id: stubtest
         name: stubtest
