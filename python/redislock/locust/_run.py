@@ -180,16 +180,14 @@ class Run:
             return  # the run was aborted
         if self.accounts is None:
             raise ConsistencyError("the run ended before its accounts were created")
-        changed = list(self.records.changes)
-        unchecked = [account for account in changed if account not in self.accounts]
+        used = list(self.records.changes)  # also by refused calls
+        unchecked = [account for account in used if account not in self.accounts]
         check = self.accounts.check(self.records) if self.accounts else None
         if check is not None and not check:
             lost = f"{check.summary}: "  # the detail repeats it if only one account is wrong
             self._conclude(lost + check.detail.replace(lost, ""), check)
-        elif self.accounts and changed and unchecked == changed:
-            raise ConsistencyError(
-                f"the calls changed only accounts like {min(changed)}; add them to `accounts`"
-            )
+        elif self.accounts and used and unchecked == used:
+            raise ConsistencyError(f"the calls used only accounts like {min(used)}; add them to `accounts`")
         elif self.records.withdrawals == {False}:
             raise ConsistencyError("no withdrawal succeeded")
         elif check is not None:
@@ -201,7 +199,7 @@ class Run:
         """Return the text that follows "passed". It is empty if the check has covered everything."""
         notes = []
         if unchecked_accounts:
-            notes.append(f"changed accounts like {min(unchecked_accounts)} were not checked")
+            notes.append(f"used accounts like {min(unchecked_accounts)} were not checked")
         if not self.records.has_payment:
             notes.append("no payment or deposit was checked")
         if self.records.uses_stock:

@@ -117,7 +117,7 @@ ORDER = "self.client.stock('mug').order(1, uuid.uuid4().hex, strategy='naive')"
         (f"{ORDER}; self.client.withdraw('ann', 3)", NO_STOCK),
         (
             f"{ORDER}; self.client.withdraw('ann', 3); self.client.deposit('shop', 3)",
-            "passed, but changed accounts like shop were not checked, and stock was not checked",
+            "passed, but used accounts like shop were not checked, and stock was not checked",
         ),
     ],
     ids=["no payment", "payment", "other account"],
