@@ -85,12 +85,13 @@ def test_report_of_long_data_shows_only_what_differs(race, r):
     assert "page:" not in report
 
 
-def test_report_of_a_long_value_shows_where_it_differs(race, r):
+@pytest.mark.parametrize("start", ["", "\0"], ids=["text", "nul"])
+def test_report_of_a_long_value_shows_where_it_differs(race, r, start):
     def append(word):
         r.set("log", r.get("log") + word)
 
     report = report_of(
-        race, lambda: append(b" ann"), lambda: append(b" bob"), setup=lambda: r.set("log", "x " * 500)
+        race, lambda: append(b" ann"), lambda: append(b" bob"), setup=lambda: r.set("log", start + "x " * 500)
     )
     assert "x ann\n" in report
     assert "x ann bob\n" in report

@@ -109,9 +109,14 @@ def _only_in(data: Sequence[tuple[str, Entry]], other: Sequence[tuple[str, Entry
         if left[text] < 0:
             start = _first_difference(text, [other_text for other_text, _ in other]) - _MAX_ENTRY // 3
             is_cut = len(str(entry)) > _MAX_ENTRY and start > len(entry.key)
-            rest = text.partition("\0")[0][max(text.rfind(" ", 0, start), start - _MAX_ENTRY // 10) :]
+            rest = _without_labels(text, entry)[max(text.rfind(" ", 0, start), start - _MAX_ENTRY // 10) :]
             found.append(f"{entry.key} = ...{rest}" if is_cut else str(entry))
     return found or ["no other data"]
+
+
+def _without_labels(text: str, entry: Entry) -> str:
+    """Return a text from `masked_data` without its labels, but with the null characters of the entry."""
+    return "\0".join(text.split("\0")[: str(entry).count("\0") + 1])
 
 
 def _end(name: str, run: Run, entries: Sequence[str]) -> str:
