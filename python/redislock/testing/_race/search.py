@@ -57,7 +57,7 @@ _NEW_RESULTS: Final = (
 _UNEXPECTED_WRITERS: Final = (
     'the callers {} have each written in one run (order="{}"), which happens in no serial order. They return '
     'None, which can hide a lost update. Return a different value for each outcome, such as "ok" and '
-    '"sold out". If all of them may write, for example to acquire a lock or to fill a cache, pass check='
+    '"sold out". If all callers may write, for example to acquire a lock or to fill a cache, pass check='
 )
 _RESERVATIONS_NEED_CHECK: Final = ". With reservations, this can be correct: pass check="
 _RESERVATION: Final = re.compile(r"status=\w+ state=(reserved|confirmed) ")  # see "Records" in protocols.md
