@@ -472,8 +472,12 @@ def test_status_beside_an_object_without_a_repr_shows_the_lost_update_without_a_
         response = sell_ticket_and_answer(r, Response)
         return response.status, response
 
-    with pytest.raises(AssertionError, match="no serial order"):
+    with (
+        warnings.catch_warnings(record=True, action="always") as caught,
+        pytest.raises(AssertionError, match="no serial order"),
+    ):
         search(race, buy, setup=lambda: r.set("stock", 1))
+    assert not [each for each in caught if each.category is RuntimeWarning]
 
 
 def test_correct_program_that_is_rejected_for_its_results_without_a_repr_warns(race, r):
