@@ -77,14 +77,14 @@ public:
                            const py::dict& overrides) const {
         const auto chosen = to_strategy(strategy);
         auto change = to_change(user, amount, idempotency_key);
-        auto settings = settings_with(overrides);
+        auto settings = settings_with(overrides, idempotency_key);
         const auto function = unwrap(accounts::prepare_withdrawal(settings, change, chosen));
         return make(timeout, function, std::move(settings), std::move(change));
     }
 
     operation_ptr deposit(const py::object& user, const py::object& amount, const py::object& idempotency_key,
                           const py::object& timeout, const py::dict& overrides) const {
-        return make(timeout, accounts::deposit, settings_with(overrides),
+        return make(timeout, accounts::deposit, settings_with(overrides, idempotency_key),
                     to_change(user, amount, idempotency_key));
     }
 
@@ -144,7 +144,7 @@ public:
                       const py::dict& overrides) const {
         keys_of(user);
         to_idempotency_key(idempotency_key);
-        settings_with(overrides);
+        settings_with(overrides, idempotency_key);
         timeout_of(timeout);
     }
 

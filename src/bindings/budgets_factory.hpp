@@ -114,7 +114,7 @@ public:
     py::tuple move(const py::object& changes, const py::object& exchange, const py::object& idempotency_key,
                    const py::object& timeout, const py::dict& overrides) const {
         if (!py::isinstance<py::bool_>(exchange)) throw py::type_error("exchange must be True or False");
-        const auto settings = settings_with(overrides);
+        const auto settings = settings_with(overrides, idempotency_key);
         auto passed = to_request(client(), amounts::changes, changes, py::none(), settings.floor);
         passed.request.id = to_idempotency_key(idempotency_key);
         unwrap(accounts::check_move(passed.request, exchange.cast<bool>()));
@@ -149,12 +149,18 @@ protected:
     const accounts::client_state& client() const noexcept { return *settings_.client; }
 
     // The client's settings, with those of the call that are not None.
-    settings settings_with(const py::dict& overrides) const {
+    // A call whose idempotency key is optional also passes this key. If the key is None although the call has
+    // its own `idempotency_ttl`, the caller's id is probably missing, and each repetition would move money.
+    settings settings_with(const py::dict& overrides, py::handle idempotency_key = {}) const {
         settings settings = settings_;
         for (const auto& [name, value] : overrides) {
             if (value.is_none()) continue;
-            override_setting(settings, to_text(py::reinterpret_borrow<py::object>(name), "a setting"),
-                             py::reinterpret_borrow<py::object>(value));
+            const auto setting = to_text(py::reinterpret_borrow<py::object>(name), "a setting");
+            override_setting(settings, setting, py::reinterpret_borrow<py::object>(value));
+            if (setting == "ttl" && idempotency_key.is_none())
+                throw py::value_error(
+                    "the call has an idempotency_ttl, but its idempotency_key is None; pass a key, or leave "
+                    "out idempotency_ttl if this request has no key");
         }
         unwrap(accounts::check_settings(settings));
         return settings;

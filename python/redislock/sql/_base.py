@@ -82,6 +82,11 @@ class BaseClient(OnlyCopyable):
         ttl: Seconds | None,
         floor: int | None = None,
     ) -> Request:
+        if key is None and ttl is not None:  # the caller's id is probably missing
+            raise ValueError(
+                "the call has an idempotency_ttl, but its idempotency_key is None; pass a key, or leave out "
+                "idempotency_ttl if this request has no key"
+            )
         return Request(
             changes={check_name("user", user): change for user, change in changes.items()},
             action=action,

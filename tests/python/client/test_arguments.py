@@ -4,6 +4,7 @@ import decimal
 import enum
 import fractions
 import math
+from functools import partial
 
 import pytest
 from shared.clients.adapters import on_server
@@ -102,6 +103,40 @@ def test_invalid_idempotency_keys(client, nothing_sent, change):
     check_errors("idempotency_key", IDEMPOTENCY_KEYS, lambda key: method("alice", 5, idempotency_key=key))
     keys = [*IDEMPOTENCY_KEYS, (None, TypeError)]
     check_errors("request_id", keys, lambda key: client.outcome("alice", key))
+
+
+CALLS_WITH_OPTIONAL_KEY = {
+    **dict.fromkeys([*KEYED, "withdraw"], ("alice", 5)),
+    "change": ("alice", lambda _: -5),
+    "move": ({"alice": -5, "bob": 5},),
+    "transfer": ("alice", "bob", 5),
+}
+
+
+@on_server
+@pytest.mark.parametrize("change", CALLS_WITH_OPTIONAL_KEY)
+def test_time_of_a_call_needs_a_key(client, nothing_sent, change):
+    call = partial(getattr(client, change), *CALLS_WITH_OPTIONAL_KEY[change], idempotency_ttl=60)
+    check_errors("idempotency_key", [(None, ValueError)], lambda key: call(idempotency_key=key))
+    check_errors("idempotency_ttl", [(60, ValueError)], lambda ttl: call(idempotency_ttl=ttl))
+
+
+def test_time_of_a_call_needs_a_key_in_memory_and_in_functions(redislock_client):
+    with redislock.Client("memory://") as in_memory:
+        for withdraw in (in_memory.withdraw, redislock.withdraw_lua):
+            with pytest.raises(ValueError, match="idempotency_key"):
+                withdraw("alice", 5, idempotency_key=None, idempotency_ttl=60)
+
+
+@pytest.mark.parametrize(("url", "ttl"), [("memory://", 60), ("memory://?idempotency_ttl=60", None)])
+def test_time_of_a_client_needs_no_key(url, ttl):
+    with redislock.Client(url, idempotency_ttl=ttl) as client:
+        client.init("alice", 100)
+        client.init("bob", 0)
+        for change, arguments in [*CALLS_WITH_OPTIONAL_KEY.items()] * 2:
+            result = getattr(client, change)(*arguments, idempotency_key=None, idempotency_ttl=None)
+            assert (result.status, result.replayed) == ("ok", False)
+        assert client.deposit("alice", 1, idempotency_key="refund:None", idempotency_ttl=60)
 
 
 @on_server

@@ -25,10 +25,11 @@ def random_call(rng, balance):
     """Return the name of a method, and its arguments."""
     floor = rng.choice(FLOORS)
     amount = rng.choice((*AMOUNTS, balance, balance - floor, balance - floor + 1))
+    key = rng.choice((None, None, "often", f"key {rng.randrange(1000)}"))
     arguments = {
         "amount": min(max(1, amount), MAX_AMOUNT),
-        "idempotency_key": rng.choice((None, None, "often", f"key {rng.randrange(1000)}")),
-        "idempotency_ttl": rng.choice((None, 7200)),
+        "idempotency_key": key,
+        "idempotency_ttl": rng.choice((None, 7200)) if key else None,
         "memo": rng.choice(MEMOS),
     }
     if rng.random() < 0.35:

@@ -241,7 +241,11 @@ def test_arguments_are_checked_before_anything_is_opened(api_and_database):
             client.withdraw("u", 1, strategy="lua")
         for name in ("timeout", "wait", "lease", "idempotency_ttl", "max_retries"):
             with pytest.raises(ValueError, match=name):
-                client.withdraw("u", 1, **{name: -1})
+                client.withdraw("u", 1, idempotency_key="k", **{name: -1})
+        transfer = functools.partial(client.transfer, "v")
+        for change in (client.withdraw, client.withdraw_atomic, client.deposit, transfer):
+            with pytest.raises(ValueError, match="idempotency_key"):
+                change("u", 1, idempotency_key=None, idempotency_ttl=60)
         with pytest.raises(ValueError, match="idempotency_key"):
             client.withdraw("u", 1, strategy="naive", idempotency_key="k")
         with pytest.raises(redislock.ConnectionError):

@@ -243,7 +243,7 @@ class Steps(Machine):
         self.change("deposit", "deposit", changes, name, ("deposit", *next(iter(changes.items()))), 0)
 
     def change(self, method, action, changes, name, arguments, real_floor, **options):
-        memo, ttl = self.pick(MEMOS), self.pick([None, None, 26 * HOUR])
+        memo, ttl = self.pick(MEMOS), self.pick([None, None, 26 * HOUR]) if name else None
         planned = call(*arguments, idempotency_key=name, memo=memo, idempotency_ttl=ttl, **options)
         expect = functools.partial(
             self.model.change, method, changes, name, action=action, floor=real_floor, memo=memo, ttl=ttl
