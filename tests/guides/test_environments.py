@@ -253,6 +253,14 @@ def test_order_is_charged_once_if_its_message_arrives_again_after_a_pause(start_
         assert client.balance("alice") == 5000 - 2 * 30
 
 
+def test_event_with_an_order_without_an_id_charges_nothing(start_function, bank):
+    function = start_function("handler.py")
+    for missing in (None, ""):
+        send(function, message("order-1", missing))
+        assert output_of(function) == "ValueError\n"
+    assert bank.balance("alice") == 5000
+
+
 def test_frozen_function_holds_no_lock(start_function, bank):
     function = start_function("report.py")
     send(function, {})

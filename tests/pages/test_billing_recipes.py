@@ -126,6 +126,27 @@ def test_unknown_kind_of_event_raises(page):
         page.on_event("refund_failed", "ann", "payment", 100, refund_id="r1")
 
 
+@pytest.mark.parametrize("missing", [None, ""])
+@pytest.mark.parametrize(
+    ("kind", "needed"),
+    [
+        ("paid", "payment_id"),
+        ("refunded", "refund_id"),
+        ("refund failed", "refund_id"),
+        ("chargeback", "dispute_id"),
+        ("dispute won", "dispute_id"),
+    ],
+)
+def test_event_fails_until_it_has_the_id_that_it_needs(client, page, kind, needed, missing):
+    names = ("payment_id", "refund_id", "dispute_id")
+    before = client.history("ann")
+    with pytest.raises(ValueError, match=needed):
+        page.on_event(kind, "ann", amount=500, **dict.fromkeys(names, "other") | {needed: missing})
+    assert client.history("ann") == before
+    page.on_event(kind, "ann", amount=500, **dict.fromkeys(names, missing) | {needed: 0})
+    assert client.history("ann") != before
+
+
 @pytest.mark.parametrize("event", EVENTS)
 def test_event_that_is_not_applied_raises(send, event):
     with pytest.raises(RuntimeError, match="missing"):

@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
+from shared.examples.procedures import SET_UP, blocks
 from shared.examples.recipes import DAY, section
 
 from redislock import Client
@@ -122,6 +123,20 @@ def test_rest_of_a_sale_is_refunded_after_its_coupon_has_expired(recipes, client
     for _ in range(2):
         assert page.refund_without_coupon(payer, "bob", "sale", "return").status == "ok"
         assert [client.balance(name) for name in ("coupon", "ann", "bob", "fees")] == [None, 800, 180, 20]
+
+
+@pytest.mark.parametrize("name", ["pay", "charge"])
+def test_request_without_its_id_is_not_charged(recipes, client, name):
+    """`pay` is in retries.md, and `charge` in production.md."""
+    codes = PAGES["retries"] if name == "pay" else blocks(SET_UP, "python")
+    [definition] = [each for each in codes if f"def {name}(" in each]
+    recipes.run(definition)
+    client.init("ann", 100)
+    for missing in (None, ""):
+        with pytest.raises(ValueError, match=r"key|order_id"):
+            recipes.names[name]("ann", 30, missing)
+    assert client.balance("ann") == 100
+    assert [recipes.names[name]("ann", 30, each).balance for each in (0, 0, "None")] == [70, 70, 40]
 
 
 def test_another_time_zone_begins_a_new_allowance(client):
