@@ -22,11 +22,12 @@ from redislock.load._consistency import AccountRecord, Consistency, check_accoun
 from redislock.locust._workload import DEFAULT_BALANCE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
     from contextlib import AbstractContextManager
 
     from locust.env import Environment
 
+    from redislock import OpenReservation
     from redislock.locust._records import Records
 
 logger = logging.getLogger("redislock.locust")
@@ -34,7 +35,7 @@ logger = logging.getLogger("redislock.locust")
 R = TypeVar("R")
 
 _POOL_SIZE: Final = 64  # accounts that are created or read at the same time
-_MAX_READS: Final = 20  # of an account whose reservations expire meanwhile
+_READ_TIMEOUT: Final = 120  # seconds for all reservations of an account, which can be millions
 _PAGE: Final = 1000  # see `Client.reservations`
 
 
@@ -190,6 +191,7 @@ class Accounts:
         floor = min(records.floor, *(each.client_options.get("floor") or 0 for each in self._classes))
         try:
             with self._classes[0]._connect(self._environment) as client:
+                _check_server_replies(client, min(self._starts))
                 accounts = _map_in_pool(lambda user: self._read(client, user, records, floor), self._starts)
         except redislock.Error as error:
             raise ConsistencyError(f"the balances cannot be read: {error}") from None
@@ -248,13 +250,43 @@ def _map_in_pool(function: Callable[..., R], *arguments: Iterable[Any]) -> list[
     return results
 
 
+def _check_server_replies(client: Balances, user: str) -> None:
+    """Raise after the client's own timeout if the server is down. `_read_total` would wait much longer."""
+    if isinstance(client, Client):
+        client.expires_at(user)
+
+
 def _read_total(client: Balances, user: str) -> int | None:
-    """Return the balance plus the open reservations."""
+    """Return the balance plus the open reservations. They may expire meanwhile, but no call may change them.
+
+    A reading of several pages has the balance of its beginning, and can miss reservations that expire before
+    its end. So the total is the balance of a second reading, plus the reservations of the first reading that
+    were still open then. A third reading shows that the last reservation has outlasted the other two.
+    """
     if not isinstance(client, Client):
         return client.balance(user)
-    for _ in range(_MAX_READS):
-        found = client.reservations(user)
-        # Several pages do not come from one moment. If a reservation has expired, the balance has changed.
-        if len(found.open) < _PAGE or client.balance(user) == found.balance:
-            return None if found.balance is None else found.balance + found.reserved
-    raise ConsistencyError(f"the reservations of {user} keep changing")
+    readings = []
+    for _ in range(3):
+        found = client.reservations(user, timeout=_READ_TIMEOUT)
+        if found.balance is None:
+            return None
+        if len(found.open) < _PAGE:  # one page comes from one moment
+            return found.balance + found.reserved
+        readings.append((found.balance, found.open))
+    (_, first), (second_balance, second), _ = readings
+    return second_balance + _sum_still_open(first, second)
+
+
+def _sum_still_open(earlier: Sequence[OpenReservation], later: Sequence[OpenReservation]) -> int:
+    """Return how much of an earlier reading was still reserved when a later one began.
+
+    Both must end with the same reservation, whose `expires_in` then shows the time between them. Ids cannot
+    identify reservations, because different tuples can reserve in one account under the same id.
+    """
+    elapsed_ms = _ms_left(earlier[-1]) - _ms_left(later[-1])
+    return sum(each.amount for each in earlier if _ms_left(each) > elapsed_ms)
+
+
+def _ms_left(reservation: OpenReservation) -> int:
+    """The server counts whole milliseconds. In floats, equal times could differ."""
+    return round(reservation.expires_in * 1000)

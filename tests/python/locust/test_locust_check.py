@@ -114,6 +114,57 @@ def test_more_than_one_page_of_open_reservations_counts(run_task):
     assert run_task(task, until={"requests": 1100}).check == f"passed, but {NO_PAYMENT}"
 
 
+# More than a page stays open for ten minutes. Of the others, about one expires in each millisecond.
+ABANDON = """
+for hold in (lambda n: 600, lambda n: (n + 1) / 1000):
+    for n in range(1200):
+        reservation = self.client.reserve("ann", 1 + n % 5, uuid.uuid4(), hold=hold(n))
+        if n % 10 == 0:
+            reservation.confirm()
+"""
+# Each id is twice among the reservations of ann, with the same amount.
+ABANDON_WITH_EQUAL_IDS = """
+for buyer, hold in (("bob", lambda n: 600), ("eve", lambda n: (n + 1) / 1000)):
+    for n in range(1200):
+        self.client.reserve(("ann", buyer), 1 + n % 5, f"cart-{n}", hold=hold(n))
+self.client.confirm("bob", "cart-0")
+"""
+
+
+@pytest.mark.parametrize("task", [ABANDON, ABANDON_WITH_EQUAL_IDS], ids=["one account", "equal ids"])
+def test_total_is_exact_while_many_reservations_expire(run_once, task):
+    assert run_once(task, accounts={"ann": START, "bob": 0, "eve": 0}).check == "passed"
+
+
+def test_loss_is_found_while_many_reservations_expire(run_once):
+    assert run_once(ABANDON, more=LOSE_3, code=1).check.startswith("lost 3: account ann: ")
+
+
+@pytest.mark.parametrize("spread", [0, 0.5], ids=["all at once", "one after another"])
+def test_total_is_exact_while_the_last_reservations_expire(run_with_buyer, user, spread):
+    """Several readers run at once, so that the last reservation expires at different points of a reading."""
+    totals = run_with_buyer(f"""
+from redislock.locust._check import _read_total
+
+client = redislock.Client()
+hasty = redislock.Client(timeout=0.001)  # too short for all pages
+client.init({user!r}, 100_000)
+end = time.monotonic() + 1.5
+for n in range(2500):
+    client.reserve({user!r}, 1 + n % 5, n, hold=max(0.001, end - {spread} * n / 2500 - time.monotonic()))
+
+def read_until_all_have_expired():
+    totals = [_read_total(hasty, {user!r})]
+    while client.balance({user!r}) < 100_000:
+        totals.append(_read_total(hasty, {user!r}))
+    return totals
+
+readers = [gevent.spawn_later(n / 50, read_until_all_have_expired) for n in range(8)]
+print(json.dumps([total for reader in readers for total in reader.get()]))
+""")
+    assert set(totals) == {100_000}
+
+
 @pytest.mark.parametrize(
     "task",
     [
