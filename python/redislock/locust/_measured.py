@@ -65,7 +65,7 @@ def _payment(method: Callable[..., Result], sign: int) -> Callable[..., Result |
 
 
 class MeasuredClient:
-    """The methods of `redislock.Client`; each call is one request in Locust's statistics.
+    """Most methods of `redislock.Client`; each call is one request in Locust's statistics.
 
     A request has the name of its method, followed by its status unless that is ``ok``:
     ``withdraw_watch (conflict)``. A replayed result with the status ``ok`` has a name like

@@ -50,6 +50,27 @@ def test_users_of_the_guide_lose_no_money(server, user, name, method):
     assert balance_of(server, "gina", prefix=user) == 10**9 - 3 * run.ok(method) < 10**9
 
 
+def test_guide_names_the_methods_that_the_client_of_a_user_lacks():
+    lacking = run_program("""
+import inspect, json, redislock.locust
+methods = inspect.getmembers(redislock.Client, inspect.isfunction)
+print(json.dumps([name for name, _ in methods if not hasattr(redislock.locust.MeasuredClient, name)]))
+""")
+    sentence = re.search(r"`self.client` lacks ([^.]*)", GUIDE)[1]
+    assert set(re.findall(r"`(\w+)`", sentence)) == {name for name in lacking if not name.startswith("_")}
+
+
+def test_user_can_reserve_a_quota_of_another_client(run_task):
+    task = """
+        with self.make_client(self.environment) as other:
+            quota = other.quota("calls", 10, per=None)
+            with self.client.reserve({quota: 1, "ann": 3}, uuid.uuid4()) as reservation:
+                reservation.confirm()
+    """
+    run = run_task(task)
+    assert (run.check, run.ok("confirm")) == ("passed", 10)
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize(("strategy", "code", "check"), [("lua", 0, "passed"), ("naive", 1, "lost ")])
 def test_pytest_example_of_the_guide(tmp_path, strategy, code, check):
