@@ -58,9 +58,18 @@ def _to_json(value: Any) -> Any:
     if kind is dict and all(type(key) is str for key in value) and not _is_marked(value):
         return {key: _to_json(member) for key, member in value.items()}
     if kind not in _MARKED:
-        raise TypeError(f"{kind.__qualname__} is not a plain type")
+        raise TypeError(_why_refused(kind))
     marker, convert, _ = _MARKED[kind]
     return {marker: _to_json(convert(value))}
+
+
+def _why_refused(kind: type) -> str:
+    """Name the type with its module, because a subclass can have the name of its base, as asyncpg's UUID."""
+    reason = f"{kind.__module__}.{kind.__qualname__} is not a plain type"
+    for base in kind.__mro__:
+        if base in _MARKED or base in {str, int, list}:
+            return f"{reason}, but a subclass of {base.__name__}; subclasses would not keep their type"
+    return reason
 
 
 def _from_json(found: dict[str, Any]) -> Any:

@@ -9,6 +9,7 @@ import itertools
 import json
 import math
 import pickle
+import re
 import typing
 import uuid
 from types import SimpleNamespace
@@ -139,6 +140,23 @@ def test_subclasses_and_other_types_are_refused_at_any_depth(blocking_client, us
             once.run(lambda it: it, result)
         assert caught.value.result is result
         assert once.forget()
+
+
+@pytest.mark.parametrize(
+    ("value", "base"),
+    [
+        (type("UUID", (uuid.UUID,), {"__module__": "asyncpg.pgproto"})("0" * 32), "UUID"),
+        (subclass_of(dt.datetime, 2026, 11, 25), "datetime"),  # which is a subclass of `date`
+        (collections.OrderedDict(), "dict"),
+        (subclass_of(list), "list"),
+        (subclass_of(str), "str"),
+        (1j, None),
+    ],
+)
+def test_error_names_the_module_and_the_plain_base_of_a_refused_type(blocking_client, user, value, base):
+    with pytest.raises(TypeError, match=f"{type(value).__module__}.{type(value).__name__} ") as caught:
+        blocking_client.once(user, ttl=60).run(lambda: {"id": value})
+    assert re.findall(r"subclass of (\w+)", str(caught.value)) == ([base] if base else [])
 
 
 # ---- Codecs
