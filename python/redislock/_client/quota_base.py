@@ -8,6 +8,7 @@ import time
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, get_args
 
+from redislock._base.arguments import check_integer
 from redislock._base.durations import to_milliseconds
 from redislock._base.fork import notice_fork
 from redislock._base.import_lock import import_lock
@@ -164,10 +165,7 @@ class BaseQuota(OnlyCopyable, BudgetName):
             raise TypeError(f"create must be True or False, not {type(create).__name__}")
         if type(start) not in (date, type(None)):
             raise TypeError(f"start must be a datetime.date, not {type(start).__name__}")
-        if type(limit) is not int:
-            raise TypeError(f"limit must be an int, not {type(limit).__name__}")
-        if not 0 <= limit <= MAX_AMOUNT:
-            raise ValueError("limit must be from 0 to 10^15-1")
+        limit = check_integer("limit", limit, 0, MAX_AMOUNT)
         self._accounts = client._accounts
         self._run = client._run
         self._default_timeout = client._options.timeout

@@ -10,7 +10,7 @@ import locust
 
 import redislock
 from redislock import ConfigurationError
-from redislock._base.limits import MAX_BALANCE
+from redislock._base.limits import MAX_BALANCE, is_integer
 from redislock._client import default
 from redislock.locust._check import CheckedUser, Location, checked_classes, different_locations
 from redislock.locust._events import guard_user, run_of, runs
@@ -145,7 +145,7 @@ class RedisLockUser(locust.User, CheckedUser):
         with cls.make_client(environment) as client:
             for user, balance in accounts.items():
                 client.keys(user)
-                if balance is not None and (type(balance) is not int or abs(balance) > MAX_BALANCE):
+                if balance is not None and (not is_integer(balance) or abs(int(balance)) > MAX_BALANCE):
                     raise ValueError(
                         f"{cls.__name__}.accounts: the balance of {user} must be an integer "
                         f"from -{MAX_BALANCE:,} to {MAX_BALANCE:,} or None, not {balance!r}"

@@ -179,6 +179,14 @@ def test_objects_with_index_are_accepted_as_integers(client, user):
     assert len(client.history(user, Five())) == 2
 
 
+def test_objects_with_index_are_accepted_as_limits(client, user):
+    quota, stock = client.make("quota", user, Five(), per=None), client.make("stock", user)
+    assert (quota.limit, quota.acquire(2).remaining) == (5, 3)
+    stock.set(100)
+    statuses = [stock.order(3, order, user="ann", limit=Five()).status for order in "ab"]
+    assert statuses == ["ok", "insufficient"]
+
+
 def test_exception_of_index_is_propagated(client, user):
     class Broken:
         def __index__(self):

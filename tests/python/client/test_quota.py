@@ -230,7 +230,7 @@ def test_hours_have_no_gap_and_no_overlap_when_daylight_saving_time_changes(tz):
 def invalid_calls(client):
     """Yield a word of the expected message, the type of the error and a function that raises it."""
     create = client.client.quota
-    for limit, error in ((-1, ValueError), (10**15, ValueError), (1.5, TypeError), (True, TypeError)):
+    for limit, error in ((-1, ValueError), (10**15, OverflowError), (1.5, TypeError), (True, TypeError)):
         yield "limit", error, lambda limit=limit: create("k", limit)
     for start, error in (("2026-01-17", TypeError), (datetime(2026, 1, 17, tzinfo=UTC), TypeError)):
         yield "start", error, lambda start=start: create("k", 1, start=start)

@@ -28,6 +28,16 @@ def test_listener_loads_the_names_but_not_in_workers(run_task, server, user, pro
     assert balance_of(server, "ann", prefix=user) < START
 
 
+def test_balance_can_be_any_integer_that_amounts_accept(run_task):
+    more = """
+        class Hundred:  # like NumPy's integers
+            def __index__(self):
+                return 100
+    """
+    run = run_task("self.client.withdraw('ann', 3)", accounts="{'ann': Hundred()}", more=more)
+    assert (run.check, run.ok("withdraw_lua")) == ("passed", 33)
+
+
 def test_loss_is_found_in_accounts_from_a_csv_reader(run_task, tmp_path):
     file = tmp_path / "accounts.csv"
     file.write_text(f"ann,{START}\n")
