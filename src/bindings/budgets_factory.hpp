@@ -149,8 +149,8 @@ protected:
     const accounts::client_state& client() const noexcept { return *settings_.client; }
 
     // The client's settings, with those of the call that are not None.
-    // A call whose idempotency key is optional also passes this key. If the key is None although the call has
-    // its own `idempotency_ttl`, the caller's id is probably missing, and each repetition would move money.
+    // Methods with an optional key pass it as `idempotency_key`. Throws if it is None although the call sets
+    // `idempotency_ttl`: the caller's id is probably missing, so each repetition would move money again.
     settings settings_with(const py::dict& overrides, py::handle idempotency_key = {}) const {
         settings settings = settings_;
         for (const auto& [name, value] : overrides) {

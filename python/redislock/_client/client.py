@@ -193,7 +193,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             idempotency_key: a unique name for this deposit. A second call with the same key and account adds
                 nothing and returns the first result, with ``replayed=True``.
             idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
-                day. Without a key, this argument raises `ValueError`.
+                day. Passing it without a key raises `ValueError`.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call, in seconds.
@@ -239,7 +239,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
                 nothing and returns the first result, with ``replayed=True``. Except for a stock, the refusal
                 ``insufficient`` is stored, too. To try again with the same id after a top-up, use `reserve`.
             idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
-                day. Without a key, this argument raises `ValueError`.
+                day. Passing it without a key raises `ValueError`.
             floor: lowest balance that may be left, at most 0. Default: the client's `floor`, 0.
             max_retries: for "watch".
             wait: seconds, for "lock".
@@ -523,7 +523,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             lease: seconds after which the lock expires if this process dies. Default: the client's
                 `lock_lease`.
             idempotency_ttl: how many seconds the server recognizes the key. Default: that of the client, 1
-                day. Without a key, this argument raises `ValueError`.
+                day. Passing it without a key raises `ValueError`.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call, in seconds, including that of the rule. If it ends before the
@@ -749,7 +749,7 @@ class Client(CoordinationFactory, LockFactory, BaseClient):
             floor: lowest balance that withdrawals may leave. It does not apply inside tuples. Default: the
                 client's `floor`.
             idempotency_ttl: how many seconds the server recognizes this key. Default: that of the client, 1
-                day. Without a key, this argument raises `ValueError`.
+                day. Passing it without a key raises `ValueError`.
             memo: a note for the history and the change stream, at most 256 bytes.
             acks: who must acknowledge the change, see `ClientOptions`. Default: the client's `acks`.
             timeout: total time of the call, in seconds.

@@ -64,11 +64,11 @@ def _to_json(value: Any) -> Any:
 
 
 def _why_refused(kind: type) -> str:
-    """Name the type with its module, because a subclass can have the name of its base, as asyncpg's UUID."""
+    """Include the module, because a subclass can have the name of its base, as asyncpg's UUID does."""
     reason = f"{kind.__module__}.{kind.__qualname__} is not a plain type"
     for base in kind.__mro__:
         if base in _MARKED or base in {str, int, list}:
-            return f"{reason}, but a subclass of {base.__name__}; subclasses would not keep their type"
+            return f"{reason}, but a subclass of {base.__name__}, and would come back as another type"
     return reason
 
 

@@ -35,7 +35,7 @@ logger = logging.getLogger("redislock.locust")
 R = TypeVar("R")
 
 _POOL_SIZE: Final = 64  # accounts that are created or read at the same time
-_READ_TIMEOUT: Final = 120  # seconds for all reservations of an account, which can be millions
+_READ_TIMEOUT: Final = 120  # seconds to read the reservations of an account; there can be millions
 _PAGE: Final = 1000  # see `Client.reservations`
 
 
@@ -257,11 +257,12 @@ def _check_server_replies(client: Balances, user: str) -> None:
 
 
 def _read_total(client: Balances, user: str) -> int | None:
-    """Return the balance plus the open reservations. They may expire meanwhile, but no call may change them.
+    """Return the balance plus the open reservations. Assumes that only their expiry changes the account.
 
-    A reading of several pages has the balance of its beginning, and can miss reservations that expire before
-    its end. So the total is the balance of a second reading, plus the reservations of the first reading that
-    were still open then. A third reading shows that the last reservation has outlasted the other two.
+    A reading of several pages returns the balance at its start, and can miss reservations that expire while
+    it runs. So the total is the balance of a second reading, plus those reservations of the first reading
+    that were still open when the second began. A third reading only proves that the last reservation has
+    stayed open during the first two readings.
     """
     if not isinstance(client, Client):
         return client.balance(user)
@@ -278,15 +279,15 @@ def _read_total(client: Balances, user: str) -> int | None:
 
 
 def _sum_still_open(earlier: Sequence[OpenReservation], later: Sequence[OpenReservation]) -> int:
-    """Return how much of an earlier reading was still reserved when a later one began.
+    """Return the sum of the reservations in `earlier` that were still open when the `later` reading began.
 
-    Both must end with the same reservation, whose `expires_in` then shows the time between them. Ids cannot
-    identify reservations, because different tuples can reserve in one account under the same id.
+    Both readings must end with the same reservation. The decrease of its `expires_in` is the time between
+    them. Ids are not unique: ``("promo", "ann")`` and ``("promo", "bob")`` can use the same id in `promo`.
     """
     elapsed_ms = _ms_left(earlier[-1]) - _ms_left(later[-1])
     return sum(each.amount for each in earlier if _ms_left(each) > elapsed_ms)
 
 
 def _ms_left(reservation: OpenReservation) -> int:
-    """The server counts whole milliseconds. In floats, equal times could differ."""
+    """Return whole milliseconds, as the server counts them, so that comparisons are exact."""
     return round(reservation.expires_in * 1000)

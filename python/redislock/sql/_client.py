@@ -263,7 +263,7 @@ class Client(BaseClient):
             idempotency_key: a unique name for this withdrawal. A second call with the same key subtracts
                 nothing and returns the first result, with ``replayed=True``.
             idempotency_ttl: how many seconds this result is stored. The call takes at most half of this time.
-                Default: the client's `idempotency_ttl`. Without a key, this argument raises `ValueError`.
+                Default: the client's `idempotency_ttl`. Passing it without a key raises `ValueError`.
             floor: the lowest balance that this withdrawal may leave. Default: the client's `floor`.
             max_retries: maximum number of further attempts after a conflict with other callers.
             wait: how many seconds to wait for a locked row. Default: the client's `lock_wait`.
@@ -358,7 +358,7 @@ class Client(BaseClient):
             idempotency_key: a unique name for this transfer. A second call with the same key moves nothing
                 and returns the first result, with ``replayed=True``. `outcome` finds it for both accounts.
             idempotency_ttl: how many seconds this result is stored. Default: the client's `idempotency_ttl`.
-                Without a key, this argument raises `ValueError`.
+                Passing it without a key raises `ValueError`.
             timeout: total time of the call, in seconds.
             connection: your transaction.
 

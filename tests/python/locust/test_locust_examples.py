@@ -56,7 +56,7 @@ import inspect, json, redislock.locust
 methods = inspect.getmembers(redislock.Client, inspect.isfunction)
 print(json.dumps([name for name, _ in methods if not hasattr(redislock.locust.MeasuredClient, name)]))
 """)
-    sentence = re.search(r"`self.client` lacks ([^.]*)", GUIDE)[1]
+    sentence = re.search(r"`self.client` lacks [^:]*:([^.]*)", GUIDE)[1]
     assert set(re.findall(r"`(\w+)`", sentence)) == {name for name in lacking if not name.startswith("_")}
 
 
