@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from locust.env import Environment
 
-    from redislock import OpenReservation
+    from redislock import OpenReservation, OpenReservations
     from redislock.locust._records import Records
 
 logger = logging.getLogger("redislock.locust")
@@ -35,6 +35,7 @@ logger = logging.getLogger("redislock.locust")
 R = TypeVar("R")
 
 _POOL_SIZE: Final = 64  # accounts that are created or read at the same time
+_MAX_READS: Final = 20  # of an account that calls keep changing
 _READ_TIMEOUT: Final = 120  # seconds to read the reservations of an account; there can be millions
 _PAGE: Final = 1000  # see `Client.reservations`
 
@@ -191,7 +192,6 @@ class Accounts:
         floor = min(records.floor, *(each.client_options.get("floor") or 0 for each in self._classes))
         try:
             with self._classes[0]._connect(self._environment) as client:
-                _check_server_replies(client, min(self._starts))
                 accounts = _map_in_pool(lambda user: self._read(client, user, records, floor), self._starts)
         except redislock.Error as error:
             raise ConsistencyError(f"the balances cannot be read: {error}") from None
@@ -250,32 +250,40 @@ def _map_in_pool(function: Callable[..., R], *arguments: Iterable[Any]) -> list[
     return results
 
 
-def _check_server_replies(client: Balances, user: str) -> None:
-    """Raise after the client's own timeout if the server is down. `_read_total` would wait much longer."""
-    if isinstance(client, Client):
-        client.expires_at(user)
-
-
 def _read_total(client: Balances, user: str) -> int | None:
-    """Return the balance plus the open reservations. Assumes that only their expiry changes the account.
+    """Return the balance plus the open reservations.
 
     A reading of several pages returns the balance at its start, and can miss reservations that expire while
-    it runs. So the total is the balance of a second reading, plus those reservations of the first reading
-    that were still open when the second began. A third reading only proves that the last reservation has
-    stayed open during the first two readings.
+    it runs. So the total is its balance, plus those reservations of the previous reading that were still open
+    at its start. This sum can be wrong if the last reservation expires meanwhile, or if a call changes the
+    account. So the next reading must give the same total.
     """
     if not isinstance(client, Client):
         return client.balance(user)
-    readings = []
-    for _ in range(3):
-        found = client.reservations(user, timeout=_READ_TIMEOUT)
+    previous: Sequence[OpenReservation] = ()
+    previous_total = None
+    for _ in range(_MAX_READS):
+        found = _read_reservations(client, user)
         if found.balance is None:
             return None
         if len(found.open) < _PAGE:  # one page comes from one moment
             return found.balance + found.reserved
-        readings.append((found.balance, found.open))
-    (_, first), (second_balance, second), _ = readings
-    return second_balance + _sum_still_open(first, second)
+        if previous:
+            total = found.balance + _sum_still_open(previous, found.open)
+            if total == previous_total:
+                return total
+            previous_total = total
+        previous = found.open
+    raise ConsistencyError(f"the reservations of {user} keep changing")
+
+
+def _read_reservations(client: Client, user: str) -> OpenReservations:
+    """Exceed the client's timeout only if the server replies, so that a dead one ends the check soon."""
+    try:
+        return client.reservations(user)
+    except redislock.TimeoutError:
+        client.expires_at(user)  # any short call to the account's server
+        return client.reservations(user, timeout=_READ_TIMEOUT)
 
 
 def _sum_still_open(earlier: Sequence[OpenReservation], later: Sequence[OpenReservation]) -> int:

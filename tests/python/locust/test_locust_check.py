@@ -6,6 +6,8 @@ import pytest
 from shared.locust.locust_runs import balance_of, in_one_and_two_processes, needs_locust
 from shared.locust.locust_site import START
 
+from redislock.testing import TemporaryCluster
+
 pytestmark = needs_locust
 
 WITHDRAW = "self.client.withdraw('ann', 3)"
@@ -147,22 +149,73 @@ def test_total_is_exact_while_the_last_reservations_expire(run_with_buyer, user,
 from redislock.locust._check import _read_total
 
 client = redislock.Client()
-hasty = redislock.Client(timeout=0.001)  # too short for all pages
 client.init({user!r}, 100_000)
 end = time.monotonic() + 1.5
 for n in range(2500):
     client.reserve({user!r}, 1 + n % 5, n, hold=max(0.001, end - {spread} * n / 2500 - time.monotonic()))
 
 def read_until_all_have_expired():
-    totals = [_read_total(hasty, {user!r})]
+    totals = [_read_total(client, {user!r})]
     while client.balance({user!r}) < 100_000:
-        totals.append(_read_total(hasty, {user!r}))
+        totals.append(_read_total(client, {user!r}))
     return totals
 
 readers = [gevent.spawn_later(n / 50, read_until_all_have_expired) for n in range(8)]
 print(json.dumps([total for reader in readers for total in reader.get()]))
 """)
     assert set(totals) == {100_000}
+
+
+# `Reader` makes a call after each reading of the reservations. Its `timeout` applies only to these readings.
+READ_TOTAL = """
+from redislock.locust._check import ConsistencyError, _read_total
+
+class Reader(redislock.Client):
+    readings = 0
+
+    def reservations(self, user, timeout={timeout}):
+        found = super().reservations(user, timeout=timeout)
+        self.readings += 1
+        {call}
+        return found
+
+client = Reader()
+client.init({user!r}, 100_000)
+for n in range(2100):
+    client.reserve({user!r}, 3, n, hold=600)
+try:
+    print(_read_total(client, {user!r}))
+except ConsistencyError:
+    print("null")
+"""
+
+
+@pytest.mark.parametrize(
+    ("call", "total"),
+    [
+        ("self.readings == 1 and self.reserve(user, 3, 'late', hold=900)", 100_000),
+        ("self.readings == 1 and self.cancel(user, 7)", 100_000),
+        ("self.readings == 2 and self.extend(user, 7, 900)", 100_000),
+        ("self.withdraw(user, 1)", None),
+    ],
+    ids=["late reserve", "late cancel", "late extend", "endless calls"],
+)
+def test_calls_between_the_readings_cause_no_wrong_total(run_with_buyer, user, call, total):
+    assert run_with_buyer(READ_TOTAL.format(user=user, call=call, timeout=None)) == total
+
+
+def test_reading_can_take_longer_than_the_timeout_of_the_client(run_with_buyer, user):
+    assert run_with_buyer(READ_TOTAL.format(user=user, call="", timeout=0.001)) == 100_000
+
+
+@pytest.mark.ci
+def test_check_does_not_wait_long_for_a_master_that_hangs(run_once):
+    with TemporaryCluster() as cluster:
+        pid = cluster.nodes[0].pid  # it has the account b, but not a
+        task = f"self.client.withdraw('a', 3); os.kill({pid}, signal.SIGSTOP)"
+        run = run_once(task, accounts={"a": 9, "b": 9}, REDISLOCK_URL=f"{cluster.url}?timeout=2", code=1)
+        cluster.nodes[0].kill()
+    assert run.check.startswith("not possible: the balances cannot be read: timed out after 2 s")
 
 
 @pytest.mark.parametrize(
