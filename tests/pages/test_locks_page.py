@@ -7,6 +7,7 @@ import runpy
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 import redis
@@ -82,6 +83,16 @@ class PausingDatabase:
         cursor = self.db.execute(sql, values)
         self.written += writes and cursor.rowcount
         return cursor
+
+
+def test_payment_without_an_order_charges_no_card(redislock_client):
+    (snippet,) = snippets(PAGE.split("\n### Payment\n")[1].split("\n### ")[0])
+    names = {"client": redislock_client, "uuid4": uuid4}
+    exec(snippet, names)
+    for missing in (None, None, ""):  # the second call must not get a stored result
+        with pytest.raises(ValueError, match="order"):
+            names["charge"](missing, 500)
+    assert names["charged"] == [990]
 
 
 def test_inventory_loses_no_update_if_a_holder_is_paused_past_its_lease(redislock_server, redislock_client):
