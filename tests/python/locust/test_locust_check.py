@@ -166,6 +166,28 @@ print(json.dumps([total for reader in readers for total in reader.get()]))
     assert set(totals) == {100_000}
 
 
+def test_total_is_exact_if_each_reading_misses_the_same_amount(run_with_buyer, user):
+    total = run_with_buyer(f"""
+from redislock.locust._check import _read_total
+
+class SlowReader(redislock.Client):
+    def reservations(self, user, **options):
+        found = super().reservations(user, **options)
+        first, *others = found.open
+        if first.expires_in > 1:
+            return found
+        time.sleep(first.expires_in + 0.01)  # a reservation that expires during a reading may be missing
+        return redislock.OpenReservations(found.balance, tuple(others))
+
+client = SlowReader()
+client.init({user!r}, 100_000)
+for n, hold in enumerate([600] * 1100 + [0.3, 0.6, 0.9]):
+    client.reserve({user!r}, 3, n, hold=hold)
+print(_read_total(client, {user!r}))
+""")
+    assert total == 100_000
+
+
 # `Reader` makes a call after each reading of the reservations. Its `timeout` applies only to these readings.
 READ_TOTAL = """
 from redislock.locust._check import ConsistencyError, _read_total
