@@ -1,7 +1,8 @@
 """Calls a withdrawal function from many users at the same time, and checks the balances.
 
 All users withdraw from one account until it is empty, then from the next one, until the time has passed. This
-finds lost updates as well as two buyers that both get the last unit.
+finds lost updates as well as two buyers that both get the last unit. Every second account allows only one
+withdrawal, so that even slow users compete for the last one.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 __all__ = ["check_strategy", "check_strategy_async"]
 
 MAX_USERS: Final = 1000
-MAX_CALLS: Final = 16  # number of calls per user that the initial balance of an account allows
+MAX_CALLS: Final = 16  # successful calls per user and account
 MAX_AMOUNT: Final = MAX_BALANCE // (MAX_CALLS * MAX_USERS + 1)  # so that the initial balance fits
 
 
@@ -55,7 +56,7 @@ def check_strategy(
             `balance(user)`. The names of the accounts begin with ``check-``. They are deleted if the bank has
             a method `delete`.
         users: number of concurrent users.
-        duration: duration of the check in seconds.
+        duration: duration of the check in seconds. It uses at least two accounts, so it can take longer.
         amount: amount of each withdrawal.
 
     Returns:
@@ -113,11 +114,10 @@ class _Check(Callers):
         self._fn = fn
         self._bank = bank
         self._amount = amount
-        # The remainder is one unit too small for another withdrawal, which must be refused.
-        self._initial_balance = amount * MAX_CALLS * users + amount - 1
         self._duration = duration
         self._started = 0.0
         self._account = ""
+        self._initial_balance = 0  # of this account
         self._records: list[AccountRecord] = []
 
     def returns_awaitable(self) -> bool:
@@ -138,12 +138,22 @@ class _Check(Callers):
         if not self._records:
             self._started = monotonic()
             return True
-        return bool(self.statuses) and self._has_time()
+        has_both_kinds = len(self._records) >= 2  # noqa: PLR2004 - see `_allowed_withdrawals`
+        return bool(self.statuses) and (self._has_time() or not has_both_kinds)
 
     def create_account(self) -> None:
         """Create the account from which the users withdraw next."""
         self._account = f"check-{secrets.token_hex(6)}"
+        remainder = self._amount - 1  # too small for another withdrawal, which must be refused
+        self._initial_balance = self._amount * self._allowed_withdrawals() + remainder
         self._bank.init(self._account, self._initial_balance)
+
+    def _allowed_withdrawals(self) -> int:
+        """Return how many withdrawals the next account allows. Two kinds of accounts take turns."""
+        if len(self._records) % 2:
+            return 1
+        # With a multiple of the number of users, users that move in step would not compete for the last one.
+        return MAX_CALLS * self.count - 1
 
     def read_account(self) -> None:
         """Record the balance of the current account, and what was withdrawn from it."""

@@ -1,6 +1,7 @@
 """`redislock.testing.check_strategy`: which losses it finds, and when it reports that nothing was proven."""
 
 import asyncio
+import collections
 import pickle
 import threading
 import time
@@ -11,6 +12,7 @@ from shared.processes.programs import python, run, run_python
 from shared.timing.counted_clock import counted_clock  # noqa: F401 - a fixture for all tests
 
 import redislock
+import redislock.asyncio
 from redislock import testing
 from redislock.testing import LostMoneyError
 
@@ -98,6 +100,58 @@ def test_callers_compete_for_the_last_money_of_each_account(own_bank, monkeypatc
     assert report.consistency.passed
     _trial, first, second, _last = own_bank.balances.values()
     assert first == second == 2, "an account is used until less than one withdrawal is left"
+
+
+def test_tasks_that_move_in_step_compete_for_the_last_withdrawal(bank):
+    async def pay(user, amount):
+        if await client.balance(user) < amount:
+            return False
+        return await client.withdraw(user, amount, floor=-1_000_000)
+
+    client = redislock.asyncio.Client(bank.url, timeout=30)
+    with pytest.raises(LostMoneyError, match="the balance is negative"):
+        testing.check_strategy(pay, bank=bank, duration=0.2)
+    asyncio.run(client.aclose())
+
+
+@pytest.mark.parametrize("is_correct", [False, True])
+def test_slow_users_compete_for_the_last_withdrawal_after_the_time_is_over(own_bank, is_correct):
+    all_have_read = threading.Barrier(4)
+
+    def pay(user, amount):
+        if own_bank.balance(user) < amount:
+            return False
+        if amount == 3:  # not in the single call that shows whether this is a coroutine function
+            all_have_read.wait(30)
+        if is_correct:
+            return own_bank.withdraw(user, amount)
+        with own_bank.lock:
+            own_bank.balances[user] -= amount
+        return True
+
+    options = {"bank": own_bank, "users": 4, "duration": 0.001}  # each user makes one call for each account
+    if is_correct:
+        report = testing.check_strategy(pay, **options)
+        assert (report.accounts, report.ok, report.refused) == (2, 4 + 1, 3)
+    else:
+        with pytest.raises(LostMoneyError, match="the balance is negative"):
+            testing.check_strategy(pay, **options)
+
+
+def test_accounts_allow_many_withdrawals_and_one_in_turn(own_bank, monkeypatch):
+    withdrawals = collections.Counter()
+
+    def pay(user, amount):
+        with own_bank.lock:
+            is_enough = own_bank.balances[user] >= amount
+            own_bank.balances[user] -= amount * is_enough
+            withdrawals[user] += is_enough
+        return is_enough
+
+    monkeypatch.setattr("redislock.testing._check.monotonic", lambda: len(own_bank.balances))
+    testing.check_strategy(pay, bank=own_bank, users=4, duration=5)
+    _trial, *emptied, _last = withdrawals.values()
+    assert emptied == [63, 1, 63, 1]
 
 
 def test_withdrawal_that_returns_false_is_found(own_bank):
