@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from shared.examples.web_application import serve_in_thread
 from shared.network.proxy import Proxy
 from shared.processes.programs import start
 from shared.timing.waiting import wait_until
@@ -66,21 +67,6 @@ def gateway(load_example, monkeypatch):
 
 
 @contextlib.contextmanager
-def serve(app, **options):
-    """Run an application in a real web server, and return the port. At the end, the server stops."""
-    uvicorn = pytest.importorskip("uvicorn")
-    web = uvicorn.Server(uvicorn.Config(app, port=0, ws="none", log_config=None, **options))
-    thread = threading.Thread(target=web.run)
-    thread.start()
-    try:
-        wait_until(lambda: web.started or not thread.is_alive())
-        yield web.servers[0].sockets[0].getsockname()[1]
-    finally:
-        web.should_exit = True
-        thread.join()
-
-
-@contextlib.contextmanager
 def ask(port, user, prompt, key):
     """Send a prompt and return the response. At the end, the client disconnects."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": str(key)}
@@ -96,7 +82,7 @@ def test_gateway_names_the_limit_that_refuses(gateway, bank, user, monkeypatch):
 
     monkeypatch.setattr(gateway, "find_budgets", find_budgets)
     bank.init(user, 10_000)
-    with serve(gateway.app) as port, ask(port, user, "word wait", 1) as first:
+    with serve_in_thread(gateway.app) as port, ask(port, user, "word wait", 1) as first:
         assert first.read(5) == b"word "
         with ask(port, user, "word", 2) as second:
             assert second.status == 402
@@ -114,7 +100,7 @@ def test_gateway_charges_exactly_for_the_tokens_that_it_sent(gateway, bank, user
             assert response.read(len(text) if disconnects else None) == text
         return tokens
 
-    with serve(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
+    with serve_in_thread(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
         sent = sum(callers.map(call, range(CALLERS)))
     assert bank.balance(user) == 10_000 - sent
     assert not bank.reservations(user).open
@@ -133,14 +119,14 @@ def test_gateway_accepts_no_more_requests_than_the_budget_allows(gateway, bank, 
             all_asked.wait(60)
         return response.status
 
-    with serve(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
+    with serve_in_thread(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
         assert Counter(callers.map(call, range(CALLERS))) == {200: 40, 402: 24}
     assert bank.balance(user) == 40 * gateway.MAX_TOKENS - 40
     assert not bank.reservations(user).open
 
 
 def test_gateway_does_not_know_a_missing_account(gateway, user):
-    with serve(gateway.app) as port, ask(port, user, "word", "key") as response:
+    with serve_in_thread(gateway.app) as port, ask(port, user, "word", "key") as response:
         assert response.status == 404
 
 
@@ -152,7 +138,7 @@ def test_gateway_answers_and_charges_a_repeated_request_once(gateway, bank, user
             response.read()
         return response.status
 
-    with serve(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
+    with serve_in_thread(gateway.app) as port, ThreadPoolExecutor(CALLERS) as callers:
         assert Counter(callers.map(call, range(CALLERS))) == {200: 1, 409: 63}
         assert call(None) == 409  # the first request has ended
         wait_until(lambda: bank.balance(user) == 10_000 - 2)
@@ -165,7 +151,7 @@ def test_gateway_answers_and_charges_a_repeated_request_once(gateway, bank, user
 @pytest.mark.parametrize("repetitions", [0, 1])
 def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user, repetitions):
     bank.init(user, 10_000)
-    with serve(gateway.app) as port:
+    with serve_in_thread(gateway.app) as port:
         with ask(port, user, "wait", "key") as response:
             assert response.status == 200
             for _ in range(repetitions):
@@ -180,7 +166,7 @@ def test_gateway_accepts_a_key_again_if_nothing_was_sent(gateway, bank, user, re
 def test_gateway_does_not_prolong_the_reservation_of_a_dead_process(gateway, bank, user):
     bank.init(user, 10_000)
     assert bank.reserve(dict.fromkeys(gateway.find_budgets(bank, user), 50), f"ask:{user}:key", hold=100)
-    with serve(gateway.app) as port, ask(port, user, "word", "key") as response:
+    with serve_in_thread(gateway.app) as port, ask(port, user, "word", "key") as response:
         assert response.status == 409
     assert bank.outcome(user, f"ask:{user}:key").expires_in <= 100
 
@@ -189,7 +175,7 @@ def test_gateway_does_not_prolong_the_reservation_of_a_dead_process(gateway, ban
 def test_gateway_charges_for_answers_that_its_shutdown_interrupts(gateway, bank, user):
     bank.init(user, 10_000)
     with contextlib.ExitStack() as clients:
-        with serve(gateway.app, timeout_graceful_shutdown=0) as port:
+        with serve_in_thread(gateway.app, timeout_graceful_shutdown=0) as port:
             for number in range(CALLERS):
                 response = clients.enter_context(ask(port, user, "word wait", number))
                 assert response.read(5) == b"word "
@@ -228,7 +214,7 @@ def own_budgets(gateway, bank, user, monkeypatch):
 @pytest.mark.usefixtures("own_budgets")
 @pytest.mark.parametrize("tokens", range(4))
 def test_client_disconnects_after_each_token(gateway, bank, user, tokens):
-    with serve(gateway.app) as port:
+    with serve_in_thread(gateway.app) as port:
         with ask(port, user, "word " * tokens + "wait" + " word" * (3 - tokens), "key") as response:
             for _ in range(tokens):
                 assert response.read(5) == b"word "
@@ -246,7 +232,7 @@ def proxy(server, monkeypatch, gateway):
 
 @pytest.mark.usefixtures("own_budgets")
 def test_client_disconnects_before_the_first_byte(gateway, bank, user, proxy):
-    with serve(gateway.app) as port:
+    with serve_in_thread(gateway.app) as port:
         with ask(port, user, "", "connects and loads the scripts") as response:
             response.read()
         wait_until(lambda: all(each.done() for each in list(gateway.requests)))
@@ -275,7 +261,7 @@ def test_stream_ends_while_it_is_suspended_at_yield(gateway, bank, user, monkeyp
     assert gateway.MAX_SECONDS < gateway.HOLD
     if end == "time limit":
         monkeypatch.setattr(gateway, "MAX_SECONDS", 2)
-    with serve(gateway.app) as port, send_prompt(port, user, "word") as connection:
+    with serve_in_thread(gateway.app) as port, send_prompt(port, user, "word") as connection:
         assert suspended.wait(60)
         if end == "disconnect":
             connection.close()
@@ -294,7 +280,7 @@ def test_shutdown_interrupts_confirm(gateway, bank, user, proxy, monkeypatch):
         proxy.release()
 
     with ThreadPoolExecutor(1) as thread:
-        with serve(gateway.app, timeout_graceful_shutdown=0) as port:
+        with serve_in_thread(gateway.app, timeout_graceful_shutdown=0) as port:
             with ask(port, user, "word wait", "key") as response:
                 assert response.read(5) == b"word "
                 proxy.hold("request")
@@ -344,7 +330,7 @@ def test_gateway_logs_a_failed_charge(gateway, bank, user, monkeypatch, caplog):
 
     bank.init(user, 10_000)
     monkeypatch.setattr(gateway.Reservation, "confirm", confirm)
-    with serve(gateway.app) as port, ask(port, user, "two words", "key") as response:
+    with serve_in_thread(gateway.app) as port, ask(port, user, "two words", "key") as response:
         response.read()
     (record,) = (each for each in caplog.records if each.name == "metering_gateway")
     assert "2 tokens may not be charged" in record.message

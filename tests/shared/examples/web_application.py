@@ -1,4 +1,4 @@
-"""Run an example application in a web server of its own."""
+"""Run a web application in a real web server."""
 
 import contextlib
 import re
@@ -7,7 +7,9 @@ import sys
 import threading
 from pathlib import Path
 
+import pytest
 from shared.processes.programs import environment
+from shared.timing.waiting import wait_until
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
@@ -32,3 +34,18 @@ def serve(name, **variables):
         finally:
             process.terminate()
     reader.join()
+
+
+@contextlib.contextmanager
+def serve_in_thread(app, **options):
+    """Run an application in uvicorn, in this process, and return the port. At the end, the server stops."""
+    uvicorn = pytest.importorskip("uvicorn")
+    web = uvicorn.Server(uvicorn.Config(app, port=0, ws="none", log_config=None, **options))
+    thread = threading.Thread(target=web.run)
+    thread.start()
+    try:
+        wait_until(lambda: web.started or not thread.is_alive())
+        yield web.servers[0].sockets[0].getsockname()[1]
+    finally:
+        web.should_exit = True
+        thread.join()
