@@ -110,10 +110,15 @@ class BaseClient(OnlyCopyable, ClientParts):
         _waiters[waiter] = self._options
 
 
-def options_of_all_clients() -> list[_core.Options]:
-    """Return the options of the clients in this process. Other threads may create clients meanwhile."""
+def waiters_of_all_clients() -> list[Any]:
+    """Return the waiters of the clients in this process. Other threads may create clients meanwhile."""
     waiters = [reference() for reference in _waiters.keyrefs()]  # `keyrefs` copies them in one step
-    return [_waiters[waiter] for waiter in waiters if waiter is not None]
+    return [waiter for waiter in waiters if waiter is not None]
+
+
+def options_of_all_clients() -> list[_core.Options]:
+    """Return the options of the clients in this process."""
+    return [_waiters[waiter] for waiter in waiters_of_all_clients()]
 
 
 def _after_fork_in_child() -> None:

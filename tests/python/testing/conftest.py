@@ -1,5 +1,6 @@
-"""Fixtures for the tests of the pytest plugin."""
+"""Fixtures for the tests of the pytest plugin and of `race`."""
 
+import contextlib
 from textwrap import dedent
 
 import pytest
@@ -22,3 +23,9 @@ def run_suite(tmp_path, server):
         return run_pytest(*ARGUMENTS, *arguments, cwd=tmp_path, **variables)
 
     return run_suite
+
+
+@pytest.fixture
+def shared_connection(monkeypatch):
+    """Let the callers of `race` share a client's connection, as they do if it is in another process."""
+    monkeypatch.setattr("redislock.testing._race.race.separate_connections", contextlib.nullcontext)

@@ -287,7 +287,8 @@ def test_no_thread_or_socket_remains():
     assert len(list(Path("/dev/fd").iterdir())) <= len(files)
 
 
-def test_callers_of_one_client_keep_their_replies_after_noscript(race, r):
+@pytest.mark.usefixtures("shared_connection")
+def test_callers_of_one_connection_keep_their_replies_after_noscript(race, r):
     with redislock.Client(race.url) as client:
 
         def setup():

@@ -226,6 +226,7 @@ def test_mistake_behind_http_in_another_process(race, r, seconds):
     assert report_of(race, buy, buy, **options, order=order_in(report)) == report
 
 
+@pytest.mark.usefixtures("shared_connection")
 def test_mistake_on_a_connection_that_the_callers_share(race):
     def buy():
         return redislock.withdraw_naive("alice", 3)
@@ -335,15 +336,17 @@ FENCED_WRITE = "return redis.call('GET', 'fence') == ARGV[1] and redis.call('SET
 
 @pytest.mark.ci
 @pytest.mark.filterwarnings("ignore:race. a run could not follow")  # locks send requests in the background
-@pytest.mark.parametrize(("fenced", "one_client"), [(True, False), (True, True), (False, False)])
-def test_lock_needs_a_fencing_token(race, r, fenced, one_client):
-    def buy(client, amount):
+@pytest.mark.parametrize(("fenced", "one_connection"), [(True, False), (True, True), (False, False)])
+def test_lock_needs_a_fencing_token(race, r, request, fenced, one_connection):
+    def buy(amount):
         with client.lock("lock") as held:
             left = int(r.eval(FENCED_READ, 0, held.fence)) - amount
             return bool(r.eval(FENCED_WRITE, 0, held.fence, left) if fenced else r.set("stock", left))
 
-    with redislock.Client() as a, redislock.Client() as b:
-        callers = (lambda: buy(a, 1), lambda: buy(a if one_client else b, 2))
+    if one_connection:
+        request.getfixturevalue("shared_connection")
+    with redislock.Client() as client:
+        callers = (lambda: buy(1), lambda: buy(2))
         options = {"setup": lambda: r.set("stock", 5), "timeout": LONG}
         if fenced:
             race(*callers, **options)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _LIBRARIES: Final = (*(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")), "<frozen")
 _RESUMABLE: Final = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
-_running: ContextVar[Caller | None] = ContextVar("caller", default=None)  # of this thread or task
+running_caller: ContextVar[Caller | None] = ContextVar("caller", default=None)  # of this thread or task
 
 
 class _Crash(BaseException):
@@ -78,16 +78,16 @@ class Caller:
 
     def call_until_crash(self, function: Callable[[], Any]) -> Any:
         """Call a function in this thread. A crash of this caller ends it."""
-        token = _running.set(self)
+        token = running_caller.set(self)
         try:
             sys.setprofile(self._interrupt)
             return function()
         finally:
             sys.setprofile(None)
-            _running.reset(token)
+            running_caller.reset(token)
 
     def _run(self, on_end: Callable[[], None]) -> None:
-        _running.set(self)
+        running_caller.set(self)
         try:
             try:
                 outcome = Outcome(self.call_until_crash(self.function) if self.may_crash else self.function())
@@ -119,7 +119,7 @@ def follow_thread_pools() -> contextlib.AbstractContextManager[object]:
     original = ThreadPoolExecutor.submit
 
     def submit(pool: ThreadPoolExecutor, function: Any, /, *args: object, **options: object) -> Future[Any]:
-        caller = _running.get()
+        caller = running_caller.get()
         if caller is None or not caller.may_crash:
             return original(pool, function, *args, **options)
         job = original(pool, caller.call_until_crash, functools.partial(function, *args, **options))
@@ -134,7 +134,7 @@ def drop_confirmations_after_crash() -> contextlib.AbstractContextManager[object
     original = BackgroundConfirmations.add
 
     def add(background: BackgroundConfirmations, confirmation: Confirmation) -> None:
-        caller = _running.get()
+        caller = running_caller.get()
         if caller is None or not caller.has_crashed:
             original(background, confirmation)
 
@@ -159,6 +159,6 @@ def call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout:
 
 
 async def _await(awaitable: Awaitable[Any]) -> Any:
-    if caller := _running.get():
+    if caller := running_caller.get():
         caller.task = asyncio.current_task()
     return await awaitable

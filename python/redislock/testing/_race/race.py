@@ -18,6 +18,7 @@ from redislock._servers.redis import HOST, TemporaryServer
 from redislock._servers.resp import connect
 from redislock.testing._callables import new_loop
 from redislock.testing._race.caller import call, drop_confirmations_after_crash, follow_thread_pools
+from redislock.testing._race.connections import separate_connections
 from redislock.testing._race.database import Database
 from redislock.testing._race.model import FAULTS, parse_order
 from redislock.testing._race.postgres import RacePostgres
@@ -129,7 +130,8 @@ class Race:
                 call(self._loop, setup)
             sql.begin_run()
             scheduler = Scheduler(self._proxy, self._database, sql, baseline, timeout)
-            return scheduler.execute({name: functions[name] for name in names}, plan)
+            with separate_connections(self.port):
+                return scheduler.execute({name: functions[name] for name in names}, plan)
 
         names = "".join(functions)
         first = () if order is None else parse_order(order, names)

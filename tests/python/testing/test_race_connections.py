@@ -1,0 +1,277 @@
+"""During a run of `race`, each caller has its own connections, even if the callers share a client."""
+
+import asyncio
+import contextlib
+import contextvars
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+from shared.examples.web_application import serve_in_thread
+from shared.processes import programs
+from shared.timing.waiting import in_background, wait_until
+
+import redislock
+import redislock.asyncio
+from redislock.testing._race.database import Database
+
+LONG = 60  # the timeout of runs that must end
+NOT_SERIAL = "no serial order gives these results and data"
+ONE_RUN = {"order": "A", "timeout": LONG}  # besides the serial runs
+
+
+@pytest.fixture
+def client(race):
+    with redislock.Client(timeout=LONG) as client:
+        yield client
+
+
+@pytest.fixture
+def async_client(race):
+    client = redislock.asyncio.Client(timeout=LONG)
+    yield client
+    race.run(client.aclose)
+
+
+def pay(client, amount):
+    """Lose an update if another caller makes two requests between the first two of this one."""
+    if client.balance("ann") is None:
+        client.init("ann", 100)
+    return client.withdraw_lua("ann", amount)
+
+
+async def pay_async(client, amount):
+    if await client.balance("ann") is None:
+        await client.init("ann", 100)
+    return await client.withdraw_lua("ann", amount)
+
+
+def assert_lost_update(race, pay):
+    with pytest.raises(AssertionError, match=NOT_SERIAL):
+        race(lambda: pay(3), lambda: pay(4), faults=(), timeout=LONG)
+
+
+# --- Mistakes are found ---
+
+
+def test_functions_of_the_module(race):
+    assert_lost_update(race, lambda amount: pay(redislock, amount))
+
+
+def test_blocking_client(race, client):
+    assert_lost_update(race, lambda amount: pay(client, amount))
+
+
+@pytest.mark.parametrize("is_used_by_setup", [False, True])
+def test_asyncio_client(race, async_client, is_used_by_setup):
+    setup = (lambda: async_client.balance("bob")) if is_used_by_setup else None
+    callers = [lambda amount=amount: pay_async(async_client, amount) for amount in (3, 4)]
+    with pytest.raises(AssertionError, match=NOT_SERIAL):
+        race(*callers, setup=setup, faults=(), timeout=LONG)
+
+
+def test_asyncio_client_in_the_loop_of_the_test(race):
+    async def search():
+        async with redislock.asyncio.Client(timeout=LONG) as client:
+            callers = [lambda amount=amount: pay_async(client, amount) for amount in (3, 4)]
+            await race.search_async(*callers, faults=(), timeout=LONG)
+
+    with pytest.raises(AssertionError, match=NOT_SERIAL):
+        asyncio.run(search())
+
+
+def test_asyncio_client_that_a_task_without_a_caller_also_uses(race, async_client):
+    async def pay_after_a_foreign_call(amount):
+        await asyncio.create_task(async_client.balance("bob"), context=contextvars.Context())
+        return await pay_async(async_client, amount)
+
+    assert_lost_update(race, pay_after_a_foreign_call)
+
+
+@pytest.mark.ci
+def test_greenlets():
+    programs.skip_without("gevent")
+    output = programs.run_python("""
+        from gevent import monkey
+        monkey.patch_all()
+        import gevent, redislock, redislock.testing
+
+        def pay(amount):
+            if client.balance("ann") is None:
+                client.init("ann", 100)
+            return client.withdraw_lua("ann", amount)
+
+        with redislock.testing.Race() as race, redislock.Client(race.url, timeout=60) as client:
+            for call in (pay, lambda amount: gevent.spawn(pay, amount).get()):
+                try:
+                    race(lambda: call(3), lambda: call(4), faults=(), timeout=60)
+                except AssertionError as error:
+                    print(error)
+                while client.stats().connections:
+                    gevent.sleep(0.01)
+    """)
+    assert output.count(NOT_SERIAL) == 2
+
+
+def test_threads_of_a_pool(race, client):
+    with ThreadPoolExecutor(2) as pool:
+        assert_lost_update(race, lambda amount: pool.submit(pay, client, amount).result())
+
+
+@pytest.mark.ci
+def test_blocking_route_of_uvicorn(race, client):
+    app = pytest.importorskip("fastapi").FastAPI()
+
+    @app.get("/{amount}")
+    def withdraw(amount: int):
+        return pay(client, amount).balance
+
+    def request(amount):
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/{amount}", timeout=LONG) as response:
+            return int(response.read())
+
+    with serve_in_thread(app) as port:
+        assert_lost_update(race, request)
+
+
+def test_lock_that_expires(race, client):
+    def pay_with_lock(amount):
+        with contextlib.suppress(redislock.LockBusyError), client.lock("lock", wait=0):
+            client.init("ann", client.balance("ann") - amount)
+            return "paid"
+        return "busy"
+
+    callers = [lambda amount=amount: pay_with_lock(amount) for amount in (3, 4)]
+    with pytest.raises(AssertionError, match="until its lock had expired"):
+        race(*callers, setup=lambda: client.init("ann", 100), faults=["pause"], timeout=LONG)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("strategy", ["lua", "lock", "watch"])
+def test_shared_client_gives_as_many_runs_as_separate_ones(race, client, strategy):
+    def count_runs(first, second):
+        return race(
+            lambda: first.withdraw("ann", 3, strategy=strategy, idempotency_key="a"),
+            lambda: second.withdraw("ann", 4, strategy=strategy, idempotency_key="b"),
+            setup=lambda: client.init("ann", 100),
+            timeout=LONG,
+        )
+
+    with redislock.Client(timeout=LONG) as other:
+        assert count_runs(client, client) == count_runs(client, other)
+
+
+# --- The additional connections are closed ---
+
+
+def is_connected(client):
+    return client.stats().connections > 0
+
+
+@pytest.mark.parametrize("api", ["blocking", "asyncio", "gevent"])
+def test_no_connection_outlives_its_run(race, client, async_client, api):
+    if api == "gevent":
+        programs.skip_without("gevent")
+    with redislock.Client(timeout=LONG, waiter="gevent") as gevent_client:
+        shared = {"blocking": client, "asyncio": async_client, "gevent": gevent_client}[api]
+
+        def await_no_connection():
+            wait_until(lambda: not is_connected(shared))
+
+        callers = [lambda: shared.balance("ann")] * 2
+        with pytest.raises(AssertionError, match="check returned False"):
+            race(*callers, setup=await_no_connection, check=lambda *_: False, **ONE_RUN)
+        await_no_connection()
+
+
+def test_no_connection_outlives_a_run_that_is_interrupted(race, client, monkeypatch):
+    def interrupt(database):
+        if is_connected(client):
+            raise KeyboardInterrupt
+        return read(database)
+
+    read = Database.read
+    monkeypatch.setattr(Database, "read", interrupt)
+    with pytest.raises(KeyboardInterrupt) as _keeps_the_frames:
+        race(*[lambda: client.balance("ann")] * 2, **ONE_RUN)
+    assert not is_connected(client)
+
+
+def test_no_connection_outlives_a_caller_that_hangs(race, client):
+    def wait_for_ever():
+        with client.lock("lock", wait=None):
+            pass
+
+    with redis.Redis.from_url(race.url) as r, pytest.raises(AssertionError, match="did not end"):
+        race(wait_for_ever, wait_for_ever, setup=lambda: r.set("lock", "foreign"), timeout=0.5)
+    assert not is_connected(client)
+
+
+def test_client_that_a_caller_closes_has_no_connection(race):
+    def read():
+        with redislock.Client(timeout=LONG) as client:
+            client.balance("ann")
+        assert not is_connected(client)
+        with pytest.raises(redislock.ClosedError):
+            client.balance("ann")
+
+    async def read_async():
+        async with redislock.asyncio.Client(timeout=LONG) as client:
+            await client.balance("ann")
+        assert not is_connected(client)
+
+    def use_closed_client():
+        with pytest.raises(redislock.ClosedError):
+            closed.balance("ann")
+        read()
+
+    closed = redislock.Client()
+    closed.close()
+    race(use_closed_client, read_async, **ONE_RUN)
+
+
+# --- Other calls are not disturbed ---
+
+
+@pytest.mark.parametrize("api", ["blocking", "asyncio"])
+def test_client_of_another_server_keeps_its_one_connection(race, server, api):
+    other = (redislock if api == "blocking" else redislock.asyncio).Client(server.url, timeout=LONG)
+
+    def read():
+        race.run(lambda: other.balance("ann"))
+        assert other.stats().connections == 1
+        return redislock.balance("ann")
+
+    race.run(lambda: other.balance("ann"))
+    race(read, read, **ONE_RUN)
+    race.run(other.close if api == "blocking" else other.aclose)
+
+
+@pytest.mark.filterwarnings("ignore:race. ")  # only the first run has the call
+@pytest.mark.parametrize("api", ["blocking", "asyncio"])
+def test_call_in_the_background_can_finish_after_its_run(race, client, async_client, api):
+    """The call waits for a lock in vain, so that it is in progress when its caller returns."""
+    calls = []
+
+    async def start_call():
+        shared = client if api == "blocking" else async_client
+        if not calls:
+            acquire = shared.lock("lock", wait=0.1).acquire
+            calls.append(in_background(acquire) if api == "blocking" else asyncio.create_task(acquire()))
+            await asyncio.to_thread(wait_until, lambda: calls[0].done() or is_connected(shared))
+        r.get("ann")
+
+    with redis.Redis.from_url(race.url) as r:
+        race(start_call, start_call, setup=lambda: r.set("lock", 1), check=lambda *_: True, **ONE_RUN)
+    wait_until(calls[0].done)
+    assert not calls[0].result()
+
+
+@pytest.mark.ci
+def test_child_process_of_a_caller_can_use_the_client(race, client):
+    def read_in_child():
+        client.balance("ann")
+        programs.run_in_child(lambda: client.balance("bob"))
+
+    race(read_in_child, read_in_child, **ONE_RUN)
