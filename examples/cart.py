@@ -45,7 +45,10 @@ def is_returned(order: str) -> bool:
 
 
 def stocks_of(items: dict[str, int]) -> dict[Stock, int]:
-    return {client.stock(sku): quantity for sku, quantity in items.items()}
+    stocks = {client.stock(sku): quantity for sku, quantity in items.items()}
+    if len(stocks) < len(items):  # for example, 7 and "7" name the same stock
+        raise ValueError(f"the cart names a stock twice; add up its quantities: {items}")
+    return stocks
 
 
 def check_out(order: str, items: dict[str, int]) -> str:

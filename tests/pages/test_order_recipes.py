@@ -2,6 +2,7 @@
 
 import ast
 import re
+import uuid
 
 import pytest
 from shared.examples.recipes import DAY, TOP, section
@@ -94,6 +95,14 @@ def test_reservation_that_expires_before_extend_asks_for_no_payment(recipes, che
     extend = Reservation.extend
     monkeypatch.setattr(Reservation, "extend", lambda *given: recipes.pass_time(3600) or extend(*given))
     assert [check_out() for _ in range(3)] == ["please pay", "try again", "please pay"]
+
+
+@pytest.mark.parametrize("sku", [7, uuid.UUID(int=7)], ids=["int", "uuid"])
+def test_cart_that_names_an_item_twice_is_refused(shop, cart, sku):
+    shop.stock(sku).set(1)
+    with pytest.raises(ValueError, match="twice"):
+        cart["check_out"]("order", {str(sku): 3, sku: 1})
+    assert shop.stock(sku).level() == 1
 
 
 def test_unknown_item_is_sold_out(shop, check_out):

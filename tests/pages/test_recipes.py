@@ -167,6 +167,14 @@ class Seats:
         return [order_id.decode() for order_id, mark in marks.items() if mark == b"valid"]
 
 
+def test_cart_adds_up_all_names_of_a_stock(recipes, client):
+    for statement in PAGES["stock"]:
+        if statement.startswith(("from collections", "def add_up")):
+            recipes.run(statement)
+    order = recipes.names["add_up"]([("7", 3), ("cap", 2), (7, 1)])
+    assert order == {client.stock("7"): 4, client.stock("cap"): 2}
+
+
 @pytest.fixture
 def shop(recipes, client):
     """The tutorial's names, and `return_ticket`. One ticket is left. Alice and Bob have 100 credits each."""
