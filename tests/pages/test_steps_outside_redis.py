@@ -532,6 +532,9 @@ def test_invalid_card_refund_leaves_no_row(card_refunds, provider):
     for refund_id, amount in INVALID_IDS_AND_AMOUNTS:
         with pytest.raises(ValueError, match="must be"):
             card_refunds.start_card_refund(refund_id, "ann", "payment", amount)
+    for payment_id in (None, ""):
+        with pytest.raises(ValueError, match="payment_id"):
+            card_refunds.start_card_refund("id", "ann", payment_id, PRICE)
     assert (card_refunds.row("card_refunds"), provider.requests) == ((None, 0), 0)
 
 

@@ -163,6 +163,13 @@ def test_stock_is_not_oversold_by_concurrent_and_repeated_orders(app):
     assert (results.count(True), sold_and_left(app)) == (6, (3, 0))
 
 
+@pytest.mark.parametrize("order_id", [None, ""])
+def test_order_without_an_id_sells_nothing(app, order_id):
+    with pytest.raises(sqlite3.IntegrityError):
+        app["sell"]("tee", 1, order_id)
+    assert sold_and_left(app) == (None, 3)
+
+
 @pytest.mark.parametrize("statement", ["INSERT", "UPDATE", "COMMIT"])
 def test_killed_order_sells_nothing_until_it_is_repeated(recipes, app, statement):
     connect = sqlite3.connect
