@@ -50,6 +50,14 @@ def test_users_of_the_guide_lose_no_money(server, user, name, method):
     assert balance_of(server, "gina", prefix=user) == 10**9 - 3 * run.ok(method) < 10**9
 
 
+@pytest.mark.ci
+def test_user_of_the_guide_compares_the_strategies(server, user):
+    source, until = snippet_with("class ComparingBuyer("), {"successful_names": 3}
+    run = run_locust(file=None, source=source, until=until, REDISLOCK_URL=server.url, REDISLOCK_PREFIX=user)
+    assert run.check == "passed"
+    assert run.table().keys() == {"withdraw_lua", "withdraw_lock", "withdraw_watch"}
+
+
 def test_guide_names_the_methods_that_the_client_of_a_user_lacks():
     lacking = run_program("""
 import inspect, json, redislock.locust
