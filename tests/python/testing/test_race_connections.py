@@ -89,21 +89,47 @@ def test_asyncio_client_that_a_task_without_a_caller_also_uses(race, async_clien
     assert_lost_update(race, pay_after_a_foreign_call)
 
 
-@pytest.mark.ci
-def test_greenlets():
+def run_with_gevent(code):
+    """Run code in a process that gevent has patched. It has a `race` and a `client`."""
     programs.skip_without("gevent")
-    output = programs.run_python("""
+    return programs.run_python(f"""
         from gevent import monkey
         monkey.patch_all()
-        import gevent, redislock, redislock.testing
-
-        def pay(amount):
-            if client.balance("ann") is None:
-                client.init("ann", 100)
-            return client.withdraw_lua("ann", amount)
+        import gevent, gevent.queue, redislock, redislock.testing
 
         with redislock.testing.Race() as race, redislock.Client(race.url, timeout=60) as client:
-            for call in (pay, lambda amount: gevent.spawn(pay, amount).get()):
+            {code.strip()}
+    """)
+
+
+@pytest.mark.ci
+def test_greenlets():
+    output = run_with_gevent("""
+            def pay(amount):
+                if client.balance("ann") is None:
+                    client.init("ann", 100)
+                return client.withdraw_lua("ann", amount)
+
+            def pay_in_own_greenlet(amount):
+                return gevent.spawn(pay, amount).get()
+
+            def pay_in_foreign_greenlet(amount):
+                done = gevent.queue.Queue()  # the hub spawns the greenlet, as it does for a server
+                gevent.get_hub().loop.run_callback(lambda: gevent.spawn(pay, amount).link(done.put))
+                return done.get().get()
+
+            def pay_in_worker(amount):
+                if not workers:  # the first caller of the first run starts them all
+                    workers.extend(gevent.spawn(work) for _ in range(2))
+                jobs.put((amount, done := gevent.queue.Queue()))
+                return done.get()
+
+            def work():
+                for amount, done in jobs:
+                    done.put(pay(amount))
+
+            workers, jobs = [], gevent.queue.Queue()
+            for call in (pay, pay_in_own_greenlet, pay_in_foreign_greenlet, pay_in_worker):
                 try:
                     race(lambda: call(3), lambda: call(4), faults=(), timeout=60)
                 except AssertionError as error:
@@ -111,7 +137,51 @@ def test_greenlets():
                 while client.stats().connections:
                     gevent.sleep(0.01)
     """)
-    assert output.count(NOT_SERIAL) == 2
+    assert output.count(NOT_SERIAL) == 4
+
+
+@pytest.mark.ci
+def test_greenlets_of_a_caller_share_its_connection():
+    """Otherwise their requests could change their order, and many greenlets would use up the descriptors."""
+    output = run_with_gevent("""
+            def read_in_grandchild():
+                return gevent.spawn(client.balance, "ann").get()
+
+            def read():
+                client.balance("ann")
+                gevent.joinall([gevent.spawn(read_in_grandchild) for _ in range(5)], raise_error=True)
+                counts.add(client.stats().connections)
+
+            counts = set()
+            race(read, read, order="A", timeout=60)
+            print(max(counts))
+    """)
+    assert output == "2\n"
+
+
+@pytest.mark.ci
+def test_crash_ends_only_the_greenlets_of_its_caller():
+    output = run_with_gevent("""
+            def retry():
+                while True:
+                    try:
+                        return client.create("bob").status
+                    except redislock.Error:
+                        pass
+
+            def create_accounts():
+                client.create("ann")
+                return gevent.spawn(retry).get()
+
+            def idle():
+                while True:
+                    gevent.sleep(0.001)
+
+            bystander = gevent.spawn(idle)
+            race(create_accounts, create_accounts, order="AAA!", check=lambda *_: True, timeout=60)
+            print(bystander.dead)
+    """)
+    assert output == "False\n"
 
 
 def test_threads_of_a_pool(race, client):

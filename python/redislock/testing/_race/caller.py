@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _LIBRARIES: Final = (*(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")), "<frozen")
 _RESUMABLE: Final = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
-running_caller: ContextVar[Caller | None] = ContextVar("caller", default=None)  # of this thread or task
+_running: ContextVar[Caller | None] = ContextVar("caller", default=None)  # of this thread or task
 
 
 class _Crash(BaseException):
@@ -78,16 +78,16 @@ class Caller:
 
     def call_until_crash(self, function: Callable[[], Any]) -> Any:
         """Call a function in this thread. A crash of this caller ends it."""
-        token = running_caller.set(self)
+        token = _running.set(self)
         try:
             sys.setprofile(self._interrupt)
             return function()
         finally:
             sys.setprofile(None)
-            running_caller.reset(token)
+            _running.reset(token)
 
     def _run(self, on_end: Callable[[], None]) -> None:
-        running_caller.set(self)
+        _running.set(self)
         try:
             try:
                 outcome = Outcome(self.call_until_crash(self.function) if self.may_crash else self.function())
@@ -109,9 +109,24 @@ class Caller:
         calling = frame if event == "c_call" else frame.f_back if event == "call" else None
         if calling is None or not self.has_crashed:
             return
+        if current_caller() is not self:  # with gevent's patches, all callers and the search share a thread
+            return
         is_in_library = calling.f_code.co_filename.startswith((*_LIBRARIES, __file__))
         if function is time.sleep or (self._is_stopped and not is_in_library):
             raise _Crash
+
+
+def current_caller() -> Caller | None:
+    """Return the caller of this thread or task, or the one from which this greenlet descends."""
+    if caller := _running.get():
+        return caller
+    # Unlike a task, a greenlet of gevent does not inherit the context.
+    getcurrent = getattr(sys.modules.get("gevent"), "getcurrent", None)
+    greenlet = getcurrent() if getcurrent else None
+    while (reference := getattr(greenlet, "spawning_greenlet", None)) and (greenlet := reference()):
+        if greenlet.gr_context and (caller := greenlet.gr_context.get(_running)):
+            return caller
+    return None
 
 
 def follow_thread_pools() -> contextlib.AbstractContextManager[object]:
@@ -119,7 +134,7 @@ def follow_thread_pools() -> contextlib.AbstractContextManager[object]:
     original = ThreadPoolExecutor.submit
 
     def submit(pool: ThreadPoolExecutor, function: Any, /, *args: object, **options: object) -> Future[Any]:
-        caller = running_caller.get()
+        caller = _running.get()
         if caller is None or not caller.may_crash:
             return original(pool, function, *args, **options)
         job = original(pool, caller.call_until_crash, functools.partial(function, *args, **options))
@@ -134,7 +149,7 @@ def drop_confirmations_after_crash() -> contextlib.AbstractContextManager[object
     original = BackgroundConfirmations.add
 
     def add(background: BackgroundConfirmations, confirmation: Confirmation) -> None:
-        caller = running_caller.get()
+        caller = _running.get()
         if caller is None or not caller.has_crashed:
             original(background, confirmation)
 
@@ -159,6 +174,6 @@ def call(loop: asyncio.AbstractEventLoop, function: Any, *args: object, timeout:
 
 
 async def _await(awaitable: Awaitable[Any]) -> Any:
-    if caller := running_caller.get():
+    if caller := _running.get():
         caller.task = asyncio.current_task()
     return await awaitable

@@ -1,10 +1,10 @@
 """Gives each caller its own connections during a run, even if the callers share a redislock client.
 
-The requests of one connection keep their order. So on a shared connection, a caller could never make two
-requests while another caller is stopped, although it can in production, for example from a second process.
+The requests of one connection keep their order. So while `race` holds back a caller's request, the other
+callers on this connection cannot continue. In production they can, for example in a second process.
 
-A client's waiter owns its connections. So during a run, each caller gets a copy of this waiter. The methods
-of the waiters are replaced only for this time, so that other calls do no additional work.
+A client's connections belong to its waiter, the object that runs its operations. So each caller gets a copy
+of the waiter. The waiters' methods are patched only during a run, so calls outside do no additional work.
 """
 
 from __future__ import annotations
@@ -18,16 +18,15 @@ from unittest import mock
 
 from redislock._base.clock import monotonic
 from redislock._base.loop_waiter import AsyncWaiter
-from redislock._base.waiters import BlockingWaiter
+from redislock._base.waiters import BlockingWaiter, find_unpatched
 from redislock._client.base import waiters_of_all_clients
-from redislock.testing._race.caller import running_caller
+from redislock.testing._race.caller import current_caller
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Hashable, Iterator
 
     from redislock._core import Operation
-    from redislock.testing._race.caller import Caller
 
 _TIME_TO_FINISH: Final = 1.0  # seconds after a run, for calls in the background
 _POLL_INTERVAL: Final = 0.001  # seconds
@@ -35,7 +34,7 @@ _POLL_INTERVAL: Final = 0.001  # seconds
 
 @contextlib.contextmanager
 def separate_connections(port: int) -> Iterator[None]:
-    """Separate the callers of all clients that use this port. At the end, close the new connections."""
+    """Give each caller its own connections in every client of this port, and close them at the end."""
     with contextlib.closing(_Copies(port)) as copies, contextlib.ExitStack() as patches:
         for waiter_class, name, wrap in _WRAPPERS:
             method = wrap(getattr(waiter_class, name), copies)
@@ -47,11 +46,11 @@ def separate_connections(port: int) -> Iterator[None]:
 
 
 class _Copies:
-    """The copies of waiters in one run. Thread-safe, but without a lock, because a caller may fork."""
+    """The copies of waiters in one run. Thread-safe without a lock, which a forked child could find held."""
 
     def __init__(self, port: int) -> None:
         self._port = port
-        self._copies: dict[tuple[Any, Caller | None, int], Any] = {}  # by waiter, caller and thread
+        self._copies: dict[tuple[Any, Hashable], Any] = {}  # by the client's waiter, and the user of the copy
         self._operations: set[Operation] = set()  # those that are in progress
         self._has_run_ended = False
 
@@ -59,7 +58,7 @@ class _Copies:
         """Return the waiter that the current thread or task has to use instead of its client's."""
         if self._has_run_ended or not self._needs_copy(shared):
             return shared
-        key = (shared, running_caller.get(), threading.get_ident())  # with gevent's patches, of a greenlet
+        key = (shared, _find_user())
         if key not in self._copies:
             self._copies[key] = _copy(shared)
         return self._copies[key]
@@ -77,15 +76,15 @@ class _Copies:
     def _needs_copy(self, shared: Any) -> bool:
         if shared._closed or shared._options.port != self._port:
             return False
-        # A thread may work for a caller without its context, as in a pool. Tasks inherit the context.
-        return isinstance(shared, BlockingWaiter) or running_caller.get() is not None
+        # Any thread gets a copy, because it may work for a caller without knowing it, as in a pool.
+        return isinstance(shared, BlockingWaiter) or current_caller() is not None
 
     def copies_of(self, shared: Any) -> list[Any]:
         """Return the copies of a waiter."""
-        return [copy for (original, *_), copy in self._copies.copy().items() if original is shared]
+        return [copy for (original, _), copy in self._copies.copy().items() if original is shared]
 
     def close(self) -> None:
-        """Close all copies. Wait briefly for calls in progress, which would raise `ClosedError`."""
+        """Wait briefly for the operations in progress, so that they do not fail. Then close all copies."""
         self._has_run_ended = True
         deadline = monotonic() + _TIME_TO_FINISH
         try:
@@ -94,6 +93,14 @@ class _Copies:
         finally:
             for copy in self._copies.copy().values():
                 copy.close()
+
+
+def _find_user() -> Hashable:
+    """Return who uses a copy: a caller with its tasks and greenlets in one thread, or else a thread."""
+    caller = current_caller()
+    if caller is None:
+        return threading.get_ident()  # if gevent has patched this, it identifies the greenlet
+    return caller, find_unpatched("get_ident")()
 
 
 def _copy(shared: Any) -> Any:

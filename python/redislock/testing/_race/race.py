@@ -44,8 +44,8 @@ class Race:
 
     Use it in a `with` block, or through the pytest fixture `race`. It starts a private server, and a proxy on
     a free loopback port. Connect your code to `url` or `postgres_url`, and call this object. If no server is
-    installed, the constructor raises an error that says how to install one. Only one thread may use it at a
-    time.
+    installed, the constructor raises an error that says how to install one. Only one thread of a process may
+    use this class at a time.
 
     Args:
         postgres: a server that lives longer than this object. Default: one of its own, started if it is used.
