@@ -47,7 +47,7 @@ def is_returned(order: str) -> bool:
 def stocks_of(items: dict[str, int]) -> dict[Stock, int]:
     stocks = {client.stock(sku): quantity for sku, quantity in items.items()}
     if len(stocks) < len(items):  # for example, 7 and "7" name the same stock
-        raise ValueError(f"the cart names a stock twice; add up its quantities: {items}")
+        raise ValueError(f"the cart names a stock twice; add up the two quantities: {items}")
     return stocks
 
 

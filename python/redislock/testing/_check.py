@@ -1,8 +1,8 @@
 """Calls a withdrawal function from many users at the same time, and checks the balances.
 
 All users withdraw from one account until it is empty, then from the next one, until the time has passed. This
-finds lost updates as well as two buyers that both get the last unit. Every second account allows only one
-withdrawal, so that even slow users compete for the last one.
+finds lost updates as well as two buyers that both get the last unit. Every other account has money for only
+one withdrawal, so that even slow users compete for an account's last withdrawal.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 __all__ = ["check_strategy", "check_strategy_async"]
 
 MAX_USERS: Final = 1000
-MAX_CALLS: Final = 16  # successful calls per user and account
+MAX_CALLS: Final = 16  # the larger accounts have money for about this many withdrawals per user
 MAX_AMOUNT: Final = MAX_BALANCE // (MAX_CALLS * MAX_USERS + 1)  # so that the initial balance fits
 
 
@@ -56,7 +56,8 @@ def check_strategy(
             `balance(user)`. The names of the accounts begin with ``check-``. They are deleted if the bank has
             a method `delete`.
         users: number of concurrent users.
-        duration: duration of the check in seconds. It uses at least two accounts, so it can take longer.
+        duration: in seconds. After this time, calls in progress still finish. If only one account was used,
+            each user makes one more call, on an account with money for only one withdrawal.
         amount: amount of each withdrawal.
 
     Returns:
@@ -152,7 +153,7 @@ class _Check(Callers):
         """Return how many withdrawals the next account allows. Two kinds of accounts take turns."""
         if len(self._records) % 2:
             return 1
-        # With a multiple of the number of users, users that move in step would not compete for the last one.
+        # Without the -1, users that call at the same pace would never compete for the last withdrawal.
         return MAX_CALLS * self.count - 1
 
     def read_account(self) -> None:
